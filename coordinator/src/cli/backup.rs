@@ -108,9 +108,9 @@ impl DrillArgs {
         let session = self.cluster.open()?;
         let spec = &session.loaded.spec;
         let observed = survey(&session.fleet, spec, None).await.observed;
-        let test = BackupDrill::of(spec, &observed).map_err(SessionError::from)?;
+        let drill = BackupDrill::of(spec, &observed).map_err(SessionError::from)?;
         let Self { dry_run, cluster } = self;
-        let procedure = Procedure::BackupDrill(test);
+        let procedure = Procedure::BackupDrill(drill);
         let exit =
             show_or_carry_out(cluster, session, procedure, Detail::Full, *dry_run, began).await?;
         if exit == Exit::Success && !dry_run && cluster.output != Output::Json {

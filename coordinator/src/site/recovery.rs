@@ -34,12 +34,12 @@ impl Site {
         }
         make_private(folder)?;
         let missing = || SiteError::NoRootKeys { folder: root_keys.to_owned() };
-        let mut signed = trust::load(root_keys)?.ok_or_else(missing)?;
-        let mut newest = signed.read().map_err(SiteError::Bundle)?;
+        let copy = trust::load(root_keys)?.ok_or_else(missing)?;
+        let mut newest = copy.read().map_err(SiteError::Bundle)?;
         let password = root_keys.join(PASSWORD);
         let password =
             read(&password)?.ok_or_else(|| SiteError::NoPassword { path: password.clone() })?;
-        let site = Self::of_bundle(folder, root_keys, &signed, now)?;
+        let site = Self::of_bundle(folder, root_keys, &copy, now)?;
         let answers = site.run_calls(spec, now)?.bundles().await;
         if answers.is_empty() {
             return Err(SiteError::NoBundle);
@@ -66,7 +66,7 @@ impl Site {
         let keys = root_keys_of(in_use(&newest), root_keys, newest.site)?;
         // Unreachable nodes may have newer ones.
         newest.generation += SKIPPED_GENERATIONS;
-        signed = trust::sign_next(&keys, &mut newest, now)?;
+        let signed = trust::sign_next(&keys, &mut newest, now)?;
         let site = Self::of_bundle(folder, root_keys, &signed, now)?;
         write_private(&folder.join(PASSWORD), password.expose())?;
         // A removed node is found by its address.

@@ -164,58 +164,49 @@ fn begins(event: &RunEvent) -> Option<(NodeName, Kind)> {
     Some((step.node.clone(), step.goal.kind()?))
 }
 
+/// Plays a loss, unless the machine cannot run the lab.
+fn play(topology: Option<Topology>, loss: fn(Topology)) {
+    if let Some(topology) = topology {
+        loss(topology);
+    }
+}
+
 #[test]
 fn stacked_backup_replaces_later_changes() {
-    if let Some(topology) = Topology::stacked() {
-        topology.discards_later_changes();
-    }
+    play(Topology::stacked(), Topology::discards_later_changes);
 }
 
 #[test]
 fn stacked_survivor_is_enough() {
-    if let Some(topology) = Topology::stacked() {
-        topology.continues_from_survivor();
-    }
+    play(Topology::stacked(), Topology::continues_from_survivor);
 }
 
 #[test]
 fn stacked_backup_returns_on_new_machines() {
-    if let Some(topology) = Topology::stacked() {
-        topology.returns_on_new_machines();
-    }
+    play(Topology::stacked(), Topology::returns_on_new_machines);
 }
 
 #[test]
 fn stacked_restore_is_aborted() {
-    if let Some(topology) = Topology::stacked() {
-        topology.keeps_former_data();
-    }
+    play(Topology::stacked(), Topology::keeps_former_data);
 }
 
 #[test]
 fn external_restore_is_aborted() {
-    if let Some(topology) = Topology::external() {
-        topology.keeps_former_data();
-    }
+    play(Topology::external(), Topology::keeps_former_data);
 }
 
 #[test]
 fn external_backup_replaces_later_changes() {
-    if let Some(topology) = Topology::external() {
-        topology.discards_later_changes();
-    }
+    play(Topology::external(), Topology::discards_later_changes);
 }
 
 #[test]
 fn external_survivor_is_enough() {
-    if let Some(topology) = Topology::external() {
-        topology.continues_from_survivor();
-    }
+    play(Topology::external(), Topology::continues_from_survivor);
 }
 
 #[test]
 fn external_backup_returns_on_new_machines() {
-    if let Some(topology) = Topology::external() {
-        topology.returns_on_new_machines();
-    }
+    play(Topology::external(), Topology::returns_on_new_machines);
 }

@@ -13,7 +13,7 @@ use crate::goal::host::service_running::{ServiceState, reload_units, systemctl_w
 use crate::goal::{Work, own_file};
 use crate::host::{Command, Host, HostError, Profile, Result, Unit};
 
-const SERVICE: &str = "quorate-backup";
+pub(super) const SERVICE: &str = "quorate-backup";
 pub(super) const TIMER: &str = "quorate-backup.timer";
 pub(super) const SCHEDULE: &str = "/etc/systemd/system/quorate-backup.timer.d/schedule.conf";
 /// For 8 GiB, the largest database that etcd recommends, over a slow network.

@@ -17,7 +17,7 @@ pub(super) async fn check(host: &dyn Host, plan: &DrillPlan) -> Result<Finding> 
         Some(drill) if Some(drill.at_s) == plan.former => "an older one",
         Some(_) => return Ok(Finding::Satisfied),
     };
-    Ok(Finding::Drifted(vec![Drift::new("test of the newest backup", found, "a newer one")]))
+    Ok(Finding::Drifted(vec![Drift::new("drill with the newest backup", found, "a newer one")]))
 }
 
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, plan: &DrillPlan) -> Result<()> {
@@ -26,6 +26,6 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, plan: &DrillPlan) ->
     }
     backed_up::write_password(host, work).await?;
     packages::apply(host, work, &backed_up::restic()).await?;
-    work.progress.doing(ActivityKind::Own, "testing the newest backup");
+    work.progress.doing(ActivityKind::Own, "starting a temporary control plane");
     backed_up::run_command(host, work, "drill", &plan.backups).await
 }

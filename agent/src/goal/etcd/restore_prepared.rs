@@ -29,7 +29,7 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, plan: &RestorePlan) 
         packages::apply(host, work, &backed_up::restic()).await?;
     }
     // A backup would use the same folder. The next one starts the timer again.
-    for unit in ["quorate-backup.timer", "quorate-backup.service"] {
+    for unit in [backed_up::TIMER, backed_up::SERVICE] {
         host.run(&Command::new("systemctl", &["stop", "--", unit])).await?;
     }
     work.progress.doing(ActivityKind::Own, format!("reading {}", plan.source()));

@@ -101,7 +101,7 @@ fn samples() -> Vec<Sample> {
             }
             host
         }),
-        sample(Goal::Etcd(EtcdGoal::Drilled(test_plan())), || {
+        sample(Goal::Etcd(EtcdGoal::Drilled(drill_plan())), || {
             let host = FakeHost::bare();
             host.state().put("/etc/quorate/backup.key", "password");
             host
@@ -261,7 +261,7 @@ fn backup_plan() -> BackupPlan {
     }
 }
 
-fn test_plan() -> DrillPlan {
+fn drill_plan() -> DrillPlan {
     DrillPlan { backups: backup_plan(), former: None }
 }
 
