@@ -19,6 +19,7 @@ use crate::kubeadm::{
 use crate::{backup, hosts_file, keepalived};
 
 pub(crate) use self::ca_rotation::{authority, of as ca_rotation};
+pub(crate) use self::certificates::served;
 
 /// The annotation of drained nodes. Its value says who uncordons them.
 pub(crate) const DRAINED: &str = "quorate.dev/drained";

@@ -66,6 +66,9 @@ impl Local {
                 Ok(settings) => Reply::Settings(Box::new(settings)),
                 Err(error) => failed(&error),
             }),
+            Call::Served => {
+                one(worker.served().await.map_or_else(|error| failed(&error), Reply::Served))
+            }
             Call::Audit { after } => {
                 let lines = worker
                     .audit(after)

@@ -148,6 +148,17 @@ impl Node for NodeService {
         }
     }
 
+    async fn served(
+        &self,
+        request: Request<node::ServedRequest>,
+    ) -> Result<Response<node::ServedReply>, Status> {
+        let caller = self.authorise(&request, Right::Served)?;
+        match self.ask(caller, Call::Served).await? {
+            (Reply::Served(certificates), _) => Ok(Response::new(certificates.into())),
+            (other, _) => Err(unexpected(&other)),
+        }
+    }
+
     async fn audit(
         &self,
         request: Request<node::AuditRequest>,

@@ -13,7 +13,7 @@ use quorate_proto::audit::{AuditEvent, FrontEndChange};
 use quorate_proto::wire::OperationRequest;
 use quorate_proto::{
     Activity, ActivityKind, ClusterSettings, Event, Facts, Failure, Finding, Goal, JoinMaterial,
-    NodeName, Redactor, Refusal, Secret, Sha256, Term, in_one_line,
+    NodeName, Redactor, Refusal, Secret, ServedCertificate, Sha256, Term, in_one_line,
 };
 use tokio::sync::{Mutex, mpsc};
 
@@ -207,6 +207,11 @@ impl Worker {
     /// If the API server on this node does not return them.
     pub async fn settings(&self) -> Result<ClusterSettings, HostError> {
         cluster_settings(&*self.host).await
+    }
+
+    /// Returns the certificates with which the servers of this node answer.
+    pub async fn served(&self) -> Result<Vec<ServedCertificate>, HostError> {
+        facts::served(&*self.host).await
     }
 
     /// Returns the lines of the audit log after this number, in several parts.

@@ -9,8 +9,9 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use arc_swap::ArcSwap;
-use quorate_proto::{NodeName, RunId};
-use quorate_trust::{OperatorName, Role};
+use futures_util::future::join_all;
+use quorate_proto::{NodeName, RunId, ServedCertificate};
+use quorate_trust::{Leaf, OperatorName, Role};
 pub(crate) use rotate::rotate;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -27,10 +28,13 @@ use crate::site::{
     OperatorCredentials, RenewError, RenewalMode, Renewed, Site, SiteError, due, own_history,
     renew_all,
 };
-use crate::spec::{ClusterSpec, Loaded};
+use crate::spec::{ClusterSpec, Loaded, NodeSpec};
+use crate::status::AGENT;
 use crate::store::Store;
 
 const DAY_MS: u64 = 86_400_000;
+/// More than the daily timer of certificates starts between two minor versions.
+const RECENT_RUNS: usize = 200;
 
 /// Why a command failed.
 #[derive(Debug, thiserror::Error)]
@@ -132,18 +136,39 @@ impl Session {
     /// Returns the command that continues the newest run whose command begins like this; `None` if
     /// that run is complete, or older than a day.
     pub(crate) fn unfinished(&self, beginning: &str) -> Result<Option<String>, SiteError> {
-        let store = self.paths.history()?;
         let oldest_ms = now_ms().saturating_sub(DAY_MS);
-        let runs = store.runs().map_err(SiteError::Store)?;
-        for run in runs.into_iter().take_while(|run| run.started_ms > oldest_ms) {
-            let is_complete = run.outcome == Some(Outcome::Satisfied);
+        let newest = self.recent_runs(beginning)?.into_iter().next();
+        let is_open = |PastRun { stored, .. }: &PastRun| {
+            stored.started_ms > oldest_ms && stored.outcome != Some(Outcome::Satisfied)
+        };
+        Ok(newest.filter(is_open).map(|run| run.state.title.command))
+    }
+
+    /// Returns those of the last runs whose command begins like this, newest first.
+    pub(crate) fn recent_runs(&self, beginning: &str) -> Result<Vec<PastRun>, SiteError> {
+        let Some(store) = self.paths.anchors()? else { return Ok(Vec::new()) };
+        let mut runs = Vec::new();
+        for run in store.runs().map_err(SiteError::Store)?.into_iter().take(RECENT_RUNS) {
             let events = store.milestones(&run.id).map_err(SiteError::Store)?;
-            let command = PastRun::of(run, &events, None).state.title.command;
-            if command.starts_with(beginning) {
-                return Ok((!is_complete).then_some(command));
-            }
+            runs.push(PastRun::of(run, &events, None));
         }
-        Ok(None)
+        runs.retain(|run| run.state.title.command.starts_with(beginning));
+        Ok(runs)
+    }
+
+    /// Returns the certificates with which the servers of each node answer. That of its agent is
+    /// known only with the state folder.
+    pub(crate) async fn served(&self) -> Vec<(NodeName, Vec<ServedCertificate>)> {
+        let of_agent = async |node| {
+            let status = self.trust.as_ref()?.calls.status(node).await.ok()?;
+            let expires_s = Leaf::read(&status.certificate.into()).ok()?.not_after;
+            Some(ServedCertificate { server: AGENT.to_owned(), expires_s })
+        };
+        let of_nodes = self.loaded.spec.nodes.iter().map(async |NodeSpec { name, .. }| {
+            let (others, agent) = tokio::join!(self.fleet.served(name), of_agent(name));
+            (name.clone(), others.into_iter().flatten().chain(agent).collect())
+        });
+        join_all(of_nodes).await
     }
 
     /// Checks the operator's role before any node is contacted.

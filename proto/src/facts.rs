@@ -118,6 +118,15 @@ pub struct CertificateFacts {
     pub expires_s: i64,
 }
 
+/// The certificate with which a server on a node answers.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServedCertificate {
+    /// The program, such as `kube-apiserver`.
+    pub server: String,
+    /// Seconds since 1970.
+    pub expires_s: i64,
+}
+
 /// The public parts of a node's certificates for external etcd, as PEM.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

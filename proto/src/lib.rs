@@ -31,7 +31,7 @@ pub use digest::{DigestError, Sha256, hex, unhex};
 pub use event::{Activity, ActivityKind, Event, Failure};
 pub use facts::{
     CaFacts, CaRotationFacts, CertificateFacts, ClusterSettings, EtcdFacts, EtcdMember, EtcdPki,
-    Facts, InForce, KubernetesFacts, Machine, NodeFacts, UnderWay,
+    Facts, InForce, KubernetesFacts, Machine, NodeFacts, ServedCertificate, UnderWay,
 };
 pub use finding::{Drift, Finding};
 pub use goal::Goal;

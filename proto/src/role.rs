@@ -76,6 +76,7 @@ pub enum Right {
     Remove,
     Kubeconfig,
     Settings,
+    Served,
     Audit,
     TrustStatus,
     PutBundle,
@@ -85,7 +86,7 @@ pub enum Right {
 
 impl Right {
     /// All rights.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::Describe,
         Self::Claim,
         Self::Check,
@@ -93,6 +94,7 @@ impl Right {
         Self::Remove,
         Self::Kubeconfig,
         Self::Settings,
+        Self::Served,
         Self::Audit,
         Self::TrustStatus,
         Self::PutBundle,
@@ -111,6 +113,7 @@ impl Right {
             Self::Kubeconfig => ("quorate.node.v1.Node/Kubeconfig", Role::Admin),
             // Arguments may contain secrets.
             Self::Settings => ("quorate.node.v1.Node/Settings", Role::Admin),
+            Self::Served => ("quorate.node.v1.Node/Served", Role::Viewer),
             Self::Audit => ("quorate.node.v1.Node/Audit", Role::Admin),
             Self::TrustStatus => ("quorate.trust.v1.Trust/Status", Role::Admin),
             Self::PutBundle => ("quorate.trust.v1.Trust/PutBundle", Role::Admin),
@@ -148,6 +151,7 @@ impl fmt::Display for Right {
             Self::Remove => "a removal",
             Self::Kubeconfig => "the admin kubeconfig",
             Self::Settings => "the settings of the cluster",
+            Self::Served => "the served certificates",
             Self::Audit => "the audit log",
             Self::TrustStatus => "the trust status of a node",
             Self::PutBundle => "a new trust bundle",

@@ -13,7 +13,7 @@ use crate::goal::Invalid;
 use crate::id::{NodeName, OperationId, Term};
 use crate::role::Right;
 use crate::secret::{JoinMaterial, Secret};
-use crate::{ClusterSettings, Facts, Goal};
+use crate::{ClusterSettings, Facts, Goal, ServedCertificate};
 
 /// Largest message in bytes. A manifest may have 3 MiB, which JSON escapes doubles at most, and is
 /// sent together with the other goals of its node. Facts and kubeconfigs are far smaller.
@@ -159,6 +159,20 @@ impl TryFrom<node::SettingsReply> for ClusterSettings {
 
     fn try_from(reply: node::SettingsReply) -> Result<Self, WireError> {
         from_json("the settings", &reply.settings_json)
+    }
+}
+
+impl From<Vec<ServedCertificate>> for node::ServedReply {
+    fn from(certificates: Vec<ServedCertificate>) -> Self {
+        Self { certificates_json: to_json(&certificates) }
+    }
+}
+
+impl TryFrom<node::ServedReply> for Vec<ServedCertificate> {
+    type Error = WireError;
+
+    fn try_from(reply: node::ServedReply) -> Result<Self, WireError> {
+        from_json("the certificates", &reply.certificates_json)
     }
 }
 

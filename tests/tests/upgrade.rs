@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use insta::assert_snapshot;
-use quorate::plan::{Blocked, DesiredSteps, Observed, Plan, Step, pending};
-use quorate::procedure::{Procedure, Upgrade};
+use quorate::plan::{Blocked, DesiredSteps, Observed, Plan, Scope, Step, pending};
+use quorate::procedure::{Procedure, Upgrade, UpgradedNodes};
 use quorate::spec::{ClusterSpec, Role};
+use quorate::ui::plan_text;
 use quorate_proto::goal::{HostGoal, Kind, Package};
 use quorate_proto::{Drift, Finding, Goal, StepId, Version};
 use quorate_tests::sim::{SimCluster, name, sample, with_external_etcd};
@@ -107,7 +108,7 @@ fn external_etcd_changes_before_control_planes() {
     assert_eq!(order.collect::<Vec<_>>(), [&members[..], &planes].concat());
 
     for (canary, is_first) in [("etcd-3", true), ("cp-1", false)] {
-        let desired = DesiredSteps { canary: Some(name(canary)), ..desired.clone() };
+        let desired = DesiredSteps { scope: Scope::canary(name(canary)), ..desired.clone() };
         let findings = desired.steps.iter().map(|step| (step.id.clone(), finding(step))).collect();
         let plan = pending(&desired, &findings, &observed);
         let changes = plan.map(|plan| plan.steps.iter().any(|it| it.step.id.node == name(canary)));
@@ -120,7 +121,7 @@ fn upgrade_of_canary_interrupts_no_other_node() {
     let (world, observed) = to("v1.36.0");
     let plan = |canary: &str, done: &[&str]| {
         let mut desired = steps(&world.spec, &observed).unwrap();
-        desired.canary = Some(name(canary));
+        desired.scope = Scope::canary(name(canary));
         let finding = |step: &Step| {
             let is_done = done.contains(&&*step.id.to_string());
             let is_unready = !done.is_empty() && step.goal.kind() == Kind::SystemPodsReady;
@@ -147,6 +148,47 @@ fn upgrade_of_canary_interrupts_no_other_node() {
     }
     let blocked: Blocked = plan("worker-1", &[]).unwrap_err();
     assert!(matches!(blocked, Blocked::CanaryFollows { .. }), "{blocked}");
+}
+
+/// Returns the nodes whose kubelets change, and whether the add-ons do.
+fn changed_by(upgrade: &Upgrade) -> (String, bool) {
+    let (world, observed) = to("v1.36.0");
+    let desired = Procedure::Upgrade(upgrade.clone()).desired_steps(&world.spec, &observed);
+    let plan = plan::planned(&desired.unwrap(), &observed, outdated);
+    let of = |kind| plan.steps.iter().filter(move |it| it.step.goal.kind() == kind);
+    let nodes: Vec<_> = of(Kind::KubeletStarted).map(|it| it.step.id.node.to_string()).collect();
+    (nodes.join(" "), of(Kind::Addons).next().is_some())
+}
+
+#[test]
+fn paused_upgrade_leaves_later_nodes() {
+    let until = |node| {
+        let nodes = UpgradedNodes::Until(name(node));
+        changed_by(&Upgrade { nodes, ..Upgrade::of(&to("v1.36.0").0.spec) })
+    };
+    assert_eq!(until("worker-1"), ("cp-1 cp-2 cp-3 worker-1".to_owned(), false));
+    assert_eq!(until("cp-2"), (String::new(), false), "kubelets follow all API servers");
+}
+
+#[test]
+fn only_failed_drains_are_skipped() {
+    let step = |goal: &str| StepId { node: name("cp-1"), goal: goal.into() };
+    let drain = [step("node-drained:worker-1")];
+    let mut upgrade = Upgrade::of(&to("v1.36.0").0.spec);
+    assert!(!upgrade.skip(&drain), "by default the upgrade stops");
+    upgrade.skipped = Some(BTreeSet::new());
+    assert!(!upgrade.skip(&[drain[0].clone(), step("static-pods")]));
+    assert!(upgrade.skip(&drain));
+    assert!(!upgrade.skip(&drain), "another run would fail again");
+    assert_eq!(changed_by(&upgrade), ("cp-1 cp-2 cp-3 worker-2".to_owned(), true));
+}
+
+#[test]
+fn dry_run_shows_former_times_and_tolerance() {
+    let (world, observed) = to("v1.36.0");
+    let plan = planned(&world, &observed);
+    let took_ms = plan.steps.iter().map(|it| (it.step.id.clone(), 7_000)).collect();
+    assert_snapshot!(plan_text::outlook(&plan, &observed, &took_ms));
 }
 
 /// Returns the steps that have to end before a step starts.

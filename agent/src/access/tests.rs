@@ -159,6 +159,7 @@ async fn make(right: Right, credentials: &Credentials, channel: &Channel) -> End
         }
         Right::Kubeconfig => client.kubeconfig(boasting(sign(Command::Kubeconfig))).await.map(drop),
         Right::Settings => client.settings(boasting(node::SettingsRequest {})).await.map(drop),
+        Right::Served => client.served(boasting(node::ServedRequest {})).await.map(drop),
         Right::Audit => client.audit(boasting(node::AuditRequest { after: 0 })).await.map(drop),
         Right::TrustStatus => {
             trust.status(boasting(calls::StatusRequest::default())).await.map(drop)

@@ -3,7 +3,8 @@
 use quorate_proto::goal::Invalid;
 use quorate_proto::wire::node::SignedCommand;
 use quorate_proto::{
-    ClusterSettings, Event, Facts, Finding, Goal, NodeName, Refusal, Secret, Sha256,
+    ClusterSettings, Event, Facts, Finding, Goal, NodeName, Refusal, Secret, ServedCertificate,
+    Sha256,
 };
 use serde::{Deserialize, Serialize};
 
@@ -30,6 +31,8 @@ pub enum Call {
     Check { goals: Vec<Goal> },
     /// Returns the settings of the cluster.
     Settings,
+    /// Returns the certificates with which servers answer.
+    Served,
     /// Returns the lines of the audit log after this number.
     Audit { after: u64 },
     /// Executes a command that an operator signed.
@@ -61,6 +64,7 @@ pub enum Reply {
     /// `None` if the node has none.
     Kubeconfig(Option<Secret>),
     Settings(Box<ClusterSettings>),
+    Served(Vec<ServedCertificate>),
     AuditLines(Vec<String>),
     AuditEnd,
     /// The claim, trust bundle or certificate is recorded on disk.
@@ -82,6 +86,7 @@ impl Reply {
             | Self::Findings(_)
             | Self::Kubeconfig(_)
             | Self::Settings(_)
+            | Self::Served(_)
             | Self::AuditEnd
             | Self::Recorded
             | Self::Refused(_)

@@ -1,15 +1,19 @@
 //! The certificates of Kubernetes and etcd on a node, with their expiry.
 
-use quorate_proto::CertificateFacts;
+use std::net::{IpAddr, SocketAddr};
+
+use futures_util::future::join_all;
+use quorate_proto::{CertificateFacts, ServedCertificate};
 use serde_json::Value;
 
 use crate::host::{Host, Result};
 use crate::kubeadm::kubeconfig::{Kubeconfig, User};
 use crate::kubeadm::{
-    ADMIN_CONF, CONTROLLER_MANAGER_CONF, KUBELET_PEM, KUBELET_SERVER_PEM, PKI, SCHEDULER_CONF,
-    SUPER_ADMIN_CONF, pki,
+    ADMIN_CONF, CONTROLLER_MANAGER_CONF, ETCD_CONFIG, KUBELET_CONFIG, KUBELET_FLAGS, KUBELET_PEM,
+    KUBELET_SERVER_PEM, PKI, SCHEDULER_CONF, SUPER_ADMIN_CONF, kubelet_flags, manifest, pki,
 };
 
+const KUBELET_PORT: u16 = 10250;
 const KUBECONFIGS: [&str; 4] =
     [ADMIN_CONF, SUPER_ADMIN_CONF, CONTROLLER_MANAGER_CONF, SCHEDULER_CONF];
 
@@ -41,4 +45,31 @@ pub(super) async fn of(host: &dyn Host, kubelet: &Value) -> Result<Vec<Certifica
         Some(CertificateFacts { path, expires_s: pki::expires_s(&pem?)? })
     });
     Ok(certificates.collect())
+}
+
+/// Returns the certificates with which the API server, etcd and the kubelet answer, if they do.
+pub(crate) async fn served(host: &dyn Host) -> Result<Vec<ServedCertificate>> {
+    let at = |address: Option<&str>, port: Option<u16>| {
+        Some(SocketAddr::new(address?.split(',').next()?.parse::<IpAddr>().ok()?, port?))
+    };
+    let api_server = manifest::read(host, "kube-apiserver").await?.unwrap_or_default();
+    let api_port = api_server.arg("secure-port").and_then(|port| port.parse().ok());
+    let stacked = manifest::read(host, "etcd").await?.unwrap_or_default();
+    let external = manifest::yaml(&host.read(ETCD_CONFIG).await?.unwrap_or_default());
+    let urls = "advertise-client-urls";
+    let etcd = stacked.arg(urls).or_else(|| external.get(urls)?.as_str());
+    let flags = kubelet_flags(&host.read(KUBELET_FLAGS).await?.unwrap_or_default());
+    let kubelet = manifest::yaml(&host.read(KUBELET_CONFIG).await?.unwrap_or_default());
+    let port = kubelet.get("port").and_then(Value::as_u64).and_then(|it| it.try_into().ok());
+    let servers = [
+        ("kube-apiserver", at(api_server.arg("advertise-address"), api_port)),
+        ("etcd", etcd.and_then(|url| url.strip_prefix("https://")?.parse().ok())),
+        ("kubelet", at(flags.get("node-ip").map(String::as_str), port.or(Some(KUBELET_PORT)))),
+    ];
+    let served = servers.map(async |(server, address)| {
+        let pem = host.served_certificate(address?).await?;
+        let expires_s = pki::expires_s(pem.as_bytes())?;
+        Some(ServedCertificate { server: server.to_owned(), expires_s })
+    });
+    Ok(join_all(served).await.into_iter().flatten().collect())
 }

@@ -23,11 +23,20 @@ pub(super) struct EvictionArgs {
     /// Delete pods even if their PodDisruptionBudget does not allow it
     #[arg(long)]
     disable_eviction: bool,
+    /// Wait this long for the pods of a node, then stop
+    #[arg(long, value_name = "DURATION", default_value = "30m", value_parser = duration)]
+    drain_timeout: Duration,
+    /// Delete the pods that are left after --drain-timeout, and continue
+    #[arg(long)]
+    delete_after_timeout: bool,
 }
 
 impl From<EvictionArgs> for Evictions {
     fn from(args: EvictionArgs) -> Self {
-        Self { force: args.force, disable_eviction: args.disable_eviction }
+        let EvictionArgs { force, disable_eviction, drain_timeout, delete_after_timeout } = args;
+        // kubectl waits without a limit for 0 s.
+        let timeout_s = drain_timeout.as_secs().max(1);
+        Self { force, disable_eviction, timeout_s, delete_after_timeout }
     }
 }
 

@@ -26,9 +26,9 @@ pub(super) enum CertsCommand {
     RotateCa(RotateCaArgs),
 }
 
-/// Show when the certificates of Kubernetes and etcd expire
+/// Show when the certificates of each node expire, in its files and as its servers use them
 ///
-/// `quorate trust status` shows those with which quorate connects to the nodes.
+/// `quorate trust status` shows quorate's own certificate authorities.
 #[derive(Debug, clap::Args)]
 pub(super) struct StatusArgs {
     #[command(flatten)]
@@ -82,8 +82,12 @@ impl CertsCommand {
 impl StatusArgs {
     async fn run(&self) -> Result<Exit, CliError> {
         let cluster = self.cluster.open()?;
-        let survey = survey(&cluster.fleet, &cluster.loaded.spec, None).await;
-        let status = CertificatesStatus::of(&cluster.loaded.spec, &survey.observed, now_ms());
+        let spec = &cluster.loaded.spec;
+        let (survey, served) = tokio::join!(survey(&cluster.fleet, spec, None), cluster.served());
+        let mut status = CertificatesStatus::of(spec, &survey.observed, now_ms());
+        for (node, served) in served {
+            status.add_served(&node, served, now_ms());
+        }
         if self.cluster.output == Output::Json {
             ui::print(&ui::json::line(&status));
         } else {

@@ -3,6 +3,7 @@
 use tokio::time::Instant;
 
 use super::{CliError, ClusterArgs, Exit};
+use crate::plan::Plan;
 use crate::procedure::Procedure;
 use crate::session::{Notice, Session};
 use crate::ui::plan_text::{self, Detail};
@@ -32,14 +33,26 @@ pub(super) async fn show(
     detail: Detail,
 ) -> Result<Exit, CliError> {
     let plan = session.assess(procedure).await?.plan;
+    print_plan(args, session, procedure, &plan, defaults, detail);
+    Ok(Exit::Success)
+}
+
+/// Prints a plan in the selected format.
+pub(super) fn print_plan(
+    args: &ClusterArgs,
+    session: &Session,
+    procedure: &Procedure,
+    plan: &Plan,
+    defaults: &[(String, String)],
+    detail: Detail,
+) {
     if args.output == Output::Json {
-        ui::print(&ui::json::plan(&plan, defaults));
+        ui::print(&ui::json::plan(plan, defaults));
     } else {
         let spec = &session.loaded.spec;
-        ui::print(&plan_text::text(spec, &procedure.title(&spec.name), &plan, detail));
+        ui::print(&plan_text::text(spec, &procedure.title(&spec.name), plan, detail));
         ui::print(&plan_text::defaults(defaults));
     }
-    Ok(Exit::Success)
 }
 
 /// Runs a procedure, and shows it in the selected format.

@@ -114,7 +114,7 @@ mod tests {
     #[test]
     fn command_names_the_remaining_nodes() {
         let nodes = ["cp-1", "worker-1"].map(|name| NodeName::try_from(name).unwrap());
-        let evictions = Evictions { force: true, disable_eviction: false };
+        let evictions = Evictions { force: true, ..Evictions::DEFAULT };
         let expected = "quorate node maintain worker-1 --until-uncordoned --force";
         assert_eq!(command(&nodes[1..], evictions), expected);
     }

@@ -1,16 +1,22 @@
 //! `quorate upgrade`: upgrades Kubernetes on a running cluster.
 
-use quorate_proto::{NodeName, Version};
+use std::collections::{BTreeSet, HashMap};
+
+use quorate_proto::{NodeName, StepId, Version};
 use tokio::time::Instant;
 
 use super::args::EvictionArgs;
-use super::procedure::{carry_out, show};
+use super::procedure::{carry_out, print_plan};
 use super::{CliError, ClusterArgs, Exit, warn};
 use crate::driver::survey;
-use crate::procedure::{Procedure, Upgrade};
+use crate::procedure::{Procedure, Upgrade, UpgradedNodes};
+use crate::run::RunState;
 use crate::session::Session;
 use crate::spec::{NodeSpec, Role};
-use crate::ui::plan_text::Detail;
+use crate::ui::plan_text::{self, Detail};
+use crate::ui::{self, Output};
+
+const COMMAND: &str = "quorate upgrade";
 
 /// Upgrade Kubernetes on a running cluster to the version in the specification
 ///
@@ -28,6 +34,9 @@ pub(super) struct UpgradeArgs {
     /// Replace the components of this node only, to check it before the other nodes
     #[arg(long, value_name = "NODE")]
     canary: Option<NodeName>,
+    /// Stop after this node, to check it and those before it
+    #[arg(long, value_name = "NODE", conflicts_with_all = ["canary", "via"])]
+    pause_after: Option<NodeName>,
     /// Upgrade to this version first, since Kubernetes skips no minor version
     ///
     /// Repeat the option for several versions. With `{minor}` in the URLs of spec.packages, each of
@@ -39,6 +48,9 @@ pub(super) struct UpgradeArgs {
     allow_removed_apis: bool,
     #[command(flatten)]
     evictions: EvictionArgs,
+    /// Continue with the other nodes if the pods of one are left after --drain-timeout
+    #[arg(long, conflicts_with_all = ["canary", "delete_after_timeout"])]
+    skip_after_timeout: bool,
     #[command(flatten)]
     cluster: ClusterArgs,
     /// Print the duration of each step at the end
@@ -51,10 +63,10 @@ impl UpgradeArgs {
     pub(super) async fn run(&self) -> Result<Exit, CliError> {
         let session = self.cluster.open()?;
         warn(&session.loaded);
-        if let Some(canary) = &self.canary
-            && !session.loaded.spec.node(canary).is_some_and(is_upgraded)
+        if let Some(node) = self.canary.as_ref().or(self.pause_after.as_ref())
+            && !session.loaded.spec.node(node).is_some_and(is_upgraded)
         {
-            let message = format!("the specification has no node of Kubernetes or etcd {canary}");
+            let message = format!("the specification has no node of Kubernetes or etcd {node}");
             return Err(
                 CliError::message(Exit::Usage, message).hint("`quorate status` lists the nodes")
             );
@@ -99,21 +111,62 @@ impl UpgradeArgs {
         self.via.iter().filter(is_pending).copied().collect()
     }
 
-    async fn upgrade(&self, session: Session, last: Version) -> Result<Exit, CliError> {
-        let began = Instant::now();
-        let procedure = Procedure::Upgrade(Upgrade {
+    async fn upgrade(&self, mut session: Session, last: Version) -> Result<Exit, CliError> {
+        let canary = self.canary.clone().map(UpgradedNodes::Canary);
+        let until = self.pause_after.clone().map(UpgradedNodes::Until);
+        let mut upgrade = Upgrade {
             via: self.via.clone(),
             evictions: self.evictions.into(),
-            canary: self.canary.clone(),
+            nodes: canary.or(until).unwrap_or(UpgradedNodes::All),
+            skipped: self.skip_after_timeout.then(BTreeSet::new),
             apis: (!self.allow_removed_apis).then_some(last),
             ..Upgrade::of(&session.loaded.spec)
-        });
+        };
         if self.dry_run {
-            let defaults = &session.loaded.defaults;
-            return show(&self.cluster, &session, &procedure, defaults, Detail::Grouped).await;
+            return self.show(&session, &Procedure::Upgrade(upgrade)).await;
         }
-        carry_out(&self.cluster, session, procedure, began, self.timings).await
+        let loaded = session.loaded.clone();
+        let exit = loop {
+            let procedure = Procedure::Upgrade(upgrade.clone());
+            let exit =
+                carry_out(&self.cluster, session, procedure, Instant::now(), self.timings).await?;
+            session = Session::open(loaded.clone(), self.cluster.paths())?;
+            if exit != Exit::Failed || !upgrade.skip(&failed_steps(&session)?) {
+                break exit;
+            }
+        };
+        let skipped = Vec::from_iter(upgrade.skipped.iter().flatten().map(NodeName::as_str));
+        if exit != Exit::Success || skipped.is_empty() {
+            return Ok(exit);
+        }
+        let message = format!("the pods of {} did not move in time", skipped.join(", "));
+        Err(CliError::message(Exit::Failed, message).hint(
+            "`quorate upgrade --dry-run` names the PodDisruptionBudgets: change them, then run the \
+             same command again",
+        ))
     }
+
+    /// Shows the plan, how long its restarts took before, and what etcd tolerates meanwhile.
+    async fn show(&self, session: &Session, procedure: &Procedure) -> Result<Exit, CliError> {
+        let assessed = session.assess(procedure).await?;
+        if self.cluster.output != Output::Json {
+            let runs = session.recent_runs(COMMAND)?;
+            // Newer runs overwrite older ones.
+            let ended = runs.into_iter().rev().flat_map(|run| run.state.ended);
+            let took_ms: HashMap<StepId, u64> = ended.map(|it| (it.step, it.took_ms)).collect();
+            ui::print(&plan_text::outlook(&assessed.plan, &assessed.observed, &took_ms));
+        }
+        let defaults = &session.loaded.defaults;
+        print_plan(&self.cluster, session, procedure, &assessed.plan, defaults, Detail::Grouped);
+        Ok(Exit::Success)
+    }
+}
+
+/// Returns the steps that failed in the upgrade that has just ended.
+fn failed_steps(session: &Session) -> Result<Vec<StepId>, CliError> {
+    let newest = session.recent_runs(COMMAND)?.into_iter().next();
+    let RunState { failed, .. } = newest.map(|run| run.state).unwrap_or_default();
+    Ok(failed.into_iter().map(|failed| failed.step).collect())
 }
 
 fn is_upgraded(node: &NodeSpec) -> bool {

@@ -13,7 +13,8 @@ use async_trait::async_trait;
 use quorate_proto::wire::node::node_client::NodeClient;
 use quorate_proto::wire::{Command, MESSAGE_BYTES, OperationRequest, Statement, WireError, node};
 use quorate_proto::{
-    ClusterSettings, Event, Facts, Finding, Goal, NodeName, Refusal, Secret, Term, in_one_line,
+    ClusterSettings, Event, Facts, Finding, Goal, NodeName, Refusal, Secret, ServedCertificate,
+    Term, in_one_line,
 };
 use quorate_trust::{Contact, Credentials, SiteId, TrustError, explain};
 use tokio::sync::mpsc::{Sender, UnboundedSender};
@@ -141,6 +142,12 @@ impl Fleet for GrpcFleet {
     async fn settings(&self, node: &NodeName) -> Result<ClusterSettings, FleetError> {
         let mut client = self.client(node)?;
         let reply = within(node, CHECK, client.settings(node::SettingsRequest {})).await?;
+        reply.try_into().map_err(|error| wire(node, &error))
+    }
+
+    async fn served(&self, node: &NodeName) -> Result<Vec<ServedCertificate>, FleetError> {
+        let mut client = self.client(node)?;
+        let reply = within(node, DESCRIBE, client.served(node::ServedRequest {})).await?;
         reply.try_into().map_err(|error| wire(node, &error))
     }
 

@@ -12,7 +12,8 @@ pub use grpc::GrpcFleet;
 pub use known::KnownKeys;
 use quorate_proto::wire::OperationRequest;
 use quorate_proto::{
-    ClusterSettings, Event, Facts, Finding, Goal, GoalId, NodeName, OperationId, Secret, Term,
+    ClusterSettings, Event, Facts, Finding, Goal, GoalId, NodeName, OperationId, Secret,
+    ServedCertificate, Term,
 };
 use tokio::sync::mpsc::{Sender, UnboundedSender};
 pub use trust::{NodeTrust, Pushed, Statuses, TrustCalls};
@@ -37,6 +38,11 @@ pub trait Fleet: Send + Sync {
     /// Returns the settings with which kubeadm manages the cluster, from a control plane.
     async fn settings(&self, node: &NodeName) -> Result<ClusterSettings, FleetError> {
         let why = "it does not return the settings of the cluster".to_owned();
+        Err(FleetError::Refused { node: node.clone(), why })
+    }
+    /// Returns the certificates with which the servers of a node answer.
+    async fn served(&self, node: &NodeName) -> Result<Vec<ServedCertificate>, FleetError> {
+        let why = "it does not return served certificates".to_owned();
         Err(FleetError::Refused { node: node.clone(), why })
     }
     /// Sends the lines of the audit log of a node, oldest first.

@@ -9,7 +9,7 @@ use quorate_proto::goal::{
 use quorate_proto::{Goal, NodeName, StepId};
 
 use super::cluster_state::ClusterState;
-use super::{ConcurrencyGroup, DesiredSteps, Step};
+use super::{ConcurrencyGroup, DesiredSteps, Scope, Step};
 use crate::spec::{self, ClusterSpec, NodeSpec, Role};
 
 /// Collects steps, each behind those that it depends on.
@@ -93,7 +93,7 @@ impl StepsBuilder {
 
     pub(crate) fn finish(self) -> DesiredSteps {
         let Self { steps, max_unavailable, zones, .. } = self;
-        DesiredSteps { steps, max_unavailable, zones, canary: None }
+        DesiredSteps { steps, max_unavailable, zones, scope: Scope::default() }
     }
 }
 

@@ -7,7 +7,6 @@
 mod blocked;
 mod builder;
 mod ca_rotation;
-mod canary;
 mod cluster_state;
 mod encryption;
 mod immutable;
@@ -17,6 +16,7 @@ mod pending;
 mod quorum;
 mod result;
 mod rolling;
+mod scope;
 mod slots;
 mod versions;
 
@@ -36,6 +36,7 @@ use quorate_proto::goal::{ClusterGoal, DrainPurpose, EtcdGoal, Lifetime, Materia
 use quorate_proto::{EtcdFacts, Facts, Finding, Goal, NodeFacts, NodeName, StepId};
 pub use quorum::{Change, Count, Refusal, project};
 pub use result::{BlockedStep, PendingStep, Plan, SlotHolder, TakenSlot, Tolerance, Warning};
+pub use scope::Scope;
 use serde::{Deserialize, Serialize};
 pub(crate) use versions::{check as check_versions, check_etcd, older_kubelets};
 
@@ -76,7 +77,8 @@ impl Step {
         Some(&removal.node)
     }
 
-    fn drained_node(&self) -> Option<&NodeName> {
+    /// Returns the node whose pods it moves.
+    pub fn drained_node(&self) -> Option<&NodeName> {
         let Goal::Cluster(ClusterGoal::NodeDrained(drain)) = &self.goal else { return None };
         Some(&drain.node)
     }
@@ -261,9 +263,8 @@ pub struct DesiredSteps {
     /// The zones of workers. Those of different zones are not interrupted simultaneously.
     #[serde(default)]
     pub zones: BTreeMap<NodeName, String>,
-    /// The only node that may be interrupted; `None` for all.
     #[serde(default)]
-    pub canary: Option<NodeName>,
+    pub scope: Scope,
 }
 
 impl DesiredSteps {

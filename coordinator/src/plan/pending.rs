@@ -9,7 +9,9 @@ use super::membership::{self, MembershipPlan};
 use super::quorum::Count;
 use super::result::{BlockedStep, PendingStep, Plan, TakenSlot, Tolerance, Warning};
 use super::slots::{full_groups, taken_slots};
-use super::{Blocked, ConcurrencyGroup, DesiredSteps, Findings, Observed, Step, canary, rolling};
+use super::{
+    Blocked, ConcurrencyGroup, DesiredSteps, Findings, Observed, Scope, Step, rolling, scope,
+};
 
 /// Plans the pending steps.
 ///
@@ -23,12 +25,11 @@ pub fn pending(
     check_refusals(desired, findings)?;
     check_clients(desired, findings)?;
     let restricted;
-    let findings = match &desired.canary {
-        Some(canary) => {
-            restricted = canary::restrict(desired, findings, observed, canary)?;
-            &restricted
-        }
-        None => findings,
+    let findings = if desired.scope == Scope::default() {
+        findings
+    } else {
+        restricted = scope::restrict(desired, findings, observed)?;
+        &restricted
     };
     let under_way = under_way(observed);
     let before = edges(desired);

@@ -60,7 +60,7 @@ impl Changes {
 impl BringUp {
     /// Returns the steps of a command without options for evictions.
     pub(super) const fn with(changes: Changes) -> Self {
-        Self { changes, evictions: Evictions { force: false, disable_eviction: false } }
+        Self { changes, evictions: Evictions::DEFAULT }
     }
 }
 

@@ -37,7 +37,7 @@ pub use renewal::Renewal;
 pub use replace::Replacement;
 pub use restore::{AbortRestore, From as RestoreFrom, Restoration};
 pub use title::Title;
-pub use upgrade::Upgrade;
+pub use upgrade::{Upgrade, UpgradedNodes};
 
 use self::bring_up::{BringUp, Changes};
 use self::endpoint_change::EndpointChange;

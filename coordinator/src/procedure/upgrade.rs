@@ -4,12 +4,14 @@
 //! replace outdated ones node by node, control planes first. Before another minor version, API
 //! servers report the clients that it would break.
 
-use quorate_proto::goal::{ClusterGoal, Evictions};
-use quorate_proto::{Facts, Goal, NodeName, Role, Version};
+use std::collections::BTreeSet;
+
+use quorate_proto::goal::{ClusterGoal, Evictions, Kind};
+use quorate_proto::{Facts, Goal, GoalId, NodeName, Role, StepId, Version};
 
 use super::bring_up::{BringUp, Changes};
 use super::{Steps, Title};
-use crate::plan::{Blocked, ClusterState, DesiredSteps, Observed, Step};
+use crate::plan::{Blocked, ClusterState, DesiredSteps, Observed, Scope, Step};
 use crate::spec::{self, ClusterSpec};
 
 /// An upgrade to a version.
@@ -21,11 +23,23 @@ pub struct Upgrade {
     /// The versions to which the same command upgrades first.
     pub via: Vec<Version>,
     pub evictions: Evictions,
-    /// The only node whose components are replaced; `None` for all.
-    pub canary: Option<NodeName>,
+    pub nodes: UpgradedNodes,
+    /// The nodes whose pods did not move; `None` if such a node stops the upgrade.
+    pub skipped: Option<BTreeSet<NodeName>>,
     /// The last version of the command: no client may use an API that it does not have. `None` if
     /// the APIs may be used nevertheless.
     pub apis: Option<Version>,
+}
+
+/// The nodes whose components are replaced.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum UpgradedNodes {
+    All,
+    /// Only this one.
+    Canary(NodeName),
+    /// This one and those before it: an external etcd, control planes, then workers, each in the
+    /// order of the specification.
+    Until(NodeName),
 }
 
 impl Upgrade {
@@ -36,15 +50,44 @@ impl Upgrade {
             etcd: spec.external_etcd.as_ref().map(|release| release.version),
             via: Vec::new(),
             evictions: Evictions::default(),
-            canary: None,
+            nodes: UpgradedNodes::All,
+            skipped: None,
             apis: Some(spec.version),
+        }
+    }
+
+    /// Skips the nodes whose drain has failed, if that is permitted and no other step has. Returns
+    /// whether another run can get further.
+    pub fn skip(&mut self, failed: &[StepId]) -> bool {
+        let drained = |step: &StepId| {
+            let GoalId::Known { kind: Kind::NodeDrained, name } = &step.goal else { return None };
+            name.as_deref()?.parse().ok()
+        };
+        let nodes: Option<BTreeSet<NodeName>> = failed.iter().map(drained).collect();
+        let Some((nodes, skipped)) = nodes.zip(self.skipped.as_mut()) else { return false };
+        let is_further = !nodes.is_subset(skipped);
+        skipped.extend(nodes);
+        is_further
+    }
+
+    fn scope(&self, spec: &ClusterSpec) -> Scope {
+        let skipped = self.skipped.clone().unwrap_or_default();
+        match &self.nodes {
+            UpgradedNodes::All => Scope { skipped, ..Scope::default() },
+            UpgradedNodes::Canary(node) => Scope::canary(node.clone()),
+            UpgradedNodes::Until(last) => {
+                let roles = [spec::Role::Etcd, spec::Role::ControlPlane, spec::Role::Worker];
+                let nodes = roles.into_iter().flat_map(|role| spec.with_role(role));
+                let before = nodes.map(|node| node.name.clone()).take_while(|node| node != last);
+                Scope { last: Some(last.clone()), before: before.collect(), skipped }
+            }
         }
     }
 }
 
 impl Steps for Upgrade {
     fn title(&self, cluster: &str) -> Title {
-        let Self { to, etcd, via, evictions, canary, apis } = self;
+        let Self { to, etcd, via, evictions, nodes, skipped, apis } = self;
         let etcd = etcd.map(|version| format!(" with etcd {version}")).unwrap_or_default();
         let to = format!("{to}{etcd}");
         let via: String = via.iter().map(|version| format!(" --via {version}")).collect();
@@ -55,19 +98,33 @@ impl Steps for Upgrade {
             idle: format!("cluster {cluster} runs Kubernetes {to} already"),
             ..Title::default()
         };
-        if let Some(node) = canary {
-            title = Title {
-                command: format!("quorate upgrade --canary {node}"),
-                subject: Some(node.clone()),
-                purpose: Some(format!("to upgrade {node} to {to}")),
-                done: format!("node {node} of cluster {cluster} upgraded to {to}"),
-                idle: format!("node {node} of cluster {cluster} already upgraded to {to}"),
-                next: Some("check it, then run `quorate upgrade` for the other nodes".to_owned()),
-                ..title
-            };
+        let partial = |node: &NodeName, nodes: String, option: &str| Title {
+            command: format!("{} {option} {node}", title.command),
+            subject: Some(node.clone()),
+            purpose: Some(format!("to upgrade {nodes} to {to}")),
+            done: format!("{nodes} of cluster {cluster} upgraded to {to}"),
+            idle: format!("{nodes} of cluster {cluster} already upgraded to {to}"),
+            next: Some("check it, then run `quorate upgrade` for the other nodes".to_owned()),
+            ..Title::default()
+        };
+        title = match nodes {
+            UpgradedNodes::All => title,
+            UpgradedNodes::Canary(node) => partial(node, format!("node {node}"), "--canary"),
+            UpgradedNodes::Until(node) => {
+                partial(node, format!("nodes up to {node}"), "--pause-after")
+            }
+        };
+        if let Some(skipped) = skipped.as_ref().filter(|skipped| !skipped.is_empty()) {
+            let nodes = Vec::from_iter(skipped.iter().map(NodeName::as_str)).join(", ");
+            title.done = format!("{}, except for the kubelet of {nodes}", title.done);
+            title.idle.clone_from(&title.done);
         }
-        let allowed = if apis.is_none() { " --allow-removed-apis" } else { "" };
-        Title { command: evictions.added_to(&title.command) + allowed, ..title }
+        let options = [
+            (skipped.is_some(), " --skip-after-timeout"),
+            (apis.is_none(), " --allow-removed-apis"),
+        ];
+        let options: String = options.iter().filter(|it| it.0).map(|it| it.1).collect();
+        Title { command: evictions.added_to(&title.command) + &options, ..title }
     }
 
     fn least_role(&self) -> Role {
@@ -81,7 +138,7 @@ impl Steps for Upgrade {
         if let Some(apis) = self.apis {
             all.steps.extend(check_clients(spec, observed, apis));
         }
-        Ok(DesiredSteps { canary: self.canary.clone(), ..all })
+        Ok(DesiredSteps { scope: self.scope(spec), ..all })
     }
 }
 

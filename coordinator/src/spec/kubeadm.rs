@@ -6,6 +6,7 @@ use quorate_proto::goal::{Containerd, REGISTRY};
 use serde_json::{Map, Value};
 
 use super::file::{self, ExtraArgs, Kubeadm};
+use super::removed;
 use super::report::Report;
 use super::version::is_dns_name;
 
@@ -78,8 +79,10 @@ const KUBEADM_GATES: [&str; 6] = [
     "WaitForAllControlPlaneComponents",
 ];
 
+const REMOVED: &str = "remove it: the component does not start with it";
+
 /// Checks the settings that override the defaults of kubeadm.
-pub(super) fn kubeadm(file: &Kubeadm, report: &mut Report) {
+pub(super) fn kubeadm(file: &Kubeadm, version: Option<Version>, report: &mut Report) {
     const KUBELET_PATH: &str = "spec.kubeadm.kubeletConfiguration";
     const PROXY_PATH: &str = "spec.kubeadm.kubeProxyConfiguration";
     fields(KUBELET_PATH, &file.kubelet_configuration, &KUBELET, report);
@@ -89,7 +92,7 @@ pub(super) fn kubeadm(file: &Kubeadm, report: &mut Report) {
     {
         let gates = map.get("featureGates").and_then(Value::as_object);
         for gate in gates.into_iter().flatten().map(|(gate, _)| gate) {
-            feature_gate(&format!("{path}.featureGates.{gate}"), gate, report);
+            feature_gate(&format!("{path}.featureGates.{gate}"), gate, version, report);
         }
     }
     for (index, san) in file.cert_sans.iter().enumerate() {
@@ -103,7 +106,7 @@ pub(super) fn kubeadm(file: &Kubeadm, report: &mut Report) {
     if file.image_repository.is_none() {
         report.default("spec.kubeadm.imageRepository", REGISTRY);
     }
-    extra_args(&file.extra_args, report);
+    extra_args(&file.extra_args, version, report);
 }
 
 /// Returns the number of the key for Secrets.
@@ -174,7 +177,7 @@ fn fields(path: &str, map: &Map<String, Value>, owned: &[Owned], report: &mut Re
     }
 }
 
-fn extra_args(file: &ExtraArgs, report: &mut Report) {
+fn extra_args(file: &ExtraArgs, version: Option<Version>, report: &mut Report) {
     let components: [(&str, _, &[Owned]); 5] = [
         ("apiServer", &file.api_server, &API_SERVER),
         ("controllerManager", &file.controller_manager, &CONTROLLER_MANAGER),
@@ -192,15 +195,23 @@ fn extra_args(file: &ExtraArgs, report: &mut Report) {
             if let Some((_, hint)) = owned.iter().find(|(name, _)| name == argument) {
                 report.error(&path, format!("{argument} cannot be set here"), *hint);
             }
+            if component == "kubelet"
+                && let Some(why) = removed::kubelet_arg(argument, version)
+            {
+                report.error(&path, why, REMOVED);
+            }
             if argument == "feature-gates" {
                 let gates = value.split(',').filter_map(|gate| gate.split('=').next());
-                gates.for_each(|gate| feature_gate(&path, gate.trim(), report));
+                gates.for_each(|gate| feature_gate(&path, gate.trim(), version, report));
             }
         }
     }
 }
 
-fn feature_gate(path: &str, gate: &str, report: &mut Report) {
+fn feature_gate(path: &str, gate: &str, version: Option<Version>, report: &mut Report) {
+    if let Some(why) = removed::gate(gate, version) {
+        report.error(path, why, REMOVED);
+    }
     if KUBEADM_GATES.contains(&gate) {
         let message = format!("{gate} is a feature gate of kubeadm, not of a component");
         report.error(path, message, "remove it: kubeadm runs with its default feature gates");

@@ -22,6 +22,7 @@ mod packages;
 mod plugin;
 mod problem;
 mod ranges;
+mod removed;
 mod report;
 mod schema;
 mod shape;
@@ -125,7 +126,7 @@ fn cluster(file: &file::File, folder: &Path, report: &mut Report) -> Option<Clus
         let plugin = plugin.and_then(|plugin| plugin::plugin(plugin, &around, report));
         Some((subnets?, plugin?))
     });
-    kubeadm::kubeadm(&file.kubeadm, report);
+    kubeadm::kubeadm(&file.kubeadm, version, report);
     let files = api_server_files::files(&file.kubeadm, folder, report);
     let encryption = kubeadm::encryption(file, report);
     let containerd = kubeadm::containerd(&file.containerd, &file.kubeadm, version, report);

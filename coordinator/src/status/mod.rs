@@ -16,7 +16,7 @@ mod virtual_ip;
 use std::collections::BTreeSet;
 
 pub use backups::BackupStatus;
-pub use certificates::{CertificateStatus, CertificatesStatus};
+pub use certificates::{AGENT, CertificateStatus, CertificatesStatus, ServedStatus};
 pub use etcd::{EtcdStatus, MemberState, MemberStatus};
 pub use next::recovery;
 pub use node::{NodeStatus, OperationStatus, Stage, StartedBy};

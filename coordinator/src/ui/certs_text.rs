@@ -1,8 +1,8 @@
 //! The output of `quorate certs status`.
 
-use super::{plural, table, utc};
+use super::{plural, table, utc_s};
 use crate::spec::first_few;
-use crate::status::{CertificateStatus, CertificatesStatus};
+use crate::status::{AGENT, CertificateStatus, CertificatesStatus, ServedStatus};
 
 /// `quorate apply` renews a certificate 120 days before it expires, so one with less is overdue.
 const WARNING_DAYS: i64 = 90;
@@ -13,12 +13,21 @@ const AUTHORITY_WARNING_DAYS: i64 = 365;
 /// It waits until quorate approves the request.
 const SERVING_WARNING_DAYS: i64 = 36;
 
+/// The last third of the lifetime of an agent's certificate.
+const AGENT_WARNING_DAYS: i64 = 30;
+
 /// Returns one line per certificate, then what needs attention.
 pub fn text(status: &CertificatesStatus) -> String {
     let head = ["NODE", "CERTIFICATE", "EXPIRES (UTC)", "DAYS LEFT"].map(str::to_owned);
     let rows = status.certificates.iter().map(|held| {
-        let expires = utc(u64::try_from(held.expires_s).unwrap_or_default().saturating_mul(1000));
-        [held.node.to_string(), held.path.clone(), expires, held.days_left.to_string()]
+        let CertificateStatus { node, path, expires_s, days_left } = held;
+        (node, path.clone(), expires_s, days_left)
+    });
+    let served = status.served.iter().map(|ServedStatus { node, server, expires_s, days_left }| {
+        (node, format!("served by {server}"), expires_s, days_left)
+    });
+    let rows = rows.chain(served).map(|(node, certificate, expires_s, days_left)| {
+        [node.to_string(), certificate, utc_s(*expires_s), days_left.to_string()]
     });
     let rows: Vec<[String; 4]> = std::iter::once(head).chain(rows).collect();
     let late = status.certificates.iter().filter(|held| {
@@ -33,7 +42,16 @@ pub fn text(status: &CertificatesStatus) -> String {
     let unreachable: Vec<String> = status.unreachable.iter().map(ToString::to_string).collect();
     let unreachable = (!unreachable.is_empty())
         .then(|| format!("\nwithout unreachable nodes: {}\n", first_few(&unreachable, 4)));
-    let notes = status.certificates.iter().filter_map(warning).chain(late).chain(unreachable);
+    let agents = status.served.iter().filter(|it| it.server == AGENT);
+    let agents = agents.filter(|it| it.days_left < AGENT_WARNING_DAYS).count();
+    let agents = (agents > 0).then(|| {
+        format!(
+            "\nwarning: {} with less than {AGENT_WARNING_DAYS} days left\nhint: run `quorate trust renew`\n",
+            plural(agents, "agent")
+        )
+    });
+    let notes = status.certificates.iter().filter_map(warning);
+    let notes = notes.chain(late).chain(agents).chain(unreachable);
     table(&rows, 3..4) + &notes.collect::<String>()
 }
 
@@ -84,11 +102,18 @@ mod tests {
         }
     }
 
+    fn served(server: &str, days_left: i64) -> ServedStatus {
+        let CertificateStatus { node, expires_s, .. } = held("cp-1", "", days_left);
+        ServedStatus { node, server: server.to_owned(), expires_s, days_left }
+    }
+
     #[test]
     fn certificates_without_problems_are_a_table() {
         let certificates =
             vec![held("cp-1", "pki/apiserver.crt", 364), held("cp-1", "pki/ca.crt", 3_000)];
-        assert_snapshot!(text(&CertificatesStatus { certificates, unreachable: Vec::new() }));
+        let served = vec![served("kube-apiserver", 364), served(AGENT, 80)];
+        let status = CertificatesStatus { certificates, served, unreachable: Vec::new() };
+        assert_snapshot!(text(&status));
     }
 
     #[test]
@@ -107,6 +132,7 @@ mod tests {
             },
         ];
         let unreachable = vec!["cp-3".try_into().unwrap()];
-        assert_snapshot!(text(&CertificatesStatus { certificates, unreachable }));
+        let served = vec![served(AGENT, 29)];
+        assert_snapshot!(text(&CertificatesStatus { certificates, served, unreachable }));
     }
 }

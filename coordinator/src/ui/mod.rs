@@ -137,3 +137,8 @@ fn utc(ms: u64) -> String {
     let moment = i64::try_from(ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
     moment.map_or_else(|| "?".to_owned(), |at| at.strftime("%Y-%m-%d %H:%M:%S").to_string())
 }
+
+/// Formats seconds since 1970 as UTC.
+fn utc_s(seconds: i64) -> String {
+    utc(u64::try_from(seconds).unwrap_or_default().saturating_mul(1000))
+}

@@ -3,15 +3,15 @@
 
 mod grouped;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use quorate_proto::{Drift, Finding};
+use quorate_proto::{Drift, Finding, NodeName, StepId};
 
 pub use self::grouped::commands;
-use super::{blocked, indented, plural};
-use crate::plan::{Count, PendingStep, Plan, Tolerance, Warning};
+use super::{blocked, duration, indented, plural};
+use crate::plan::{Count, Observed, PendingStep, Plan, Tolerance, Warning};
 use crate::procedure::Title;
-use crate::spec::{ClusterSpec, NodeSpec};
+use crate::spec::{ClusterSpec, NodeSpec, first_few};
 
 /// The level of detail.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,6 +67,34 @@ fn around(plan: &Plan) -> String {
     blocked_and_warnings(plan) + &plan.tolerance.as_ref().map(etcd).unwrap_or_default()
 }
 
+/// Returns what etcd tolerates before and during the restarts of a plan, and how long those of each
+/// node took when the same steps last ran.
+pub fn outlook(plan: &Plan, observed: &Observed, took_ms: &HashMap<StepId, u64>) -> String {
+    let Some((_, facts)) = observed.etcd().filter(|_| !plan.steps.is_empty()) else {
+        return String::new();
+    };
+    let now = Count::of(facts);
+    let during = Count { unhealthy: now.unhealthy + 1, ..now };
+    let during = if now.tolerance() == 0 {
+        "it has no quorum".to_owned()
+    } else {
+        plural(during.tolerance(), "failure")
+    };
+    let mut by_node: BTreeMap<&NodeName, u64> = BTreeMap::new();
+    for PendingStep { step, .. } in &plan.steps {
+        let own = step.restarts.as_ref().map(|_| &step.id.node);
+        if let Some((node, ms)) = step.drained_node().or(own).zip(took_ms.get(&step.id)) {
+            *by_node.entry(node).or_default() += ms;
+        }
+    }
+    let took = by_node.iter().map(|(node, ms)| format!("{node} {}", duration(*ms)));
+    let took = match &took.collect::<Vec<_>>()[..] {
+        [] => String::new(),
+        took => format!("the same restarts took at the last upgrade: {}\n", first_few(took, 12)),
+    };
+    format!("etcd: {}; while a member restarts, {during}\n{took}\n", tolerating(&now))
+}
+
 /// Returns the defaults of fields that are not set.
 pub fn defaults(defaults: &[(String, String)]) -> String {
     if defaults.is_empty() {
@@ -112,10 +140,11 @@ fn blocked_and_warnings(plan: &Plan) -> String {
     if text.is_empty() { text } else { format!("\nblocked steps and warnings:\n{text}") }
 }
 
-fn etcd(tolerance: &Tolerance) -> String {
-    let side = |count: &Count| {
-        let voters = plural(count.voters, "voter");
-        format!("{voters}, tolerating {}", plural(count.tolerance(), "failure"))
-    };
-    format!("\netcd: {}; after this plan {}\n", side(&tolerance.before), side(&tolerance.after))
+fn etcd(Tolerance { before, after }: &Tolerance) -> String {
+    format!("\netcd: {}; after this plan {}\n", tolerating(before), tolerating(after))
+}
+
+fn tolerating(count: &Count) -> String {
+    let voters = plural(count.voters, "voter");
+    format!("{voters}, tolerating {}", plural(count.tolerance(), "failure"))
 }

@@ -127,25 +127,48 @@ pub enum DrainPurpose {
 }
 
 /// How a drain treats pods that cannot be evicted, as the options of `kubectl drain` do.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Evictions {
     /// Whether to delete pods without a controller, which nothing creates again.
     pub force: bool,
     /// Whether to ignore PodDisruptionBudgets.
     pub disable_eviction: bool,
+    /// How many seconds a drain waits for pods.
+    pub timeout_s: u64,
+    /// Whether the pods that are left then are deleted. Otherwise the drain fails.
+    pub delete_after_timeout: bool,
 }
 
 impl Evictions {
-    /// Returns the options of `kubectl drain`, and of quorate's commands that drain.
+    /// The timeout is for pods that end slowly, and for PodDisruptionBudgets that allow one pod
+    /// after the other.
+    pub const DEFAULT: Self = Self {
+        force: false,
+        disable_eviction: false,
+        timeout_s: 1_800,
+        delete_after_timeout: false,
+    };
+
+    /// Returns the options that `kubectl drain` and the commands of quorate have in common.
     pub fn options<'a>(self) -> impl Iterator<Item = &'a str> {
         let force = self.force.then_some("--force");
         force.into_iter().chain(self.disable_eviction.then_some("--disable-eviction"))
     }
 
-    /// Returns a command with these options.
+    /// Returns a command of quorate with all options.
     pub fn added_to(self, command: &str) -> String {
-        [command].into_iter().chain(self.options()).collect::<Vec<_>>().join(" ")
+        let timeout = format!("--drain-timeout {}s", self.timeout_s);
+        let mut words: Vec<&str> = [command].into_iter().chain(self.options()).collect();
+        words.extend((self.timeout_s != Self::DEFAULT.timeout_s).then_some(&*timeout));
+        words.extend(self.delete_after_timeout.then_some("--delete-after-timeout"));
+        words.join(" ")
+    }
+}
+
+impl Default for Evictions {
+    fn default() -> Self {
+        Self::DEFAULT
     }
 }
 

@@ -66,5 +66,8 @@ pub(crate) fn days_left(cluster: &Cluster) -> i64 {
         certificates.filter(|held| held["path"].as_str().unwrap().contains("/kubernetes/"));
     let days: Vec<i64> = of_kubeadm.map(|held| held["days_left"].as_i64().unwrap()).collect();
     assert!(days.len() > 30, "{days:?}");
+    let served = status.get("served").and_then(Value::as_array).unwrap().iter();
+    let served = served.filter(|it| it["node"] == "cp-1").map(|it| it["server"].as_str().unwrap());
+    assert_eq!(Vec::from_iter(served), ["kube-apiserver", "etcd", "kubelet", "quorate-agent"]);
     days.into_iter().min().unwrap()
 }

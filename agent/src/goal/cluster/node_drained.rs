@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_proto::goal::{Drain, DrainPurpose};
+use quorate_proto::goal::{Drain, DrainPurpose, Evictions};
 use quorate_proto::{ActivityKind, Drift, Finding};
 use serde_json::Value;
 
@@ -11,10 +11,8 @@ use super::node_scheduling::{annotation, is_cordoned, maintained, set, unknown_n
 use super::{kubectl, read};
 use crate::facts::{FOR_CHANGE, FOR_MAINTENANCE};
 use crate::goal::{Work, wait};
-use crate::host::{Host, Result};
+use crate::host::{Host, HostError, Result};
 
-/// For pods that end slowly, and PodDisruptionBudgets that allow one pod after the other.
-const EVICTION: Duration = Duration::from_secs(1_800);
 /// How much longer kubectl may run.
 const MARGIN: Duration = Duration::from_secs(60);
 /// Most drains end earlier.
@@ -58,15 +56,40 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, drain: &Drain) -> Re
     if !is_cordoned(&object) || *purpose != DrainPurpose::Change {
         set(host, work, node, true, value(drain, &object)).await?;
     }
+    match move_pods(host, work, drain, *evictions).await {
+        Err(HostError::Failed { output, .. })
+            if evictions.delete_after_timeout && has_timed_out(&output) =>
+        {
+            let deletion = Evictions { force: evictions.force, ..Evictions::DEFAULT };
+            move_pods(host, work, drain, Evictions { disable_eviction: true, ..deletion }).await
+        }
+        moved => moved,
+    }
+}
+
+/// Runs `kubectl drain`.
+async fn move_pods(
+    host: &dyn Host,
+    work: &Work<'_>,
+    drain: &Drain,
+    evictions: Evictions,
+) -> Result<()> {
+    let node = drain.node.as_str();
     work.progress.doing(ActivityKind::Own, format!("kubectl drain {node}"));
-    let timeout = format!("--timeout={}s", EVICTION.as_secs());
-    let mut args =
-        vec!["drain", node.as_str(), "--ignore-daemonsets", "--delete-emptydir-data", &timeout];
+    let timeout = format!("--timeout={}s", evictions.timeout_s);
+    let deadline = Duration::from_secs(evictions.timeout_s).saturating_add(MARGIN);
+    let mut args = vec!["drain", node, "--ignore-daemonsets", "--delete-emptydir-data", &timeout];
     args.extend(evictions.options());
     tokio::select! {
-        drained = kubectl::run(host, work, &args, Vec::new(), EVICTION + MARGIN) => drained,
-        () = report_obstacles(host, work, drain) => Ok(()),
+        drained = kubectl::run(host, work, &args, Vec::new(), deadline) => drained,
+        () = report_obstacles(host, work, drain, deadline) => Ok(()),
     }
+}
+
+/// Returns whether kubectl stopped waiting for pods, as opposed to losing the API server.
+fn has_timed_out(output: &[String]) -> bool {
+    let reasons = ["global timeout reached", "context deadline"];
+    output.iter().any(|line| reasons.iter().any(|reason| line.contains(reason)))
 }
 
 /// Returns the value of the annotation, which says who uncordons the node.
@@ -79,14 +102,14 @@ fn value<'a>(drain: &Drain, object: &'a Value) -> Option<&'a str> {
 }
 
 /// Reports the pods that have not moved yet, and the budgets that prevent it. Never ends.
-async fn report_obstacles(host: &dyn Host, work: &Work<'_>, drain: &Drain) {
+async fn report_obstacles(host: &dyn Host, work: &Work<'_>, drain: &Drain, deadline: Duration) {
     let found = async || {
         host.pause(REPORT_INTERVAL).await;
         check(host, drain).await
     };
     let what = format!("the pods of {} have moved", drain.node);
     // The result of kubectl counts.
-    wait::until(found, host, work, &what, EVICTION + MARGIN).await.ok();
+    wait::until(found, host, work, &what, deadline).await.ok();
     std::future::pending::<()>().await;
 }
 

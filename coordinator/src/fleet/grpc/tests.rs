@@ -88,6 +88,13 @@ impl Node for Agent {
         Ok(Response::new((&Secret::new("the kubeconfig".to_owned())).into()))
     }
 
+    async fn served(
+        &self,
+        _: Request<node::ServedRequest>,
+    ) -> Result<Response<node::ServedReply>, Status> {
+        Err(Status::unimplemented("no servers"))
+    }
+
     async fn settings(
         &self,
         _: Request<node::SettingsRequest>,

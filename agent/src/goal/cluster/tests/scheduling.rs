@@ -124,6 +124,17 @@ async fn budget_without_evictions_is_a_difference() {
 }
 
 #[tokio::test]
+async fn pods_are_deleted_after_a_timeout_on_request() {
+    for delete_after_timeout in [false, true] {
+        let host = initialised().await;
+        host.state().cluster.shared().objects.extend([pod("web", &replicated()), budget("web", 0)]);
+        let goal = drained(Evictions { delete_after_timeout, ..Evictions::DEFAULT });
+        assert_eq!(apply(&goal, &host, &sample::material()).await.is_ok(), delete_after_timeout);
+        assert_eq!(check(&goal, &host).await.is_satisfied(), delete_after_timeout);
+    }
+}
+
+#[tokio::test]
 async fn node_that_a_person_cordons_does_not_return() {
     let host = initialised().await;
     let goals = draining();

@@ -80,14 +80,20 @@ pub(super) fn kubectl(state: &mut State, args: &[&str]) -> Result<Output, HostEr
         }
         [.., file] if args.contains(&"apply") => apply(state, file),
         [.., "patch", "node", node, _, _, file] => patch(state, node, file),
-        [_, _, "drain", node, ..] => drain(state, node),
+        [_, _, "drain", node, options @ ..] => drain(state, node, options),
         [_, _, "annotate", "secrets", .., annotation] => annotate_secrets(state, annotation),
         [_, _, "certificate", "approve", requests @ ..] => serving::approve(state, requests),
         _ => Ok(failed(1, "kubectl: this is not modelled\n")),
     }
 }
 
-fn drain(state: &mut State, node: &str) -> Result<Output, HostError> {
+fn drain(state: &mut State, node: &str, options: &[&str]) -> Result<Output, HostError> {
+    let is_full = |budget: &Value| budget.pointer("/status/disruptionsAllowed") == Some(&json!(0));
+    if state.cluster.shared().objects.values().any(is_full)
+        && !options.contains(&"--disable-eviction")
+    {
+        return Ok(failed(1, "error when evicting pods: global timeout reached: 30m0s\n"));
+    }
     let is_on = |pod: &Value| pod.pointer("/spec/nodeName") == Some(&json!(node));
     let cluster = state.cluster.clone();
     let pods = |shared: &Shared| {
