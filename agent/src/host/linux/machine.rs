@@ -80,13 +80,22 @@ fn reboot_required(root: &Path, uptime: Duration) -> bool {
 
 /// Returns a program's processes. Those that exit meanwhile are left out.
 pub(super) fn processes(root: &Path, program: &str) -> Vec<Process> {
+    let installed_ms = installed_ms(root, program);
     let process = |(pid, arguments)| {
-        // proc_pid_exe(5)
-        let program = std::fs::read_link(root.join(format!("proc/{pid}/exe")));
-        let outdated = program.is_ok_and(|path| path.to_string_lossy().ends_with(" (deleted)"));
-        Some(Process { arguments, started_ms: start_ms(root, pid)?, outdated })
+        let started_ms = start_ms(root, pid)?;
+        Some(Process { arguments, started_ms, outdated: installed_ms > Some(started_ms) })
     };
     running(root, program).filter_map(process).collect()
+}
+
+/// Returns the uptime when a package installed a program, up to a second earlier; `None` if that
+/// was before the boot. /proc/PID/exe shows a replaced program only with `CAP_SYS_PTRACE`.
+fn installed_ms(root: &Path, program: &str) -> Option<u64> {
+    // Packages set the time of modification to that of their build.
+    let changed_s = root.join("usr/bin").join(program).metadata().ok()?.ctime();
+    let age = (UNIX_EPOCH + Duration::from_secs(changed_s.try_into().ok()?)).elapsed().ok()?;
+    // The uptime and the start of a process are rounded to ticks.
+    uptime(root).checked_sub(age + Duration::from_millis(100))?.as_millis().try_into().ok()
 }
 
 /// Returns the uptime at the start of a process, the 22nd field of /proc/PID/stat (proc(5)).
@@ -161,7 +170,11 @@ mod tests {
         // There are 100 ticks in a second.
         let mut etcd = Process { arguments, started_ms: 2_500, outdated: false };
         assert_eq!(processes(root.path(), "etcd"), [etcd.clone()]);
-        std::os::unix::fs::symlink("/bin/etcd (deleted)", root.path().join("proc/7/exe")).unwrap();
+        std::fs::create_dir_all(root.path().join("usr/bin")).unwrap();
+        std::fs::write(root.path().join("usr/bin/etcd"), "").unwrap();
+        std::fs::write(root.path().join("proc/uptime"), "2.5 0").unwrap();
+        assert_eq!(processes(root.path(), "etcd"), [etcd.clone()]);
+        std::fs::write(root.path().join("proc/uptime"), "600.0 0").unwrap();
         etcd.outdated = true;
         assert_eq!(processes(root.path(), "etcd"), [etcd]);
         let init = processes(root.path(), "init").into_iter().map(|process| process.arguments);
