@@ -51,6 +51,14 @@ pub enum Command {
     ///
     /// `quorate backup drill` runs it, with a description on standard input.
     Drill,
+    /// Read all data in the repository of backups
+    ///
+    /// `quorate backup check` runs it, with a description on standard input.
+    CheckBackups,
+    /// Restore the certificate authorities of a control plane
+    ///
+    /// `quorate restore` runs it, with a description on standard input.
+    RestoreAuthority,
     /// Prepare the data of a restore
     ///
     /// `quorate restore` runs it, with a description on standard input.

@@ -2,6 +2,7 @@
 
 mod ca_rotation;
 mod certificates;
+mod etcd_log;
 
 use std::time::Duration;
 
@@ -20,6 +21,7 @@ use crate::{backup, hosts_file, keepalived};
 
 pub(crate) use self::ca_rotation::{authority, of as ca_rotation};
 pub(crate) use self::certificates::served;
+pub(crate) use self::etcd_log::commit as etcd_commit;
 
 /// The annotation of drained nodes. Its value says who uncordons them.
 pub(crate) const DRAINED: &str = "quorate.dev/drained";
@@ -41,6 +43,7 @@ pub async fn kubernetes(host: &dyn Host) -> Result<KubernetesFacts> {
         kubelet_conf: host.read(KUBELET_CONF).await?.is_some(),
         static_pods: static_pods(host).await?,
         etcd_data,
+        etcd_commit: None,
         kubelet_version: kubelet_version(host).await,
         in_force: in_force(host, etcd_data, &kubelet).await?,
         etcd_pki: etcd_pki(host).await?,

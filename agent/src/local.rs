@@ -4,6 +4,7 @@
 use std::error::Error;
 use std::sync::Arc;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use futures_util::{StreamExt as _, stream};
 use quorate_proto::Refusal;
 use quorate_proto::audit::FrontEndChange;
@@ -125,6 +126,16 @@ impl Local {
                 one(match worker.kubeconfig(&caller).await {
                     Ok(kubeconfig) => Reply::Kubeconfig(kubeconfig),
                     Err(error) => rejected(error),
+                })
+            }
+            Command::ListRepository => {
+                let files = worker.repository_files(&caller).await;
+                one(files.map_or_else(rejected, Reply::RepositoryFiles))
+            }
+            Command::ReadRepository { file, offset } => {
+                one(match worker.repository_part(&file, offset).await {
+                    Ok(part) => Reply::RepositoryPart(BASE64_STANDARD.encode(part)),
+                    Err(error) => failed(&error),
                 })
             }
         }

@@ -48,7 +48,7 @@ enum CommandError {
     Enrol(#[from] EnrolError),
     #[error(transparent)]
     Reset(NodeIdentityError),
-    #[error("the backup failed")]
+    #[error(transparent)]
     Backup(#[from] HostError),
     #[error(transparent)]
     Trusted(#[from] TrustedError),
@@ -158,21 +158,28 @@ async fn command(cli: &Cli) -> Result<(), CommandError> {
             log(settings.log_level);
             Ok(backup::run(&*host).await?)
         }
-        Command::Drill => {
-            let plan = std::io::read_to_string(std::io::stdin()).map_err(CommandError::Stdin)?;
-            let _lock = linux::lock(backup::LOCK).map_err(CommandError::Lock)?;
-            Ok(backup::drill::run(&*host, &plan).await?)
+        Command::Drill => with_plan(async |plan| backup::drill::run(&*host, plan).await).await,
+        Command::CheckBackups => with_plan(async |plan| backup::check(&*host, plan).await).await,
+        Command::RestoreAuthority => {
+            with_plan(async |plan| backup::restore::authority(&*host, plan).await).await
         }
         Command::PrepareRestore => {
-            let plan = std::io::read_to_string(std::io::stdin()).map_err(CommandError::Stdin)?;
-            let _lock = linux::lock(backup::LOCK).map_err(CommandError::Lock)?;
-            Ok(backup::restore::run(&*host, &plan).await?)
+            with_plan(async |plan| backup::restore::run(&*host, plan).await).await
         }
         Command::CheckConfig => {
             say(&settings.to_string());
             Ok(())
         }
     }
+}
+
+/// Runs a command about backups with the plan on standard input, when no other one is running.
+async fn with_plan(
+    run: impl AsyncFnOnce(&str) -> Result<(), HostError>,
+) -> Result<(), CommandError> {
+    let plan = std::io::read_to_string(std::io::stdin()).map_err(CommandError::Stdin)?;
+    let _lock = linux::lock(backup::LOCK).map_err(CommandError::Lock)?;
+    Ok(run(&plan).await?)
 }
 
 /// Enrols the node, and removes the file of the token.

@@ -4,6 +4,7 @@
 use std::future::ready;
 use std::sync::Arc;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{FutureExt as _, StreamExt as _};
@@ -135,6 +136,25 @@ impl Node for NodeService {
             (Reply::Kubeconfig(None), _) => Err(Status::not_found(NO_KUBECONFIG)),
             (other, _) => Err(unexpected(&other)),
         }
+    }
+
+    async fn repository(
+        &self,
+        request: Request<SignedCommand>,
+    ) -> Result<Response<node::RepositoryReply>, Status> {
+        let caller = self.authorise(&request, Right::Repository)?;
+        let mut reply = node::RepositoryReply::default();
+        match self.ask(caller, Call::Command(request.into_inner())).await? {
+            (Reply::RepositoryFiles(files), _) => {
+                reply.files.extend(files.into_iter().map(Into::into));
+            }
+            (Reply::RepositoryPart(part), _) => {
+                let part = BASE64_STANDARD.decode(part);
+                reply.part = part.map_err(|error| Status::internal(error.to_string()))?;
+            }
+            (other, _) => return Err(unexpected(&other)),
+        }
+        Ok(Response::new(reply))
     }
 
     async fn settings(

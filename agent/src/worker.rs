@@ -13,7 +13,8 @@ use quorate_proto::audit::{AuditEvent, FrontEndChange};
 use quorate_proto::wire::OperationRequest;
 use quorate_proto::{
     Activity, ActivityKind, ClusterSettings, Event, Facts, Failure, Finding, Goal, JoinMaterial,
-    NodeName, Redactor, Refusal, Secret, ServedCertificate, Sha256, Term, in_one_line,
+    NodeName, Redactor, Refusal, RepositoryFile, Secret, ServedCertificate, Sha256, Term,
+    in_one_line,
 };
 use tokio::sync::{Mutex, mpsc};
 
@@ -174,9 +175,12 @@ impl Worker {
             (state.ledger.content.term.clone(), under_way, state.audit.head().cloned())
         };
         let host = &*self.host;
-        let kubernetes = facts::kubernetes(host).await?;
+        let mut kubernetes = facts::kubernetes(host).await?;
         // Both may wait for unreachable machines.
         let (etcd, nodes) = tokio::join!(facts::etcd(host), facts::nodes(host));
+        if kubernetes.etcd_data && etcd.as_ref().is_none_or(|etcd| etcd.leader.is_none()) {
+            kubernetes.etcd_commit = facts::etcd_commit(host).await;
+        }
         Ok(Facts {
             node: node.clone(),
             agent_version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -199,6 +203,26 @@ impl Worker {
         let audit = &mut self.state.lock().await.audit;
         audit.record(&*self.host, AuditEvent::KubeconfigRead { by: caller.into() }).await?;
         Ok(Some(kubeconfig))
+    }
+
+    /// Returns the files in this node's own repository of backups.
+    pub async fn repository_files(
+        &self,
+        caller: &Caller,
+    ) -> Result<Vec<RepositoryFile>, RequestError> {
+        let files = crate::backup::fetch::files(&*self.host).await?;
+        let audit = &mut self.state.lock().await.audit;
+        audit.record(&*self.host, AuditEvent::RepositoryRead { by: caller.into() }).await?;
+        Ok(files)
+    }
+
+    /// Returns a part of one of these files; empty at its end.
+    pub async fn repository_part(
+        &self,
+        file: &RepositoryFile,
+        offset: u64,
+    ) -> Result<Vec<u8>, HostError> {
+        crate::backup::fetch::part(&*self.host, file, offset).await
     }
 
     /// Returns the settings with which kubeadm manages the cluster.

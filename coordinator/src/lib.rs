@@ -4,6 +4,7 @@
 pub mod cli;
 pub mod driver;
 pub mod engine;
+mod fetch;
 pub mod fleet;
 pub mod plan;
 pub mod procedure;

@@ -84,6 +84,8 @@ pub enum AuditEvent {
     NodeClaimed { by: By, term: Term },
     /// The admin kubeconfig of the cluster was returned.
     KubeconfigRead { by: By },
+    /// The files in the repository of backups were listed, in order to copy them.
+    RepositoryRead { by: By },
     /// The agent's front end will store a trust bundle or a certificate.
     FrontEndChanged { by: By, change: FrontEndChange },
 }

@@ -90,6 +90,9 @@ pub struct KubernetesFacts {
     pub static_pods: Vec<String>,
     /// /var/lib/etcd/member exists.
     pub etcd_data: bool,
+    /// The raft index of the last entry that the member has committed. Only while it has no leader.
+    #[serde(default)]
+    pub etcd_commit: Option<u64>,
     /// The version of the installed kubelet.
     pub kubelet_version: Option<Version>,
     /// The settings with which the node runs, which may differ from the specification.

@@ -24,7 +24,8 @@ pub mod wire;
 
 pub use audit::AuditHead;
 pub use backup::{
-    Backup, BackupRecord, Drill, Restore, RestoreRecord, RestoreSource, RestoreStage, SavedEtcd,
+    Backup, BackupRecord, Drill, Occasion, RepositoryFile, Restore, RestoreRecord, RestoreSource,
+    RestoreStage, SavedEtcd,
 };
 pub use causes::{causes, in_one_line};
 pub use digest::{DigestError, Sha256, hex, unhex};

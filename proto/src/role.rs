@@ -75,6 +75,7 @@ pub enum Right {
     /// Ensure of a goal that removes something from the cluster.
     Remove,
     Kubeconfig,
+    Repository,
     Settings,
     Served,
     Audit,
@@ -86,13 +87,14 @@ pub enum Right {
 
 impl Right {
     /// All rights.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::Describe,
         Self::Claim,
         Self::Check,
         Self::Ensure,
         Self::Remove,
         Self::Kubeconfig,
+        Self::Repository,
         Self::Settings,
         Self::Served,
         Self::Audit,
@@ -111,6 +113,7 @@ impl Right {
             Self::Ensure => ("quorate.node.v1.Node/Ensure", Role::Operator),
             Self::Remove => ("quorate.node.v1.Node/Ensure", Role::Admin),
             Self::Kubeconfig => ("quorate.node.v1.Node/Kubeconfig", Role::Admin),
+            Self::Repository => ("quorate.node.v1.Node/Repository", Role::Admin),
             // Arguments may contain secrets.
             Self::Settings => ("quorate.node.v1.Node/Settings", Role::Admin),
             Self::Served => ("quorate.node.v1.Node/Served", Role::Viewer),
@@ -150,6 +153,7 @@ impl fmt::Display for Right {
             Self::Ensure => "an operation",
             Self::Remove => "a removal",
             Self::Kubeconfig => "the admin kubeconfig",
+            Self::Repository => "a copy of the backups",
             Self::Settings => "the settings of the cluster",
             Self::Served => "the served certificates",
             Self::Audit => "the audit log",

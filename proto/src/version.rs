@@ -40,6 +40,12 @@ impl Version {
             && wanted.major == self.major
             && newer.is_some_and(|newer| newer <= minors && may_change(newer))
     }
+
+    /// Returns whether an API server of this version reads the data that one of another version has
+    /// written: those of the same minor version, and of the one before.
+    pub fn reads_data_of(self, other: Self) -> bool {
+        self.minor.checked_sub(other.minor).is_some_and(|newer| newer <= 1)
+    }
 }
 
 impl FromStr for Version {

@@ -13,7 +13,7 @@ use crate::goal::Invalid;
 use crate::id::{NodeName, OperationId, Term};
 use crate::role::Right;
 use crate::secret::{JoinMaterial, Secret};
-use crate::{ClusterSettings, Facts, Goal, ServedCertificate};
+use crate::{ClusterSettings, Facts, Goal, RepositoryFile, ServedCertificate};
 
 /// Largest message in bytes. A manifest may have 3 MiB, which JSON escapes doubles at most, and is
 /// sent together with the other goals of its node. Facts and kubeconfigs are far smaller.
@@ -42,6 +42,10 @@ pub enum Command {
     Ensure(Box<OperationRequest>),
     /// Returns the admin kubeconfig of the cluster.
     Kubeconfig,
+    /// Returns the names of the files in the node's own repository of backups.
+    ListRepository,
+    /// Returns a part of one of these files, from this byte on.
+    ReadRepository { file: RepositoryFile, offset: u64 },
 }
 
 impl Command {
@@ -53,7 +57,7 @@ impl Command {
         match self {
             Self::Claim(term) => term.validate(),
             Self::Ensure(order) => order.validate(),
-            Self::Kubeconfig => Ok(()),
+            Self::Kubeconfig | Self::ListRepository | Self::ReadRepository { .. } => Ok(()),
         }
     }
 
@@ -63,6 +67,7 @@ impl Command {
             Self::Claim(_) => Right::Claim,
             Self::Ensure(order) => Right::of_order(&order.goal),
             Self::Kubeconfig => Right::Kubeconfig,
+            Self::ListRepository | Self::ReadRepository { .. } => Right::Repository,
         }
     }
 }

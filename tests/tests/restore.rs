@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use quorate::plan::{Blocked, Observed};
-use quorate::procedure::{Procedure, Restoration, RestoreFrom};
+use quorate::procedure::{Procedure, Removal, Restoration, RestoreFrom, Upgrade};
 use quorate::spec::ClusterSpec;
-use quorate_proto::goal::{Backups, Entry, EtcdGoal};
+use quorate_proto::goal::{Backups, Entry, EtcdGoal, Kind};
 use quorate_proto::{
     Backup, BackupRecord, Finding, Goal, Restore, RestoreRecord, RestoreSource, RestoreStage,
     SavedEtcd,
@@ -25,6 +25,9 @@ fn cluster() -> (ClusterSpec, Observed) {
             at_s,
             kubernetes: Some(world.spec.version),
             etcd: Some(etcd),
+            bytes: 1,
+            cluster: None,
+            before: None,
         };
         let record = BackupRecord { backups: vec![backup], ..BackupRecord::default() };
         facts_mut(&mut observed, node).kubernetes.backup = Some(record);
@@ -42,8 +45,13 @@ fn without_leader() -> (ClusterSpec, Observed) {
     (spec, observed)
 }
 
+fn daily() -> Backups {
+    let (schedule, repository) = ("daily".to_owned(), "/var/backups/quorate".to_owned());
+    Backups { schedule, repository, keep: BTreeMap::new() }
+}
+
 fn restore(from: RestoreFrom, replace: bool) -> Procedure {
-    Procedure::Restore(Restoration { id: "today".to_owned(), from, replace })
+    Procedure::Restore(Restoration { id: "today".to_owned(), from, replace, backup: true })
 }
 
 fn blocked(procedure: &Procedure, (spec, observed): &(ClusterSpec, Observed)) -> Blocked {
@@ -63,9 +71,10 @@ fn order(procedure: &Procedure, (spec, observed): &(ClusterSpec, Observed)) -> V
 
 /// Lets a node report that a restore of the backup `newest` to cp-2 has come so far.
 fn record(observed: &mut Observed, node: &str, stage: RestoreStage) {
-    let source = RestoreSource::Backup("newest".to_owned());
+    let source = RestoreSource::Backup(Some("newest".to_owned()));
     let restore = Restore { id: "earlier".to_owned(), source, node: name("cp-2") };
-    facts_mut(observed, node).kubernetes.restore = Some(RestoreRecord { restore, stage });
+    facts_mut(observed, node).kubernetes.restore =
+        Some(RestoreRecord { restore, stage, backup: None });
 }
 
 #[test]
@@ -82,7 +91,7 @@ fn backup_is_read_before_etcd_stops() {
 #[test]
 fn survivor_is_read_after_etcd_stopped() {
     let survivor = RestoreFrom::Survivor(Some(name("cp-3")));
-    let order = order(&restore(survivor, false), &without_leader());
+    let order = order(&restore(survivor, true), &without_leader());
     let stops = "cp-1/etcd-stopped cp-2/etcd-stopped cp-3/etcd-stopped";
     assert_eq!(order[3], format!("cp-3/restore-prepared after {stops}"));
     assert_eq!(order[4], format!("cp-3/etcd-restored after {stops} cp-3/restore-prepared"));
@@ -111,13 +120,11 @@ fn unusable_sources_block_a_restore() {
     let cluster = (spec.clone(), observed.clone());
     let none = Blocked::NoBackup { id: Some("other".to_owned()) };
     assert_eq!(blocked(&backup("other"), &cluster), none);
-    let several = blocked(&restore(RestoreFrom::Survivor(None), false), &cluster);
-    assert!(matches!(several, Blocked::SeveralSurvivors { nodes } if nodes.len() == 3));
     let worker = restore(RestoreFrom::Survivor(Some(name("worker-1"))), false);
     assert_eq!(blocked(&worker, &cluster), Blocked::NoSurvivor);
     spec.version.minor -= 1;
     let newer = blocked(&backup("older"), &(spec, observed));
-    assert!(matches!(newer, Blocked::NewerBackup { id, .. } if id == "older"));
+    assert!(matches!(newer, Blocked::BackupVersion { id, .. } if id == "older"));
 }
 
 /// Otherwise a new cluster would be initialised while etcd has no data.
@@ -177,8 +184,7 @@ fn other_members_join_the_restored_one() {
 #[test]
 fn new_machines_look_into_the_repository() {
     let (mut spec, mut observed) = without_leader();
-    let (schedule, repository) = ("daily".to_owned(), "/var/backups/quorate".to_owned());
-    spec.backups = Some(Backups { schedule, repository, keep: BTreeMap::new() });
+    spec.backups = Some(daily());
     for node in ["cp-2", "cp-3"] {
         facts_mut(&mut observed, node).kubernetes.backup = None;
     }
@@ -190,12 +196,13 @@ fn new_machines_look_into_the_repository() {
 #[test]
 fn external_members_join_the_restored_one() {
     let (world, mut observed) = running(with_external_etcd(sample(1, 0), 3));
-    let source = RestoreSource::Backup("newest".to_owned());
+    let source = RestoreSource::Backup(Some("newest".to_owned()));
     let restore = Restore { id: "earlier".to_owned(), source, node: name("etcd-2") };
     for node in ["cp-1", "etcd-1", "etcd-2", "etcd-3"] {
         let facts = facts_mut(&mut observed, node);
         let stage = if node == "etcd-2" { RestoreStage::Restored } else { RestoreStage::Stopped };
-        facts.kubernetes.restore = Some(RestoreRecord { restore: restore.clone(), stage });
+        facts.kubernetes.restore =
+            Some(RestoreRecord { restore: restore.clone(), stage, backup: None });
         (facts.etcd, facts.nodes) = (None, None);
         facts.kubernetes.etcd_data = node == "etcd-2";
         facts.kubernetes.static_pods.clear();
@@ -209,4 +216,124 @@ fn external_members_join_the_restored_one() {
         step.after.iter().any(|needed| needed.to_string() == "etcd-2/etcd-member")
     };
     assert_eq!(["etcd-1", "etcd-2", "etcd-3"].map(waits), [true, false, true]);
+}
+
+/// Returns five members without a leader, of which only these are left, with their raft indexes.
+fn survivors(left: &[(&str, u64)]) -> (ClusterSpec, Observed) {
+    let (mut world, mut observed) = running_cluster(5, 0);
+    let is_left = |node: &str| node == "lb-1" || left.iter().any(|(it, _)| *it == node);
+    world.spec.nodes.retain(|node| is_left(node.name.as_str()));
+    observed.nodes.retain(|node, _| is_left(node.as_str()));
+    for (node, commit) in left {
+        let facts = facts_mut(&mut observed, node);
+        facts.kubernetes.etcd_commit = Some(*commit);
+        facts.etcd.as_mut().unwrap().leader = None;
+    }
+    (world.spec, observed)
+}
+
+#[test]
+fn newest_survivor_is_chosen_or_checked() {
+    let from =
+        |node: Option<&str>, replace| restore(RestoreFrom::Survivor(node.map(name)), replace);
+    let mut two = survivors(&[("cp-2", 700), ("cp-4", 703)]);
+    assert!(order(&from(None, false), &two)[3].starts_with("cp-4/etcd-restored"));
+    let older = Blocked::OlderSurvivor { node: name("cp-2"), newest: name("cp-4"), behind: 3 };
+    assert_eq!(blocked(&from(Some("cp-2"), false), &two), older);
+    assert!(order(&from(Some("cp-2"), true), &two)[3].starts_with("cp-2/etcd-restored"));
+
+    // After a restart no member says how many there were.
+    let nodes = ["cp-2", "cp-4"].map(name).to_vec();
+    nodes.iter().for_each(|node| facts_mut(&mut two.1, node.as_str()).etcd = None);
+    let several = Blocked::SeveralSurvivors { nodes, newest: Some(name("cp-4")) };
+    assert_eq!(blocked(&from(None, false), &two), several);
+    assert_eq!(blocked(&from(Some("cp-4"), false), &two), several);
+    assert!(order(&from(None, true), &two)[3].starts_with("cp-4/etcd-restored"));
+}
+
+#[test]
+fn majority_with_data_is_no_survivor() {
+    let three = survivors(&[("cp-1", 700), ("cp-2", 700), ("cp-4", 703)]);
+    let blocked = blocked(&restore(RestoreFrom::Survivor(Some(name("cp-4"))), false), &three);
+    assert!(matches!(blocked, Blocked::QuorumCanReturn { nodes } if nodes.len() == 3));
+}
+
+/// Returns the kinds of the steps that wait for the backup of cp-2.
+fn after_backup(procedure: &Procedure, (spec, observed): &(ClusterSpec, Observed)) -> Vec<Kind> {
+    let spec = ClusterSpec { backups: Some(daily()), ..spec.clone() };
+    let steps = procedure.desired_steps(&spec, observed).unwrap().steps;
+    let waits = |step: &&quorate::plan::Step| {
+        step.after.iter().any(|it| it.to_string() == "cp-2/backup-made")
+    };
+    let mut kinds: Vec<Kind> = steps.iter().filter(waits).map(|step| step.goal.kind()).collect();
+    kinds.sort();
+    kinds.dedup();
+    kinds
+}
+
+#[test]
+fn backup_precedes_a_restore_and_a_removal() {
+    let replace = restore(RestoreFrom::Backup(None), true);
+    assert_eq!(after_backup(&replace, &cluster()), [Kind::EtcdStopped]);
+    assert_eq!(after_backup(&replace, &without_leader()), [], "it may be impossible");
+
+    let (mut spec, observed) = cluster();
+    spec.nodes.retain(|node| node.name != name("worker-1"));
+    let cluster = (spec, observed);
+    let removal = Removal::of_failed(name("worker-1"), Vec::new());
+    assert_eq!(after_backup(&Procedure::Remove(removal.clone()), &cluster), [Kind::NodeRemoved]);
+    let without = Procedure::Remove(Removal { backup: false, ..removal });
+    assert_eq!(after_backup(&without, &cluster), []);
+}
+
+#[test]
+fn backup_precedes_only_the_beginning_of_an_upgrade() {
+    let mut cluster = cluster();
+    cluster.0.version.patch += 1;
+    let upgrade = Procedure::Upgrade(Upgrade::of(&cluster.0));
+    assert!(after_backup(&upgrade, &cluster).contains(&Kind::StaticPods));
+    facts_mut(&mut cluster.1, "cp-1").kubernetes.in_force.version = Some(cluster.0.version);
+    assert_eq!(after_backup(&upgrade, &cluster), []);
+}
+
+#[test]
+fn backup_of_the_former_version_undoes_an_upgrade() {
+    let (spec, mut observed) = cluster();
+    let newer = Some("v1.36.0".parse().unwrap());
+    let cp_1 = &mut facts_mut(&mut observed, "cp-1").kubernetes;
+    (cp_1.in_force.version, cp_1.kubelet_version) = (newer, newer);
+    let back = restore(RestoreFrom::Backup(Some("older".to_owned())), true);
+    let refused = blocked(&back, &(spec.clone(), observed.clone()));
+    assert!(matches!(refused, Blocked::OtherVersion { component: "kubelet", .. }), "{refused}");
+    facts_mut(&mut observed, "cp-1").kubernetes.kubelet_version = Some(spec.version);
+    assert_eq!(order(&back, &(spec, observed)).len(), 5);
+}
+
+/// Clients have seen the revisions since an earlier restore, which skipped as many.
+#[test]
+fn revisions_continue_above_those_in_use() {
+    let (spec, mut observed) = cluster();
+    each_view(&mut observed, |etcd| etcd.revision = 1_000_004_711);
+    let steps = restore(RestoreFrom::Backup(None), true).desired_steps(&spec, &observed);
+    let Goal::Etcd(EtcdGoal::RestorePrepared(plan)) = &steps.unwrap().steps[0].goal else {
+        panic!()
+    };
+    assert_eq!(plan.revision, 1_000_004_711);
+}
+
+#[test]
+fn copy_of_the_specification_is_no_reason_for_a_run() {
+    let (spec, observed) = cluster();
+    let spec = ClusterSpec { backups: Some(daily()), ..spec };
+    let desired = Procedure::BringUp.desired_steps(&spec, &observed).unwrap();
+    let copies = |drifted: &[Kind]| {
+        let plan = planned(&desired, &observed, |step| {
+            let is_drifted = drifted.contains(&step.goal.kind());
+            if is_drifted { Finding::Drifted(Vec::new()) } else { Finding::Satisfied }
+        });
+        plan.steps.iter().filter(|it| it.step.goal.kind() == Kind::SpecCopied).count()
+    };
+    assert_eq!(copies(&[Kind::SpecCopied]), 0);
+    assert_eq!(copies(&[Kind::Sysctls]), 0);
+    assert_eq!(copies(&[Kind::SpecCopied, Kind::Sysctls]), 2);
 }

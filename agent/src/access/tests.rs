@@ -158,6 +158,9 @@ async fn make(right: Right, credentials: &Credentials, channel: &Channel) -> End
                 .map(drop)
         }
         Right::Kubeconfig => client.kubeconfig(boasting(sign(Command::Kubeconfig))).await.map(drop),
+        Right::Repository => {
+            client.repository(boasting(sign(Command::ListRepository))).await.map(drop)
+        }
         Right::Settings => client.settings(boasting(node::SettingsRequest {})).await.map(drop),
         Right::Served => client.served(boasting(node::ServedRequest {})).await.map(drop),
         Right::Audit => client.audit(boasting(node::AuditRequest { after: 0 })).await.map(drop),

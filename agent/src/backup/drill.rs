@@ -4,12 +4,14 @@
 use std::time::Duration;
 
 use quorate_proto::goal::BackupPlan;
-use quorate_proto::{BackupRecord, Drill};
+use quorate_proto::{Backup, BackupRecord, Drill};
 use serde_json::Value;
 
 use super::repository::Repository;
 use super::temporary_etcd::{self, Programs, SOCKET};
-use super::{FOLDER, KUBERNETES, RESTORED, SNAPSHOT, check_space, in_work_folder, set_record};
+use super::{
+    FOLDER, KUBERNETES, RESTORED, SNAPSHOT, check_space, in_work_folder, parse, set_record,
+};
 use crate::host::{Command, Host, HostError, Result};
 use crate::kubeadm::ADMIN_CONF;
 use crate::kubeadm::manifest::{self, StaticPod};
@@ -48,8 +50,7 @@ const OBJECTS: [&str; 6] = [
 /// # Errors
 /// If the temporary control plane does not serve.
 pub async fn run(host: &dyn Host, plan: &str) -> Result<()> {
-    let plan = serde_json::from_str(plan);
-    let plan = plan.map_err(|error| HostError::Refused(format!("the plan is invalid: {error}")))?;
+    let plan = parse(plan)?;
     let drill = in_work_folder(host, drill(host, &plan)).await?;
     let record = super::record(host).await?.unwrap_or_default();
     set_record(host, &BackupRecord { drill: Some(drill), ..record }).await
@@ -60,18 +61,21 @@ async fn drill(host: &dyn Host, plan: &BackupPlan) -> Result<Drill> {
     let began_ms = host.uptime_ms();
     let repository = Repository::open(host, plan).await?;
     let backups = repository.backups().await?;
-    let newest = backups.into_iter().find(|backup| backup.etcd.is_some());
-    let newest =
-        newest.ok_or_else(|| HostError::Refused("there is no backup of etcd".to_owned()))?;
+    let newest = Backup::select(backups.iter(), None);
+    let newest = newest.ok_or_else(|| repository.lacks("backup of etcd"))?;
     repository.restore(&newest.id, RESTORED).await?;
-    let programs = Programs::of_member(host, FOLDER).await?;
+    if newest.kubernetes.is_none() {
+        repository.restore_control_plane(RESTORED).await?;
+    }
+    let programs = Programs::of_backup(host, FOLDER).await?;
     temporary_etcd::serve(host, &programs, &format!("{RESTORED}{SNAPSHOT}")).await?;
     start_api_server(host).await?;
+    let started_ms = host.uptime_ms();
     let kubeconfig = format!("{RESTORED}{ADMIN_CONF}");
     let server = format!("--server=https://127.0.0.1:{PORT}");
     let temporary = ["--kubeconfig", &kubeconfig, &server, "--tls-server-name=kubernetes"];
     let objects = loop {
-        let waited = Duration::from_millis(host.uptime_ms().saturating_sub(began_ms));
+        let waited = Duration::from_millis(host.uptime_ms().saturating_sub(started_ms));
         match count(host, &temporary).await {
             Err(HostError::Failed { .. }) if waited < TIMEOUT => host.pause(RETRY_INTERVAL).await,
             counted => break counted?,
@@ -79,7 +83,8 @@ async fn drill(host: &dyn Host, plan: &BackupPlan) -> Result<Drill> {
     };
     let took_ms = host.uptime_ms().saturating_sub(began_ms);
     let in_cluster = count(host, &["--kubeconfig", ADMIN_CONF]).await?;
-    Ok(Drill { backup: newest.id, at_s: host.clock_s().await, took_ms, objects, in_cluster })
+    let (backup, at_s, bytes) = (newest.id.clone(), host.clock_s().await, newest.bytes);
+    Ok(Drill { backup, at_s, took_ms, bytes, objects, in_cluster })
 }
 
 /// Starts the API server of the backup on the loopback interface.

@@ -5,26 +5,34 @@
 //! repository, and has the same keys as the member.
 
 pub mod drill;
+pub(crate) mod fetch;
 mod repository;
 pub mod restore;
+mod suitability;
 mod temporary_etcd;
 
 use quorate_proto::goal::BackupPlan;
-use quorate_proto::{Backup, BackupRecord, Redactor, SavedEtcd, in_one_line};
+use quorate_proto::{
+    Backup, BackupRecord, Occasion, Redactor, RestoreStage, SavedEtcd, Sha256, in_one_line,
+};
+use serde::de::DeserializeOwned;
 
 use self::repository::Repository;
 use self::temporary_etcd::{Contents, Programs};
 use crate::goal::external_etcd_version;
 use crate::host::{Command, Host, HostError, Result};
 use crate::kubeadm::{
-    ETCD_CA_KEY, ETCD_CONFIG, ETCD_DATA, KUBELET_CONFIG, KUBELET_FLAGS, manifest,
+    ETCD_CA, ETCD_CA_KEY, ETCD_CONFIG, ETCD_DATA, KUBELET_CONFIG, KUBELET_FLAGS, manifest,
 };
 
 /// The plan, which `quorate apply` writes.
 pub const SETTINGS: &str = "/etc/quorate/backup.json";
 /// The password of the repository.
 pub const PASSWORD: &str = "/etc/quorate/backup.key";
-/// Exists if a person wants a backup although another node has just made one.
+/// cluster.yaml of the last run that changed the cluster.
+pub const SPEC: &str = "/etc/quorate/applied-cluster.yaml";
+/// Exists if a person wants a backup although another node has just made one. It has the name of
+/// the change that waits for it, if any.
 pub const REQUESTED: &str = "/run/quorate/backup-requested";
 /// Locked by the command that uses the work folder.
 pub const LOCK: &str = "/var/lib/quorate-executor/backup.lock";
@@ -50,20 +58,30 @@ async fn set_record(host: &dyn Host, record: &BackupRecord) -> Result<()> {
     host.write(RECORD, &serde_json::to_vec(record).unwrap_or_default(), 0o600).await
 }
 
+/// Records that the backups lack the data with which etcd will start.
+pub(crate) async fn outdate(host: &dyn Host) -> Result<()> {
+    let Some(record) = record(host).await? else { return Ok(()) };
+    set_record(host, &BackupRecord { at_s: None, ..record }).await
+}
+
 /// Makes a backup, and records the result.
 ///
 /// # Errors
 /// If the backup cannot be made, or its copy in the repository is not usable.
 pub async fn run(host: &dyn Host) -> Result<()> {
-    let text = host.read(SETTINGS).await?.unwrap_or_default();
-    let plan: BackupPlan = serde_json::from_slice(&text).map_err(|error| {
-        HostError::Refused(format!("{SETTINGS} is invalid ({error}): run `quorate apply`"))
-    })?;
+    if restore::record(host).await?.is_some_and(|it| it.stage < RestoreStage::Restored) {
+        tracing::info!("no backup, as etcd is stopped for a restore");
+        return Ok(());
+    }
+    let plan = plan(host).await?;
     let result = in_work_folder(host, back_up(host, &plan)).await;
     let mut record = record(host).await?.unwrap_or_default();
     match &result {
         Ok(backups) => {
             record.repository.clone_from(&plan.backups.repository);
+            record.schedule.clone_from(&plan.backups.schedule);
+            record.at_s = Some(host.clock_s().await);
+            record.due_s = next_time_s(host, &plan.backups.schedule).await;
             record.backups.clone_from(backups);
             record.failed = None;
         }
@@ -72,6 +90,41 @@ pub async fn run(host: &dyn Host) -> Result<()> {
     set_record(host, &record).await?;
     host.remove(REQUESTED).await?;
     result.map(drop)
+}
+
+/// Reads all data of the repository: `quorate-agent check-backups` with a [`BackupPlan`] as JSON.
+///
+/// # Errors
+/// If the repository is damaged.
+pub async fn check(host: &dyn Host, plan: &str) -> Result<()> {
+    let plan = parse(plan)?;
+    Repository::open(host, &plan).await?.check().await?;
+    let record = record(host).await?.unwrap_or_default();
+    set_record(host, &BackupRecord { checked_s: Some(host.clock_s().await), ..record }).await
+}
+
+/// Returns the plan that `quorate apply` has written.
+async fn plan(host: &dyn Host) -> Result<BackupPlan> {
+    let text = host.read(SETTINGS).await?.unwrap_or_default();
+    serde_json::from_slice(&text).map_err(|error| {
+        HostError::Refused(format!("{SETTINGS} is invalid ({error}): run `quorate apply`"))
+    })
+}
+
+/// Reads the standard input of a command.
+fn parse<T: DeserializeOwned>(plan: &str) -> Result<T> {
+    let plan = serde_json::from_str(plan);
+    plan.map_err(|error| HostError::Refused(format!("the plan is invalid: {error}")))
+}
+
+/// Returns the next time of a schedule, in seconds since 1970.
+async fn next_time_s(host: &dyn Host, schedule: &str) -> Option<i64> {
+    let calendar = Command::new("systemd-analyze", &["calendar", "--", schedule]);
+    let output = host.output_of(&calendar).await.ok()?;
+    // In another time zone, a further line has the time in UTC.
+    let (_, time) = output.lines().rfind(|line| line.ends_with(" UTC"))?.split_once(": ")?;
+    let date = Command::new("date", &["--date", time, "+%s"]);
+    host.output_of(&date).await.ok()?.trim().parse().ok()
 }
 
 /// Runs the work of a command in an empty folder, and removes it. One command at a time does so.
@@ -108,7 +161,9 @@ async fn back_up(host: &dyn Host, plan: &BackupPlan) -> Result<Vec<Backup>> {
     // No other node has the key.
     let has_authority = external_etcd_version(host).await?.is_some()
         && host.read_secret(ETCD_CA_KEY).await?.is_some();
-    let is_wanted = has_authority || host.read(REQUESTED).await?.is_some();
+    let request = host.text(REQUESTED).await?;
+    let before = Occasion::ALL.into_iter().find(|it| Some(it.to_string()) == request);
+    let is_wanted = has_authority || request.is_some();
     if plan.backups.is_shared() && !is_wanted {
         let is_other = |backup: &Backup| {
             let age_s = now_s - backup.at_s;
@@ -123,7 +178,7 @@ async fn back_up(host: &dyn Host, plan: &BackupPlan) -> Result<Vec<Backup>> {
     if !host.list(KUBERNETES).await?.is_empty() {
         paths.push(KUBERNETES);
     }
-    for file in [KUBELET_CONFIG, KUBELET_FLAGS, ETCD_CONFIG, SETTINGS] {
+    for file in [KUBELET_CONFIG, KUBELET_FLAGS, ETCD_CONFIG, SETTINGS, SPEC] {
         paths.extend(host.read(file).await?.map(|_| file));
     }
     if has_member {
@@ -133,14 +188,17 @@ async fn back_up(host: &dyn Host, plan: &BackupPlan) -> Result<Vec<Backup>> {
         paths.push(SNAPSHOT);
     }
     let api_server = manifest::read(host, "kube-apiserver").await?.unwrap_or_default();
+    let (id, bytes) = repository.save(&paths).await?;
     let mut backup = Backup {
-        id: String::new(),
+        id,
         node: plan.node.clone(),
         at_s: now_s,
         kubernetes: api_server.tag().parse().ok(),
         etcd: None,
+        bytes,
+        cluster: host.read(ETCD_CA).await?.map(|authority| Sha256::of(&authority)),
+        before,
     };
-    backup.id = repository.save(&paths).await?;
     match verify(host, &repository, &backup.id, has_member).await {
         Ok(saved) => backup.etcd = saved,
         Err(error) => {
@@ -149,7 +207,10 @@ async fn back_up(host: &dyn Host, plan: &BackupPlan) -> Result<Vec<Backup>> {
         }
     }
     repository.mark_verified(&backup, has_authority).await?;
-    repository.prune(&plan.backups.keep).await?;
+    // The change would wait for it, and a restore may need the oldest backup again.
+    if before.is_none() {
+        repository.prune(&plan.backups.keep).await?;
+    }
     repository.backups().await
 }
 

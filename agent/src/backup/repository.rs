@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_proto::goal::BackupPlan;
-use quorate_proto::{Backup, SavedEtcd};
+use quorate_proto::{Backup, Occasion, SavedEtcd};
 use serde_json::Value;
 
-use super::{PASSWORD, SNAPSHOT};
+use super::PASSWORD;
 use crate::host::{Command, Host, HostError, Result};
 use crate::kubeadm::ETCD_CA_KEY;
 
@@ -19,6 +19,8 @@ const DEADLINE: Duration = Duration::from_hours(2);
 /// restic treats the locks of another host as stale after half an hour.
 const LOCKED_FOR: Duration = Duration::from_mins(35);
 const LOCK_INTERVAL: Duration = Duration::from_secs(10);
+/// For how long backups from before an upgrade are kept in any case.
+const WAY_BACK_S: i64 = 7 * 86_400;
 /// What restic reports if there is no repository.
 const MISSING: &str = "Is there a repository at the following location?";
 /// The tag of usable backups.
@@ -37,19 +39,22 @@ impl<'a> Repository<'a> {
     /// Opens the repository, and creates it if it does not exist.
     pub(super) async fn open_or_create(host: &'a dyn Host, plan: &'a BackupPlan) -> Result<Self> {
         let repository = Self::new(host, plan).await?;
-        let why = repository.obstacle().await?;
-        if why.contains(MISSING) {
-            repository.run(&["init"]).await?;
-            return Ok(repository);
+        match repository.obstacle().await? {
+            Some(why) if why.contains(MISSING) && !is_unreachable(&why) => {
+                repository.run(&["init"]).await.map(|_| repository)
+            }
+            Some(why) => Err(repository.refusal(&why)),
+            None => Ok(repository),
         }
-        repository.unless(&why)
     }
 
     /// Opens an existing repository.
     pub(super) async fn open(host: &'a dyn Host, plan: &'a BackupPlan) -> Result<Self> {
         let repository = Self::new(host, plan).await?;
-        let why = repository.obstacle().await?;
-        repository.unless(&why)
+        match repository.obstacle().await? {
+            Some(why) => Err(repository.refusal(&why)),
+            None => Ok(repository),
+        }
     }
 
     async fn new(host: &'a dyn Host, plan: &'a BackupPlan) -> Result<Self> {
@@ -68,32 +73,30 @@ impl<'a> Repository<'a> {
         Ok(repository)
     }
 
-    /// Returns what restic reports if it cannot open the repository; otherwise nothing.
-    async fn obstacle(&self) -> Result<String> {
-        let opened = self.host.run(&self.command(&["cat", "config"])).await?;
-        Ok(if opened.status == 0 { String::new() } else { opened.stderr })
+    /// Returns what restic reports if it cannot open the repository.
+    async fn obstacle(&self) -> Result<Option<String>> {
+        // Another node may be removing old backups.
+        let opened = self.host.run(&self.command(&["cat", "--no-lock", "config"])).await?;
+        Ok((opened.status != 0).then_some(opened.stderr))
     }
 
-    /// Returns the repository unless there is an obstacle.
-    fn unless(self, obstacle: &str) -> Result<Self> {
-        if obstacle.is_empty() {
-            return Ok(self);
-        }
-        let why = obstacle.lines().last().unwrap_or_default().trim();
+    fn refusal(&self, obstacle: &str) -> HostError {
+        let fatal = obstacle.lines().find_map(|line| line.strip_prefix("Fatal: "));
+        let why = fatal.or_else(|| obstacle.lines().last()).unwrap_or_default().trim();
         let remedy = if why.contains("wrong password") {
             "it belongs to another site; set another spec.backup.repository, or restore the state \
              folder of that site"
+        } else if is_unreachable(why) {
+            "start its server, or correct spec.backup.repository"
         } else {
             "put the repository there, or correct spec.backup.repository"
         };
-        Err(HostError::Refused(format!(
-            "cannot open the repository {}: {why}; {remedy}",
-            self.plan.backups.repository
-        )))
+        let repository = &self.plan.backups.repository;
+        HostError::Refused(format!("cannot open the repository {repository}: {why}; {remedy}"))
     }
 
-    /// Saves files, and returns the ID of the new snapshot.
-    pub(super) async fn save(&self, paths: &[&str]) -> Result<String> {
+    /// Saves files, and returns the ID of the new snapshot and their size in bytes.
+    pub(super) async fn save(&self, paths: &[&str]) -> Result<(String, u64)> {
         let (node, cluster) = (self.plan.node.as_str(), self.of_cluster());
         let mut args = vec!["backup", "--json", "--host", node, "--tag", &cluster, "--"];
         args.extend(paths);
@@ -101,20 +104,39 @@ impl<'a> Repository<'a> {
         let summary: Option<Value> =
             output.lines().last().and_then(|line| serde_json::from_str(line).ok());
         let id = summary.as_ref().and_then(|it| it.get("snapshot_id")?.as_str());
-        id.map(str::to_owned)
+        let bytes = summary.as_ref().and_then(|it| it.get("total_bytes_processed")?.as_u64());
+        id.map(|id| (id.to_owned(), bytes.unwrap_or_default()))
             .ok_or_else(|| HostError::Refused("restic did not report a snapshot".to_owned()))
     }
 
-    /// Restores all files of a snapshot below a folder. `latest` is the newest verified one.
+    /// Restores all files of a snapshot below a folder.
     pub(super) async fn restore(&self, id: &str, target: &str) -> Result<()> {
-        let mut args = vec!["restore", "--target", target];
-        let tags = format!("{},{VERIFIED}", self.of_cluster());
-        if id == "latest" {
-            // Nodes without a member make backups, too.
-            args.extend(["--tag", &tags, "--path", SNAPSHOT]);
-        }
-        args.extend(["--", id]);
-        self.run(&args).await.map(drop)
+        self.run(&["restore", "--target", target, "--", id]).await.map(drop)
+    }
+
+    /// Restores the files of the newest backup of a control plane without etcd below a folder.
+    pub(super) async fn restore_control_plane(&self, target: &str) -> Result<()> {
+        let backups = self.backups().await?;
+        let newest = backups.iter().find(|it| it.kubernetes.is_some() && it.etcd.is_none());
+        let newest = newest.ok_or_else(|| self.lacks("backup of a control plane"))?;
+        self.restore(&newest.id, target).await
+    }
+
+    /// Returns the error for something that the repository does not have.
+    pub(super) fn lacks(&self, what: &str) -> HostError {
+        let BackupPlan { cluster, backups, .. } = self.plan;
+        HostError::Refused(format!(
+            "the repository {} has no verified {what} of cluster {cluster}; put the right \
+             repository there, or correct spec.backup.repository",
+            backups.repository
+        ))
+    }
+
+    /// Reads all data, and compares them with their digests.
+    pub(super) async fn check(&self) -> Result<()> {
+        // It finds missing and truncated files in seconds. A read retries each for a minute.
+        self.run(&["check"]).await?;
+        self.run(&["check", "--read-data"]).await.map(drop)
     }
 
     /// Restores the key of an external etcd's authority, which only one member has, if a backup has
@@ -135,6 +157,9 @@ impl<'a> Repository<'a> {
     /// Tags a snapshot with the contents of the backup. That changes its ID.
     pub(super) async fn mark_verified(&self, backup: &Backup, has_authority: bool) -> Result<()> {
         let mut tags = vec![VERIFIED.to_owned(), format!("at={}", backup.at_s)];
+        tags.push(format!("bytes={}", backup.bytes));
+        tags.extend(backup.cluster.as_ref().map(|digest| format!("etcd-ca={digest}")));
+        tags.extend(backup.before.map(|occasion| format!("before={occasion}")));
         tags.extend(has_authority.then(|| AUTHORITY.to_owned()));
         tags.extend(backup.kubernetes.map(|version| format!("kubernetes={version}")));
         if let Some(SavedEtcd { version, revision, keys }) = &backup.etcd {
@@ -152,10 +177,11 @@ impl<'a> Repository<'a> {
 
     /// Removes older backups, and those of this node that an interruption left unverified.
     pub(super) async fn prune(&self, keep: &BTreeMap<String, u16>) -> Result<()> {
-        for snapshot in self.snapshots().await? {
+        let snapshots = self.snapshots().await?;
+        for snapshot in &snapshots {
             let is_own = snapshot.get("hostname") == Some(&self.plan.node.as_str().into());
             if is_own
-                && verified(&snapshot).is_none()
+                && verified(snapshot).is_none()
                 && let Some(id) = snapshot.get("id").and_then(Value::as_str)
             {
                 self.forget(id).await?;
@@ -167,6 +193,10 @@ impl<'a> Repository<'a> {
         let mut args = vec!["forget", "--prune", "--tag", &tags, "--group-by", "paths"];
         // Backups that a person requested would not outlast the next one of the same day.
         args.push("--keep-within=1d");
+        let since_s = self.host.clock_s().await - WAY_BACK_S;
+        let is_way_back = |it: Backup| it.before == Some(Occasion::Upgrade) && it.at_s > since_s;
+        let way_back = format!("--keep-tag=before={}", Occasion::Upgrade);
+        args.extend(snapshots.iter().filter_map(verified).any(is_way_back).then_some(&*way_back));
         args.extend(keep.iter().map(String::as_str));
         self.run(&args).await.map(drop)
     }
@@ -209,6 +239,11 @@ impl<'a> Repository<'a> {
     }
 }
 
+/// Returns whether restic could not connect. It also asks then whether there is a repository.
+fn is_unreachable(obstacle: &str) -> bool {
+    obstacle.contains("dial tcp")
+}
+
 /// Reads the tags of a snapshot; `None` if it was not verified.
 fn verified(snapshot: &Value) -> Option<Backup> {
     let tags = snapshot.get("tags")?.as_array()?;
@@ -226,5 +261,8 @@ fn verified(snapshot: &Value) -> Option<Backup> {
         at_s: tag("at")?.parse().ok()?,
         kubernetes: tag("kubernetes").and_then(|version| version.parse().ok()),
         etcd: etcd(),
+        cluster: tag("etcd-ca").and_then(|digest| digest.to_owned().try_into().ok()),
+        bytes: tag("bytes").and_then(|bytes| bytes.parse().ok()).unwrap_or_default(),
+        before: Occasion::ALL.into_iter().find(|it| tag("before") == Some(&it.to_string())),
     })
 }

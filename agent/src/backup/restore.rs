@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use quorate_proto::goal::RestorePlan;
-use quorate_proto::{EtcdMember, Restore, RestoreRecord, RestoreSource, RestoreStage};
+use quorate_proto::goal::{BackupPlan, RestorePlan};
+use quorate_proto::{Backup, EtcdMember, Restore, RestoreRecord, RestoreSource, RestoreStage};
 
 pub(crate) use super::remove;
 use super::repository::Repository;
 use super::temporary_etcd::{self, Member, Programs};
-use super::{FOLDER, KUBERNETES, RESTORED, SNAPSHOT, check_space, in_work_folder};
+use super::{FOLDER, RESTORED, SNAPSHOT, check_space, in_work_folder, parse, suitability};
 use crate::host::{Command, Host, HostError, Result};
 use crate::kubeadm::{ETCD_CA_KEY, ETCD_DATA, PKI, manifest};
 
@@ -17,9 +17,14 @@ const RECORD: &str = "/var/lib/quorate-executor/restore.json";
 /// The folder of etcd, which may be a disk of its own.
 const ETCD: &str = "/var/lib/etcd";
 const PREPARED: &str = "restored-";
+/// The file beside prepared data that describes their backup.
+const SOURCE: &str = "backup.json";
 /// Clients with older caches, such as the kubelets, notice that their objects are gone if no
 /// revision returns: etcd recommends this number for a week with 1,500 writes a second.
-const SKIPPED_REVISIONS: &str = "1000000000";
+const SKIPPED_REVISIONS: u64 = 1_000_000_000;
+/// What a cluster cannot create again, besides the authority of etcd.
+const AUTHORITIES: [&str; 6] =
+    ["ca.crt", "ca.key", "front-proxy-ca.crt", "front-proxy-ca.key", "sa.key", "sa.pub"];
 /// For 8 GiB, the largest database that etcd recommends, on a slow disk.
 const DEADLINE: Duration = Duration::from_mins(30);
 
@@ -82,9 +87,32 @@ fn is_prepared(name: &str) -> bool {
 /// # Errors
 /// If the source has no usable data.
 pub async fn run(host: &dyn Host, plan: &str) -> Result<()> {
-    let plan = serde_json::from_str(plan);
-    let plan = plan.map_err(|error| HostError::Refused(format!("the plan is invalid: {error}")))?;
-    in_work_folder(host, prepare(host, &plan)).await
+    in_work_folder(host, prepare(host, &parse(plan)?)).await
+}
+
+/// Gives a control plane without certificates the authorities of the newest backup: `quorate-agent
+/// restore-authority` with a [`BackupPlan`] as JSON.
+///
+/// # Errors
+/// If the repository has no backup of a control plane.
+pub async fn authority(host: &dyn Host, plan: &str) -> Result<()> {
+    let plan: BackupPlan = parse(plan)?;
+    let restore = async {
+        Repository::open(host, &plan).await?.restore_control_plane(RESTORED).await?;
+        let selected = format!("{FOLDER}/pki");
+        make_folder(host, &selected).await?;
+        for name in AUTHORITIES {
+            copy(host, &format!("{RESTORED}{PKI}/{name}"), &format!("{selected}/{name}")).await?;
+        }
+        move_across(host, &selected, PKI).await
+    };
+    in_work_folder(host, restore).await
+}
+
+/// Returns the backup from which the prepared data come; `None` for those of a member.
+pub(crate) async fn prepared_from(host: &dyn Host, restore: &Restore) -> Result<Option<Backup>> {
+    let text = host.read(&format!("{}/{SOURCE}", prepared(restore))).await?;
+    Ok(text.and_then(|text| serde_json::from_slice(&text).ok()))
 }
 
 /// On a machine without certificates, also prepares those of the backup.
@@ -97,39 +125,61 @@ async fn prepare(host: &dyn Host, plan: &RestorePlan) -> Result<()> {
     check_space(host).await?;
     make_folder(host, FOLDER).await?;
     let is_new = host.list(PKI).await?.is_empty();
-    let programs = Programs::of_member(host, FOLDER).await?;
-    let snapshot = match &plan.restore.source {
-        RestoreSource::Backup(id) => {
-            let Some(backups) = &plan.backups else {
-                return Err(HostError::Refused("the repository is unknown".to_owned()));
-            };
-            let repository = Repository::open(host, backups).await?;
-            repository.restore(id, RESTORED).await?;
-            let has_authority =
-                host.read_secret(&format!("{RESTORED}{ETCD_CA_KEY}")).await?.is_some();
-            if is_new && !has_authority {
-                repository.restore_authority(RESTORED).await?;
-            }
-            format!("{RESTORED}{SNAPSHOT}")
-        }
-        RestoreSource::Survivor => {
-            let data = format!("{}/member", former(&plan.restore));
-            temporary_etcd::save(host, &programs, &data, SNAPSHOT).await?;
-            SNAPSHOT.to_owned()
-        }
-    };
     let url = EtcdMember::peer_url(plan.address);
     let member = Member { name: plan.restore.node.as_str(), peer_url: &url, data: incomplete };
     let token = format!("--initial-cluster-token={}", plan.restore.id);
-    let skipped = ["--bump-revision", SKIPPED_REVISIONS, "--mark-compacted", &token];
-    programs.restore(host, &snapshot, &member, &skipped).await?;
+    let restore = async |programs: &Programs, snapshot: &str, skipped: u64| {
+        let options = ["--bump-revision", &skipped.to_string(), "--mark-compacted", &token];
+        programs.restore(host, snapshot, &member, &options).await
+    };
+    match &plan.restore.source {
+        RestoreSource::Backup(id) => {
+            let (backup, behind) = read_backup(host, plan, id.as_deref(), is_new).await?;
+            let programs = Programs::of_backup(host, FOLDER).await?;
+            suitability::check(host, plan, &backup, programs.version).await?;
+            restore(&programs, &format!("{RESTORED}{SNAPSHOT}"), behind + SKIPPED_REVISIONS)
+                .await?;
+            // It has only plain data.
+            let source = serde_json::to_vec(&backup).unwrap_or_default();
+            host.write(&format!("{incomplete}/{SOURCE}"), &source, 0o600).await?;
+        }
+        RestoreSource::Survivor => {
+            let programs = Programs::of_member(host, FOLDER).await?;
+            let data = format!("{}/member", former(&plan.restore));
+            temporary_etcd::save(host, &programs, &data, SNAPSHOT).await?;
+            restore(&programs, SNAPSHOT, SKIPPED_REVISIONS).await?;
+        }
+    }
     if is_new {
-        copy(host, &format!("{RESTORED}{KUBERNETES}/pki"), &format!("{incomplete}/pki")).await?;
+        copy(host, &format!("{RESTORED}{PKI}"), &format!("{incomplete}/pki")).await?;
     }
     // That of an external etcd has its own user.
     let owner = ["--recursive", "--reference", ETCD, "--", incomplete];
     host.output_of(&Command::new("chown", &owner).within(DEADLINE)).await?;
     rename(host, incomplete, &prepared).await
+}
+
+/// Reads a backup from the repository. Also returns by how many revisions etcd has been ahead of
+/// it: after an earlier restore these are more than [`SKIPPED_REVISIONS`].
+async fn read_backup(
+    host: &dyn Host,
+    plan: &RestorePlan,
+    id: Option<&str>,
+    needs_authority: bool,
+) -> Result<(Backup, u64)> {
+    let Some(backups) = &plan.backups else {
+        return Err(HostError::Refused("the repository is unknown".to_owned()));
+    };
+    let repository = Repository::open(host, backups).await?;
+    let all = repository.backups().await?;
+    let wanted = id.map_or_else(|| "backup of etcd".to_owned(), |id| format!("backup {id}"));
+    let backup = Backup::select(all.iter(), id).ok_or_else(|| repository.lacks(&wanted))?;
+    repository.restore(&backup.id, RESTORED).await?;
+    if needs_authority && host.read_secret(&format!("{RESTORED}{ETCD_CA_KEY}")).await?.is_none() {
+        repository.restore_authority(RESTORED).await?;
+    }
+    let highest = all.iter().map(Backup::revision).fold(plan.revision, u64::max);
+    Ok((backup.clone(), highest - backup.revision()))
 }
 
 /// Creates a folder that only root can enter.

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use quorate_proto::{Version, VersionError};
 
-use super::{FOLDER, remove};
+use super::{FOLDER, RESTORED, remove};
 use crate::goal::external_etcd_version;
 use crate::host::{Command, Host, HostError, Result};
+use crate::kubeadm::manifest::StaticPod;
 use crate::kubeadm::{ETCD_CA, ETCD_SERVER, manifest};
 
 pub(super) const UNIT: &str = "quorate-temporary-etcd.service";
@@ -47,11 +48,27 @@ impl Programs {
             Some(pod) => pod.image,
             None => newest_image(host).await?,
         };
-        let version = version_of(&image).map_err(|error| {
+        Self::of_image(host, &image, folder).await
+    }
+
+    /// Returns the programs that the member had when it made the backup that was read, if the node
+    /// still has their image. Those of a newer minor version would upgrade the data.
+    pub(super) async fn of_backup(host: &dyn Host, folder: &str) -> Result<Self> {
+        let manifest = host.read(&format!("{RESTORED}{}", manifest::path("etcd"))).await?;
+        match manifest.and_then(|text| StaticPod::parse(&text)) {
+            Some(pod) if images(host).await?.contains(&pod.image) => {
+                Self::of_image(host, &pod.image, folder).await
+            }
+            _ => Self::of_member(host, folder).await,
+        }
+    }
+
+    async fn of_image(host: &dyn Host, image: &str, folder: &str) -> Result<Self> {
+        let version = version_of(image).map_err(|error| {
             HostError::Refused(format!("the image of etcd is {image:?}: {error}"))
         })?;
         let names = |found: &[String]| ["etcd", "etcdctl", restoring(found)].map(str::to_owned);
-        let [etcd, etcdctl, etcdutl] = programs_of(host, &image, folder, names).await?;
+        let [etcd, etcdctl, etcdutl] = programs_of(host, image, folder, names).await?;
         Ok(Self { version, etcd, etcdctl, etcdutl })
     }
 }
@@ -108,13 +125,17 @@ async fn external_version(host: &dyn Host, is_new: bool) -> Result<Option<Versio
 
 /// Returns the newest image of etcd that containerd has: during a restore there is no static pod.
 async fn newest_image(host: &dyn Host) -> Result<String> {
-    let list = Command::new("ctr", &["--namespace=k8s.io", "images", "ls", "--quiet"]);
-    let images = host.output_of(&list).await?;
-    let is_etcd = |image: &&str| image.contains("/etcd:");
-    let newest = images.lines().filter(is_etcd).max_by_key(|image| version_of(image).ok());
-    newest.map(str::to_owned).ok_or_else(|| {
+    let newest = images(host).await?.into_iter().max_by_key(|image| version_of(image).ok());
+    newest.ok_or_else(|| {
         HostError::Refused("the node has no image of etcd: run `quorate apply`".to_owned())
     })
+}
+
+/// Returns the images of etcd that containerd has.
+async fn images(host: &dyn Host) -> Result<Vec<String>> {
+    let list = Command::new("ctr", &["--namespace=k8s.io", "images", "ls", "--quiet"]);
+    let images = host.output_of(&list).await?;
+    Ok(images.lines().filter(|image| image.contains("/etcd:")).map(str::to_owned).collect())
 }
 
 /// Returns the version in a tag such as `3.6.6-0`.
@@ -207,7 +228,7 @@ async fn start(host: &dyn Host, programs: &Programs, options: &[&str]) -> Result
     let cluster = format!("{}={}", TEMPORARY.name, TEMPORARY.peer_url);
     let mut args = vec!["--quiet", "--collect", "--unit", UNIT];
     args.extend(["--service-type=notify", "--property=TimeoutStartSec=30min"]);
-    args.extend(["--property=RuntimeMaxSec=1h", "--property=Nice=10"]);
+    args.extend(["--property=RuntimeMaxSec=1h", "--property=Nice=10", "--property=CPUWeight=20"]);
     args.extend(["--property=IOSchedulingClass=idle", "--property=UMask=0077", "--"]);
     args.extend([&*programs.etcd, "--name", TEMPORARY.name, "--data-dir", DATA]);
     args.extend(["--log-level=warn", "--listen-client-urls", SOCKET]);

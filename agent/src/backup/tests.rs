@@ -16,7 +16,6 @@ fn plan(repository: &str) -> BackupPlan {
             repository: repository.to_owned(),
             keep: [("daily".to_owned(), 7)].into(),
         },
-        former: None,
     }
 }
 
@@ -99,4 +98,29 @@ async fn interrupted_backup_is_removed() {
     run(&host).await.unwrap();
     let ids: Vec<_> = host.state().restic.snapshots.iter().map(|it| it.id.clone()).collect();
     assert_eq!(ids, ["2"]);
+}
+
+#[tokio::test]
+async fn backup_before_a_change_removes_no_other() {
+    let host = control_plane("/var/backups/quorate");
+    host.state().put(REQUESTED, "restore");
+    run(&host).await.unwrap();
+    let record = record(&host).await.unwrap().unwrap();
+    assert_eq!(record.backups[0].before, Some(Occasion::Restore));
+    assert!(!host.history().contains(&"restic forget".to_owned()));
+}
+
+#[tokio::test]
+async fn only_finished_files_are_fetched() {
+    let host = control_plane("/backups");
+    let digest = "ab".repeat(32);
+    let finished = ["config", "keys/#", "data/ab/#", "index/#", "snapshots/#"];
+    let finished = finished.map(|path| path.replace('#', &digest));
+    let others = [format!("locks/{digest}"), format!("data/ab/{digest}-tmp-1")];
+    for path in finished.iter().chain(&others) {
+        host.state().put(&format!("/backups/{path}"), "encrypted");
+    }
+    let files = fetch::files(&host).await.unwrap();
+    assert_eq!(Vec::from_iter(files.iter().map(|file| file.path())), finished);
+    assert_eq!(fetch::part(&host, &files[2], 2).await.unwrap(), b"crypted");
 }

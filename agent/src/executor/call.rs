@@ -3,8 +3,8 @@
 use quorate_proto::goal::Invalid;
 use quorate_proto::wire::node::SignedCommand;
 use quorate_proto::{
-    ClusterSettings, Event, Facts, Finding, Goal, NodeName, Refusal, Secret, ServedCertificate,
-    Sha256,
+    ClusterSettings, Event, Facts, Finding, Goal, NodeName, Refusal, RepositoryFile, Secret,
+    ServedCertificate, Sha256,
 };
 use serde::{Deserialize, Serialize};
 
@@ -63,6 +63,9 @@ pub enum Reply {
     Event(Event),
     /// `None` if the node has none.
     Kubeconfig(Option<Secret>),
+    RepositoryFiles(Vec<RepositoryFile>),
+    /// In base64.
+    RepositoryPart(String),
     Settings(Box<ClusterSettings>),
     Served(Vec<ServedCertificate>),
     AuditLines(Vec<String>),
@@ -85,6 +88,8 @@ impl Reply {
             Self::Facts(_)
             | Self::Findings(_)
             | Self::Kubeconfig(_)
+            | Self::RepositoryFiles(_)
+            | Self::RepositoryPart(_)
             | Self::Settings(_)
             | Self::Served(_)
             | Self::AuditEnd

@@ -92,6 +92,12 @@ impl Files for LinuxHost {
         files::blocking(format!("reading {path}"), move || files::read(&at)).await
     }
 
+    async fn read_part(&self, path: &str, offset: u64, bytes: usize) -> Result<Vec<u8>> {
+        let at = self.at(path);
+        let read = move || files::read_part(&at, offset, bytes);
+        files::blocking(format!("reading {path}"), read).await
+    }
+
     async fn read_secret(&self, path: &str) -> Result<Option<Secret>> {
         let at = self.at(path);
         files::blocking(format!("reading {path}"), move || secret::read(&at)).await

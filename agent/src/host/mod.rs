@@ -61,6 +61,19 @@ pub trait Files: Send + Sync {
     /// Returns the digest of a file of any size; `None` if it does not exist.
     async fn sha256(&self, path: &str) -> Result<Option<Sha256>>;
 
+    /// Returns at most this number of bytes of a file of any size, from an offset on.
+    ///
+    /// # Errors
+    /// Also if the file does not exist.
+    async fn read_part(&self, path: &str, offset: u64, bytes: usize) -> Result<Vec<u8>> {
+        let content = self.read(path).await?.ok_or_else(|| HostError::Io {
+            attempt: format!("reading {path}"),
+            source: std::io::ErrorKind::NotFound.into(),
+        })?;
+        let offset = usize::try_from(offset).unwrap_or(usize::MAX);
+        Ok(content.into_iter().skip(offset).take(bytes).collect())
+    }
+
     /// Returns the content of a text file; `None` if it does not exist.
     async fn text(&self, path: &str) -> Result<Option<String>> {
         let Some(bytes) = self.read(path).await? else { return Ok(None) };
@@ -104,7 +117,7 @@ pub struct Process {
     pub arguments: Vec<String>,
     /// The uptime of the machine when it started.
     pub started_ms: u64,
-    /// Whether its program was deleted or replaced since then, as by an upgrade of its package.
+    /// Whether its program in /usr/bin was replaced since then, as by an upgrade of its package.
     pub outdated: bool,
 }
 

@@ -40,6 +40,14 @@ impl From<EvictionArgs> for Evictions {
     }
 }
 
+/// The backup before a change.
+#[derive(Debug, Clone, Copy, clap::Args)]
+pub(super) struct BackupArgs {
+    /// Make no backup first, for example because the repository is unreachable
+    #[arg(long = "no-backup", action = clap::ArgAction::SetFalse)]
+    pub(super) backup: bool,
+}
+
 /// Parses the name of an operator.
 pub(super) fn operator_name(text: &str) -> Result<OperatorName, IdentityError> {
     text.try_into()

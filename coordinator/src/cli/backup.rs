@@ -1,13 +1,14 @@
-//! `quorate backup`: makes and lists backups, and shows their password.
+//! `quorate backup`: makes, lists and checks backups, and shows their password.
 
 use tokio::time::Instant;
 
+use super::fetch::FetchArgs;
 use super::procedure::show_or_carry_out;
 use super::{CliError, ClusterArgs, Exit};
 use crate::driver::{now_ms, survey};
+use crate::plan::Observed;
 use crate::procedure::{BackUp, BackupDrill, Procedure};
 use crate::session::SessionError;
-use crate::spec::NodeSpec;
 use crate::status::BackupStatus;
 use crate::ui::plan_text::Detail;
 use crate::ui::{self, Output, backup_text};
@@ -16,7 +17,9 @@ use crate::ui::{self, Output, backup_text};
 pub(super) enum BackupCommand {
     Now(NowArgs),
     List(ListArgs),
+    Check(CheckArgs),
     Drill(DrillArgs),
+    Fetch(FetchArgs),
     Key(KeyArgs),
 }
 
@@ -36,6 +39,16 @@ pub(super) struct NowArgs {
 /// List the verified backups, newest first
 #[derive(Debug, clap::Args)]
 pub(super) struct ListArgs {
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+/// Read all data in the repositories, to find damage in older backups
+#[derive(Debug, clap::Args)]
+pub(super) struct CheckArgs {
+    /// Show the plan without changing anything
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     cluster: ClusterArgs,
 }
@@ -65,7 +78,9 @@ pub(super) struct KeyArgs {
 impl BackupCommand {
     pub(super) async fn run(&self) -> Result<Exit, CliError> {
         match self {
-            Self::Now(args) => args.run().await,
+            Self::Now(args) => request(&args.cluster, args.dry_run, BackUp::now).await,
+            Self::Check(args) => request(&args.cluster, args.dry_run, BackUp::check).await,
+            Self::Fetch(args) => args.run().await,
             Self::List(args) => args.run().await,
             Self::Drill(args) => args.run().await,
             Self::Key(args) => args.run(),
@@ -73,21 +88,16 @@ impl BackupCommand {
     }
 }
 
-impl NowArgs {
-    async fn run(&self) -> Result<Exit, CliError> {
-        let began = Instant::now();
-        let session = self.cluster.open()?;
-        let spec = &session.loaded.spec;
-        let observed = survey(&session.fleet, spec, None).await.observed;
-        let newest = |node: &NodeSpec| {
-            let record = observed.facts(&node.name)?.kubernetes.backup.as_ref()?;
-            Some((node.name.clone(), record.backups.first()?.id.clone()))
-        };
-        let former = spec.nodes.iter().filter_map(newest).collect();
-        let procedure = Procedure::BackUp(BackUp { former });
-        let Self { dry_run, cluster } = self;
-        show_or_carry_out(cluster, session, procedure, Detail::Full, *dry_run, began).await
-    }
+async fn request(
+    cluster: &ClusterArgs,
+    dry_run: bool,
+    request: fn(&Observed) -> BackUp,
+) -> Result<Exit, CliError> {
+    let began = Instant::now();
+    let session = cluster.open()?;
+    let observed = survey(&session.fleet, &session.loaded.spec, None).await.observed;
+    let procedure = Procedure::BackUp(request(&observed));
+    show_or_carry_out(cluster, session, procedure, Detail::Full, dry_run, began).await
 }
 
 impl ListArgs {

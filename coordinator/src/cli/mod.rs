@@ -10,6 +10,7 @@ mod claim;
 mod cordon;
 mod endpoint;
 mod error;
+mod fetch;
 mod init;
 mod kubeconfig;
 mod maintain;
@@ -27,6 +28,7 @@ mod rotate;
 mod runs;
 mod serve;
 mod spec;
+mod state;
 mod status;
 mod trust;
 mod until_uncordoned;
@@ -74,6 +76,9 @@ enum Command {
     #[command(subcommand)]
     Spec(spec::SpecCommand),
     Init(init::InitArgs),
+    /// Copy the state folder
+    #[command(subcommand)]
+    State(state::StateCommand),
     Adopt(adopt::AdoptArgs),
     /// Change the endpoint at which clients reach the cluster
     #[command(subcommand)]
@@ -103,7 +108,7 @@ impl Cli {
         match &self.command {
             Command::Plan(args) => args.run().await,
             Command::Apply(args) => args.run().await,
-            Command::Upgrade(args) => args.run().await,
+            Command::Upgrade(args) => Box::pin(args.run()).await,
             Command::Verify(args) => args.run().await,
             Command::Status(args) => args.run().await,
             Command::Runs(args) => args.run(),
@@ -111,6 +116,7 @@ impl Cli {
             Command::Kubeconfig(args) => args.run().await,
             Command::Spec(args) => Ok(args.run()),
             Command::Init(args) => args.run().await,
+            Command::State(args) => args.run(),
             Command::Adopt(args) => args.run().await,
             Command::Endpoint(args) => args.run().await,
             Command::Node(args) => args.run().await,

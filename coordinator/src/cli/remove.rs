@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use quorate_proto::{Machine, NodeName};
 use tokio::time::Instant;
 
-use super::args::EvictionArgs;
+use super::args::{BackupArgs, EvictionArgs};
 use super::procedure::{carry_out, show};
 use super::reset::reset;
 use super::{CliError, ClusterArgs, Exit, needs_state_folder};
@@ -39,6 +39,8 @@ pub(super) struct RemoveArgs {
     dry_run: bool,
     #[command(flatten)]
     evictions: EvictionArgs,
+    #[command(flatten)]
+    first: BackupArgs,
     #[command(flatten)]
     cluster: ClusterArgs,
 }
@@ -83,6 +85,7 @@ impl RemoveArgs {
             addresses,
             alive: self.alive || self.reset,
             evictions: self.evictions.into(),
+            backup: self.first.backup,
             then: if self.reset { Then::Reset } else { Then::Nothing },
         })
     }

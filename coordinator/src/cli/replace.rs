@@ -6,7 +6,7 @@ use quorate_proto::goal::{Drain, DrainPurpose, Evictions};
 use quorate_proto::{NodeName, Role as OperatorRole};
 use tokio::time::Instant;
 
-use super::args::EvictionArgs;
+use super::args::{BackupArgs, EvictionArgs};
 use super::procedure::{carry_out, show};
 use super::remove::enrolled_at;
 use super::reset::reset;
@@ -37,6 +37,8 @@ pub(super) struct ReplaceArgs {
     #[command(flatten)]
     evictions: EvictionArgs,
     #[command(flatten)]
+    first: BackupArgs,
+    #[command(flatten)]
     cluster: ClusterArgs,
 }
 
@@ -62,6 +64,7 @@ impl ReplaceArgs {
             addresses: addresses.clone(),
             alive: observed.facts(old).is_some(),
             evictions,
+            backup: self.first.backup,
             then: Then::Join(new.clone()),
         };
         let joins_first =

@@ -4,10 +4,14 @@ use jiff::Timestamp;
 use quorate_proto::NodeName;
 use tokio::time::Instant;
 
+use super::args::BackupArgs;
 use super::procedure::{carry_out, show};
 use super::{CliError, ClusterArgs, Exit};
+use crate::driver::{now_ms, survey};
 use crate::procedure::{AbortRestore, Procedure, Restoration, RestoreFrom};
+use crate::session::Session;
 use crate::ui::plan_text::Detail;
+use crate::ui::{self, Output, backup_text};
 
 /// Restore etcd from a backup, or from a member that lost its quorum
 ///
@@ -19,10 +23,10 @@ pub(super) struct RestoreArgs {
     /// Restore this backup from `quorate backup list`; default: the newest one
     #[arg(long, value_name = "ID", conflicts_with = "from_survivor")]
     snapshot: Option<String>,
-    /// Restore the data of a remaining member, when the others are permanently lost
+    /// Restore the data of the newest remaining member, when the others are permanently lost
     #[arg(long, value_name = "NODE", num_args = 0..=1)]
     from_survivor: Option<Option<NodeName>>,
-    /// Discard the data of an etcd that has its quorum
+    /// Discard the data of an etcd that has its quorum, or of members that are newer than NODE
     #[arg(long)]
     replace: bool,
     /// Give etcd its former data again, after an interruption before it has the restored data
@@ -31,6 +35,8 @@ pub(super) struct RestoreArgs {
     /// Show the plan without changing anything
     #[arg(long)]
     dry_run: bool,
+    #[command(flatten)]
+    first: BackupArgs,
     #[command(flatten)]
     cluster: ClusterArgs,
 }
@@ -41,15 +47,34 @@ impl RestoreArgs {
         let session = self.cluster.open()?;
         let procedure = self.procedure();
         if self.dry_run {
-            return show(&self.cluster, &session, &procedure, &[], Detail::Full).await;
+            let exit = show(&self.cluster, &session, &procedure, &[], Detail::Full).await?;
+            ui::print(&self.loss(&session, &procedure).await);
+            return Ok(exit);
         }
-        let exit = carry_out(&self.cluster, session, procedure, began, false).await?;
+        let exit = carry_out(&self.cluster, session, procedure.clone(), began, false).await?;
         if exit != Exit::Success {
             return Ok(exit);
         }
-        // Waits until etcd serves, and lets the other members join.
         let session = self.cluster.open()?;
-        carry_out(&self.cluster, session, Procedure::BringUp, Instant::now(), false).await
+        let loss = self.loss(&session, &procedure).await;
+        // Waits until etcd serves, and lets the other members join.
+        let exit =
+            carry_out(&self.cluster, session, Procedure::BringUp, Instant::now(), false).await;
+        ui::print(&loss);
+        exit
+    }
+
+    /// Returns the line that says which changes are lost; nothing if the source is no backup.
+    async fn loss(&self, session: &Session, procedure: &Procedure) -> String {
+        let (Procedure::Restore(restoration), false) =
+            (procedure, self.cluster.output == Output::Json)
+        else {
+            return String::new();
+        };
+        let spec = &session.loaded.spec;
+        let observed = survey(&session.fleet, spec, None).await.observed;
+        let backup = restoration.source(spec, &observed);
+        backup.map(|backup| backup_text::loss(backup, now_ms())).unwrap_or_default()
     }
 
     fn procedure(&self) -> Procedure {
@@ -63,6 +88,7 @@ impl RestoreArgs {
                 None => RestoreFrom::Backup(self.snapshot.clone()),
             },
             replace: self.replace,
+            backup: self.first.backup,
         })
     }
 }

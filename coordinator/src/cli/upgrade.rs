@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 use quorate_proto::{NodeName, StepId, Version};
 use tokio::time::Instant;
 
-use super::args::EvictionArgs;
+use super::args::{BackupArgs, EvictionArgs};
 use super::procedure::{carry_out, print_plan};
 use super::{CliError, ClusterArgs, Exit, warn};
 use crate::driver::survey;
@@ -51,6 +51,8 @@ pub(super) struct UpgradeArgs {
     /// Continue with the other nodes if the pods of one are left after --drain-timeout
     #[arg(long, conflicts_with_all = ["canary", "delete_after_timeout"])]
     skip_after_timeout: bool,
+    #[command(flatten)]
+    first: BackupArgs,
     #[command(flatten)]
     cluster: ClusterArgs,
     /// Print the duration of each step at the end
@@ -118,6 +120,7 @@ impl UpgradeArgs {
             via: self.via.clone(),
             evictions: self.evictions.into(),
             nodes: canary.or(until).unwrap_or(UpgradedNodes::All),
+            backup: self.first.backup,
             skipped: self.skip_after_timeout.then(BTreeSet::new),
             apis: (!self.allow_removed_apis).then_some(last),
             ..Upgrade::of(&session.loaded.spec)

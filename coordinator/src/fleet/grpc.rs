@@ -13,8 +13,8 @@ use async_trait::async_trait;
 use quorate_proto::wire::node::node_client::NodeClient;
 use quorate_proto::wire::{Command, MESSAGE_BYTES, OperationRequest, Statement, WireError, node};
 use quorate_proto::{
-    ClusterSettings, Event, Facts, Finding, Goal, NodeName, Refusal, Secret, ServedCertificate,
-    Term, in_one_line,
+    ClusterSettings, Event, Facts, Finding, Goal, NodeName, Refusal, RepositoryFile, Secret,
+    ServedCertificate, Term, in_one_line,
 };
 use quorate_trust::{Contact, Credentials, SiteId, TrustError, explain};
 use tokio::sync::mpsc::{Sender, UnboundedSender};
@@ -137,6 +137,23 @@ impl Fleet for GrpcFleet {
         let request = self.sign(node, Command::Kubeconfig)?;
         let reply = within(node, DESCRIBE, client.kubeconfig(request)).await?;
         Ok(reply.into())
+    }
+
+    async fn repository_files(&self, node: &NodeName) -> Result<Vec<RepositoryFile>, FleetError> {
+        let request = self.sign(node, Command::ListRepository)?;
+        let reply = within(node, CHECK, self.client(node)?.repository(request)).await?;
+        let files: Result<_, String> = reply.files.into_iter().map(TryInto::try_into).collect();
+        files.map_err(|why| FleetError::Refused { node: node.clone(), why })
+    }
+
+    async fn repository_part(
+        &self,
+        node: &NodeName,
+        file: &RepositoryFile,
+        offset: u64,
+    ) -> Result<Vec<u8>, FleetError> {
+        let request = self.sign(node, Command::ReadRepository { file: file.clone(), offset })?;
+        Ok(within(node, CHECK, self.client(node)?.repository(request)).await?.part)
     }
 
     async fn settings(&self, node: &NodeName) -> Result<ClusterSettings, FleetError> {

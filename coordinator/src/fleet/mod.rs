@@ -12,8 +12,8 @@ pub use grpc::GrpcFleet;
 pub use known::KnownKeys;
 use quorate_proto::wire::OperationRequest;
 use quorate_proto::{
-    ClusterSettings, Event, Facts, Finding, Goal, GoalId, NodeName, OperationId, Secret,
-    ServedCertificate, Term,
+    ClusterSettings, Event, Facts, Finding, Goal, GoalId, NodeName, OperationId, RepositoryFile,
+    Secret, ServedCertificate, Term,
 };
 use tokio::sync::mpsc::{Sender, UnboundedSender};
 pub use trust::{NodeTrust, Pushed, Statuses, TrustCalls};
@@ -35,21 +35,35 @@ pub trait Fleet: Send + Sync {
     ) -> Result<(), FleetError>;
     /// Returns the admin kubeconfig from a control plane.
     async fn kubeconfig(&self, node: &NodeName) -> Result<Secret, FleetError>;
+    /// Returns the files in the node's own repository of backups. None refers to one that follows.
+    async fn repository_files(&self, node: &NodeName) -> Result<Vec<RepositoryFile>, FleetError> {
+        Err(unsupported(node))
+    }
+    /// Returns a part of one of these files; empty at its end.
+    async fn repository_part(
+        &self,
+        node: &NodeName,
+        _file: &RepositoryFile,
+        _offset: u64,
+    ) -> Result<Vec<u8>, FleetError> {
+        Err(unsupported(node))
+    }
     /// Returns the settings with which kubeadm manages the cluster, from a control plane.
     async fn settings(&self, node: &NodeName) -> Result<ClusterSettings, FleetError> {
-        let why = "it does not return the settings of the cluster".to_owned();
-        Err(FleetError::Refused { node: node.clone(), why })
+        Err(unsupported(node))
     }
     /// Returns the certificates with which the servers of a node answer.
     async fn served(&self, node: &NodeName) -> Result<Vec<ServedCertificate>, FleetError> {
-        let why = "it does not return served certificates".to_owned();
-        Err(FleetError::Refused { node: node.clone(), why })
+        Err(unsupported(node))
     }
     /// Sends the lines of the audit log of a node, oldest first.
     async fn audit(&self, node: &NodeName, _lines: Sender<String>) -> Result<(), FleetError> {
-        let why = "it does not support audit logs".to_owned();
-        Err(FleetError::Refused { node: node.clone(), why })
+        Err(unsupported(node))
     }
+}
+
+fn unsupported(node: &NodeName) -> FleetError {
+    FleetError::Refused { node: node.clone(), why: "it does not support this call".to_owned() }
 }
 
 /// Why a call to a node failed.

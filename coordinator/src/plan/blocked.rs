@@ -10,6 +10,9 @@ use quorate_proto::{EtcdMember, GoalId, NodeName, Sha256, StepId, Version};
 use super::Edit;
 use super::quorum::Refusal;
 
+const START_MEMBERS: &str =
+    "check that they reach each other at port 2380, and run `quorate apply`, which starts them";
+
 /// Why a procedure cannot be planned. The text of each reason is a fact and, in a second line, a
 /// hint.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -71,8 +74,8 @@ pub enum Blocked {
     #[error("cluster.yaml has backup: none\nhint: remove this line, then run `quorate apply`")]
     NoBackups,
     #[error(
-        "an external etcd has no API server on its nodes that could serve a backup\nhint: each backup is tested \
-         with a temporary etcd when it is made: see `quorate backup list`"
+        "no node has both an API server and the backups of the external etcd\nhint: set spec.backup.repository \
+         to a place that all nodes share; without a drill, each backup is still tested with a temporary etcd"
     )]
     NoDrill,
     #[error(
@@ -81,8 +84,8 @@ pub enum Blocked {
     )]
     RestoreIncomplete { command: String },
     #[error(
-        "no control plane has the certificate authority of the cluster\nhint: copy /etc/kubernetes/pki of a \
-         control plane from a backup to one of the new machines: see the runbook `All control planes are lost`"
+        "no control plane has the certificate authority of the cluster, and cluster.yaml has backup: none\nhint: \
+         copy /etc/kubernetes/pki of a control plane from your own backup to the first new machine"
     )]
     AuthorityLost,
     #[error(
@@ -107,20 +110,31 @@ pub enum Blocked {
     )]
     NoBackup { id: Option<String> },
     #[error(
-        "backup {id} is of Kubernetes {version}, which is newer than that in cluster.yaml\nhint: set \
-         spec.kubernetes.version to {version}, or choose an older backup with `quorate backup list`"
+        "backup {id} is of Kubernetes {version}, whose data {wanted} does not read\nhint: set \
+         spec.kubernetes.version to {version}, or choose another backup with `quorate backup list`"
     )]
-    NewerBackup { id: String, version: Version },
+    BackupVersion { id: String, version: Version, wanted: Version },
     #[error(
         "no such node has data of etcd\nhint: restore a backup: `quorate backup list` shows them"
     )]
     NoSurvivor,
     #[error(
-        "several members have data, and may have a quorum when all of them run: {}\nhint: start their machines and \
-         see `quorate status`. If the others are permanently lost, name one of these members: --from-survivor NODE",
-        Vec::from_iter(.nodes.iter().map(NodeName::as_str)).join(", ")
+        "several members have data, and may have a quorum when all of them run: {}\nhint: {START_MEMBERS}. If they \
+         are too few, name the one with the newest data: --from-survivor {} --replace",
+        names(.nodes), .newest.as_ref().map_or("NODE", NodeName::as_str)
     )]
-    SeveralSurvivors { nodes: Vec<NodeName> },
+    SeveralSurvivors { nodes: Vec<NodeName>, newest: Option<NodeName> },
+    #[error(
+        "the members that have data are enough for a quorum, which loses nothing: {}\nhint: {START_MEMBERS}. If the \
+         data of all but one are damaged, name that one and add --replace",
+        names(.nodes)
+    )]
+    QuorumCanReturn { nodes: Vec<NodeName> },
+    #[error(
+        "{node} lacks the last {behind} entries that {newest} has\nhint: run `quorate restore --from-survivor \
+         {newest}`; if the data of {newest} are damaged, add --replace instead"
+    )]
+    OlderSurvivor { node: NodeName, newest: NodeName, behind: u64 },
     #[error(
         "refusing to interrupt {node} while the load balancer {balancer} is unreachable ({why}) and may \
          send it connections\nhint: run `systemctl start quorate-agent` on {balancer} or, if its machine \
@@ -146,7 +160,7 @@ pub enum Blocked {
         "{node} runs {component} {found}, which quorate does not change to {wanted}\nhint: set \
          spec.kubernetes.version to {found}, a newer patch version or, from v1.{first} on, the next minor \
          version; for a later one, run `quorate upgrade --via VERSION` with a version of each minor version \
-         between",
+         between. The way back from an upgrade is in the runbook `An upgrade went wrong`",
         first = Version::FIRST_UPGRADED
     )]
     OtherVersion { node: NodeName, component: &'static str, found: Version, wanted: Version },
@@ -185,7 +199,7 @@ pub enum Blocked {
     SplitEtcd { node: NodeName, other: NodeName },
     #[error(
         "etcd on {node} has data, but no control plane runs an API server: `kubeadm init` would mix two \
-         clusters\nhint: restore /etc/kubernetes of a control plane from a backup or, if the data is not \
+         clusters\nhint: if all control planes were lost, run `quorate restore`; if the data is not \
          needed, run `systemctl disable --now etcd && rm -r /var/lib/etcd/member` on all etcd nodes"
     )]
     EtcdInUse { node: NodeName },
@@ -396,6 +410,10 @@ impl fmt::Display for MemberAt {
             (None, _) => write!(f, "{id:x} (at {url}, never started)"),
         }
     }
+}
+
+fn names(nodes: &[NodeName]) -> String {
+    Vec::from_iter(nodes.iter().map(NodeName::as_str)).join(", ")
 }
 
 fn node_list(nodes: &[(NodeName, String)]) -> String {

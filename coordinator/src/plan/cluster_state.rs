@@ -81,11 +81,18 @@ impl ClusterState {
         let by = |wanted: &dyn Fn(&Facts) -> bool| {
             seen.iter().find(|(_, facts)| wanted(facts)).map(|(node, _)| (*node).clone())
         };
+        // After the loss of all control planes, one has got the authorities from a backup.
+        let starts_again = |facts: &Facts| {
+            let held = &facts.kubernetes;
+            let is_first = seen.iter().all(|(_, other)| !other.kubernetes.kubelet_conf);
+            is_external && held.ca_key && (held.super_admin || is_first)
+        };
         let init_node = if initialised {
             // A node that lost its etcd data must join: `kubeadm init` would create a second
             // cluster.
             by(&got_restored_data)
                 .or_else(|| by(&|facts| facts.kubernetes.super_admin && belongs(facts)))
+                .or_else(|| by(&starts_again))
         } else {
             by(&|facts| facts.kubernetes.super_admin)
                 .or_else(|| by(&|facts| facts.kubernetes.ca_key))

@@ -12,7 +12,7 @@ use crate::spec::class::{Class, Field, class_of};
 use crate::spec::{ClusterSpec, NodeSpec, Role};
 
 /// The version of Kubernetes, which `quorate upgrade` changes.
-const VERSION: &str = "spec.kubernetes.version";
+pub(crate) const VERSION: &str = "spec.kubernetes.version";
 const ETCD_VERSION: &str = "spec.etcd.external.version";
 /// The fields that `quorate upgrade` changes.
 pub(crate) const VERSIONS: [&str; 2] = [VERSION, ETCD_VERSION];

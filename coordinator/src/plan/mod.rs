@@ -27,18 +27,18 @@ pub use blocked::{Blocked, MemberAt};
 pub(crate) use builder::StepsBuilder;
 pub(crate) use cluster_state::ClusterState;
 pub use immutable::Edit;
-pub(crate) use immutable::{ENDPOINT, VERSIONS, check as check_immutable};
+pub(crate) use immutable::{ENDPOINT, VERSION, VERSIONS, check as check_immutable};
 use machines::runs_external_etcd;
 pub(crate) use machines::{check as check_machines, runs_control_plane};
 pub(crate) use membership::{check_joins, view as etcd_view, votes};
 pub use pending::pending;
 use quorate_proto::goal::{ClusterGoal, DrainPurpose, EtcdGoal, Lifetime, Material};
-use quorate_proto::{EtcdFacts, Facts, Finding, Goal, NodeFacts, NodeName, StepId};
+use quorate_proto::{BackupRecord, EtcdFacts, Facts, Finding, Goal, NodeFacts, NodeName, StepId};
 pub use quorum::{Change, Count, Refusal, project};
 pub use result::{BlockedStep, PendingStep, Plan, SlotHolder, TakenSlot, Tolerance, Warning};
 pub use scope::Scope;
 use serde::{Deserialize, Serialize};
-pub(crate) use versions::{check as check_versions, check_etcd, older_kubelets};
+pub(crate) use versions::{check as check_versions, check_etcd, check_kubelets, older_kubelets};
 
 /// A node, the goal that must be satisfied there, and the steps that come first.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -132,8 +132,13 @@ impl Observed {
     }
 
     /// Returns the facts of all reachable nodes.
-    pub fn all_facts(&self) -> impl Iterator<Item = &Facts> {
+    pub fn all_facts(&self) -> impl Iterator<Item = &Facts> + Clone {
         self.nodes.keys().filter_map(|node| self.facts(node))
+    }
+
+    /// Returns what a reachable node has recorded of its backups.
+    pub fn backups(&self, node: &NodeName) -> Option<&BackupRecord> {
+        self.facts(node)?.kubernetes.backup.as_ref()
     }
 
     /// Returns why a node is unreachable, or `None` if it is reachable. A node that was not

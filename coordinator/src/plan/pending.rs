@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
-use quorate_proto::goal::{ClusterGoal, Material};
+use quorate_proto::goal::{ClusterGoal, Lifetime, Material};
 use quorate_proto::{Finding, Goal, NodeFacts, NodeName, StepId, UnderWay};
 
 use super::membership::{self, MembershipPlan};
@@ -142,8 +142,8 @@ fn decide(
 }
 
 /// Keeps steps whose effect is needed only during a run, such as the creation of a bootstrap token,
-/// only while a pending step needs them; and steps that revert others only if one of these is
-/// pending, or the check finds something to revert.
+/// only while a pending step needs them; records only if other steps change something; and steps
+/// that revert others only if one of these is pending, or the check finds something to revert.
 fn decide_transient(desired: &DesiredSteps, decisions: &mut [Decision]) {
     let steps = || desired.steps.iter().enumerate();
     let is_pending =
@@ -159,6 +159,15 @@ fn decide_transient(desired: &DesiredSteps, decisions: &mut [Decision]) {
         };
         let is_needed = steps()
             .any(|(other, step)| !step.transient && step.after.contains(&offer.id) && needs(other));
+        if let Some(decision) = decisions.get_mut(at).filter(|_| !is_needed) {
+            *decision = Decision::Satisfied;
+        }
+    }
+    let changes =
+        steps().any(|(at, it)| !it.transient && !it.goal.is_awaited() && is_pending(decisions, at));
+    for (at, _) in steps().filter(|(_, step)| step.goal.traits().lifetime == Lifetime::Record) {
+        let is_needed =
+            changes && matches!(decisions.get(at), Some(Decision::Pending(Finding::Drifted(_))));
         if let Some(decision) = decisions.get_mut(at).filter(|_| !is_needed) {
             *decision = Decision::Satisfied;
         }

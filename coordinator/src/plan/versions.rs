@@ -35,12 +35,26 @@ pub(crate) fn check_etcd(spec: &ClusterSpec, observed: &Observed) -> Result<(), 
 
 /// Checks the API server and the kubelet of each node.
 pub(crate) fn check(spec: &ClusterSpec, observed: &Observed) -> Result<(), Blocked> {
+    check_components(spec, observed, true)
+}
+
+/// Checks only the kubelets, for a procedure that replaces all API servers together.
+pub(crate) fn check_kubelets(spec: &ClusterSpec, observed: &Observed) -> Result<(), Blocked> {
+    check_components(spec, observed, false)
+}
+
+fn check_components(
+    spec: &ClusterSpec,
+    observed: &Observed,
+    with_api_servers: bool,
+) -> Result<(), Blocked> {
     let wanted = spec.version;
     for node in &spec.nodes {
         let Some(facts) = observed.facts(&node.name) else { continue };
         let running = &facts.kubernetes;
         let of = |component, found: Option<Version>, minors| Some((component, found?, minors));
-        let api_server = of("kube-apiserver", running.in_force.version, API_SERVER);
+        let api_server = running.in_force.version.filter(|_| with_api_servers);
+        let api_server = of("kube-apiserver", api_server, API_SERVER);
         // Before its join, a node may have any version.
         let kubelet = running.kubelet_version.filter(|_| running.kubelet_conf);
         let kubelet = of("kubelet", kubelet, KUBELET);

@@ -1,31 +1,67 @@
-//! Backs up etcd and the files of control planes immediately.
+//! Backs up etcd and the files of control planes: by a schedule, on request, and before changes.
 
 use std::collections::BTreeMap;
 
-use quorate_proto::goal::{BackupPlan, Backups, EtcdGoal, Kind};
-use quorate_proto::{Goal, NodeName, Role as OperatorRole, StepId};
+use quorate_proto::goal::{BackupPlan, BackupRequest, Backups, ConfigFile, EtcdGoal, Kind};
+use quorate_proto::{BackupRecord, Goal, NodeName, Occasion, Role as OperatorRole, StepId};
 
 use super::{Steps, Title};
-use crate::plan::{Blocked, ClusterState, ConcurrencyGroup, DesiredSteps, Observed, StepsBuilder};
+use crate::plan::{
+    Blocked, ClusterState, ConcurrencyGroup, DesiredSteps, Observed, StepsBuilder, votes,
+};
 use crate::spec::{ClusterSpec, NodeSpec, Role};
 
 /// The loss of one node leaves a backup.
 const COPIES: usize = 2;
 
-/// A backup that a person requests.
+/// A backup, or a check of all backups, that a person requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BackUp {
-    /// The ID of each node's newest backup before the request.
-    pub former: BTreeMap<NodeName, String>,
+    work: Work,
+    /// The time of each node's last one before the request, in seconds since 1970.
+    former: BTreeMap<NodeName, i64>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Work {
+    Backup,
+    Check,
+}
+
+impl BackUp {
+    /// Returns the request for another backup.
+    pub fn now(observed: &Observed) -> Self {
+        Self::of(Work::Backup, observed, |record| record.at_s)
+    }
+
+    /// Returns the request to read all data of the repositories.
+    pub fn check(observed: &Observed) -> Self {
+        Self::of(Work::Check, observed, |record| record.checked_s)
+    }
+
+    fn of(work: Work, observed: &Observed, time: fn(&BackupRecord) -> Option<i64>) -> Self {
+        let last = |node: &NodeName| Some((node.clone(), time(observed.backups(node)?)?));
+        Self { work, former: observed.nodes.keys().filter_map(last).collect() }
+    }
 }
 
 impl Steps for BackUp {
     fn title(&self, cluster: &str) -> Title {
+        let (command, purpose, done) = match self.work {
+            Work::Backup => {
+                ("now", "to back up the cluster", format!("cluster {cluster} is backed up"))
+            }
+            Work::Check => (
+                "check",
+                "to check the backups",
+                format!("the backups of cluster {cluster} are undamaged"),
+            ),
+        };
         Title {
-            command: "quorate backup now".to_owned(),
-            purpose: Some("to back up the cluster".to_owned()),
-            done: format!("cluster {cluster} is backed up"),
-            idle: format!("cluster {cluster} has been backed up meanwhile"),
+            command: format!("quorate backup {command}"),
+            purpose: Some(purpose.to_owned()),
+            idle: done.clone(),
+            done,
             ..Title::default()
         }
     }
@@ -46,14 +82,56 @@ impl Steps for BackUp {
                 let why = observed.why_unreachable(&first.name).unwrap_or_default().to_owned();
                 return Err(Blocked::NotBack { node: first.name.clone(), why });
             }
-            // One of them is enough for a common repository.
-            nodes.truncate(if backups.is_shared() { 1 } else { nodes.len() });
-            for node in nodes {
-                let goal = goal(spec, backups, node, self.former.get(&node.name).cloned());
-                builder.add_in_group(ConcurrencyGroup::EtcdDisks, &node.name, goal, &[]);
+            for node in nodes.into_iter().take(copies(backups)) {
+                let former = self.former.get(&node.name).copied();
+                let request =
+                    BackupRequest { plan: plan(spec, backups, node), former, before: None };
+                let goal = match self.work {
+                    Work::Backup => EtcdGoal::BackupMade(request),
+                    Work::Check => EtcdGoal::RepositoryChecked(request),
+                };
+                builder.add_in_group(
+                    ConcurrencyGroup::EtcdDisks,
+                    &node.name,
+                    Goal::Etcd(goal),
+                    &[],
+                );
             }
         }
         Ok(builder.finish())
+    }
+}
+
+/// Adds the backups before a change, and returns them. They are pending only if a step behind them
+/// is. Nodes that do not work make none: the change may be their repair.
+pub(super) fn before(
+    occasion: Occasion,
+    builder: &mut StepsBuilder,
+    spec: &ClusterSpec,
+    observed: &Observed,
+    after: &[StepId],
+) -> Vec<StepId> {
+    let Some(backups) = &spec.backups else { return Vec::new() };
+    let works = |NodeSpec { name, .. }: &&NodeSpec| {
+        observed.has_joined(name) && (!spec.has_member(name) || votes(name, observed))
+    };
+    let working = |nodes| Vec::into_iter(nodes).filter(works).take(copies(backups));
+    let back_up = |node: &NodeSpec| {
+        let former = observed.backups(&node.name).and_then(|record| record.at_s);
+        let request =
+            BackupRequest { plan: plan(spec, backups, node), former, before: Some(occasion) };
+        let goal = Goal::Etcd(EtcdGoal::BackupMade(request));
+        builder.add_in_group(ConcurrencyGroup::EtcdDisks, &node.name, goal, after)
+    };
+    nodes(spec).into_iter().flat_map(working).map(back_up).collect()
+}
+
+/// Adds the steps that give cluster.yaml to the nodes that make backups.
+pub(super) fn copy_spec(builder: &mut StepsBuilder, spec: &ClusterSpec, observed: &Observed) {
+    let nodes = nodes(spec).into_iter().flatten();
+    for node in nodes.filter(|node| observed.why_unreachable(&node.name).is_none()) {
+        let file = ConfigFile { name: "cluster.yaml".to_owned(), content: spec.text.clone() };
+        builder.add(&node.name, Goal::Etcd(EtcdGoal::SpecCopied(file)), &[]);
     }
 }
 
@@ -65,23 +143,25 @@ pub(super) fn schedule(
     observed: &Observed,
     members: &[StepId],
 ) {
-    let makes = |node: &NodeSpec| nodes(spec).iter().flatten().any(|it| it.name == node.name);
-    let made = |node: &NodeSpec| {
-        observed.facts(&node.name).is_some_and(|facts| facts.kubernetes.backup.is_some())
-    };
-    for node in spec.nodes.iter().filter(|node| made(node) && !makes(node)) {
-        builder.add(&node.name, Goal::Etcd(EtcdGoal::BackupsEnded), &[]);
-    }
-    let Some(backups) = &spec.backups else { return };
-    for node in nodes(spec).into_iter().flatten() {
-        // Earlier it would delay the join of the node.
-        let joined = node.has_kubelet().then(|| StepId::new(&node.name, Kind::KubeletCertificate));
+    // The first backup has it, as it is listed before.
+    copy_spec(builder, spec, observed);
+    let mut scheduled = Vec::new();
+    for (node, backups) in nodes(spec).into_iter().flatten().zip(spec.backups.iter().cycle()) {
+        // Earlier it would delay the join of the node, or lack its manifests.
+        let joined = [Kind::KubeletCertificate, Kind::ApiServerReady];
+        let joined = joined.into_iter().filter(|_| node.has_kubelet());
         // apt locks its database.
-        let packages = StepId::new(&node.name, Kind::Packages);
-        let after: Vec<StepId> = members.iter().cloned().chain(joined).chain([packages]).collect();
-        let goal = goal(spec, backups, node, None);
+        let own = joined.chain([Kind::Packages]).map(|kind| StepId::new(&node.name, kind));
+        let after: Vec<StepId> = members.iter().cloned().chain(own).collect();
+        let goal = Goal::Etcd(EtcdGoal::BackedUp(plan(spec, backups, node)));
         // One at a time creates a common repository.
-        builder.add_in_group(ConcurrencyGroup::EtcdDisks, &node.name, goal, &after);
+        scheduled.push(builder.add_in_group(ConcurrencyGroup::EtcdDisks, &node.name, goal, &after));
+    }
+    let makes = |node: &NodeSpec| scheduled.iter().any(|step| step.node == node.name);
+    let made = |node: &NodeSpec| observed.backups(&node.name).is_some();
+    for node in spec.nodes.iter().filter(|node| made(node) && !makes(node)) {
+        // Until then its backups are the only ones.
+        builder.add(&node.name, Goal::Etcd(EtcdGoal::BackupsEnded), &scheduled);
     }
 }
 
@@ -104,12 +184,13 @@ fn nodes(spec: &ClusterSpec) -> Vec<Vec<&NodeSpec>> {
     std::iter::once(with_role(Role::ControlPlane)).chain(members).collect()
 }
 
-fn goal(spec: &ClusterSpec, backups: &Backups, node: &NodeSpec, former: Option<String>) -> Goal {
-    Goal::Etcd(EtcdGoal::BackedUp(BackupPlan { former, ..plan(spec, backups, node) }))
+/// Returns how many nodes of a kind answer a request. One is enough for a common repository.
+fn copies(backups: &Backups) -> usize {
+    if backups.is_shared() { 1 } else { COPIES }
 }
 
 /// Returns how a node reaches its backups.
 pub(super) fn plan(spec: &ClusterSpec, backups: &Backups, node: &NodeSpec) -> BackupPlan {
     let (cluster, node, backups) = (spec.name.clone(), node.name.clone(), backups.clone());
-    BackupPlan { cluster, node, backups, former: None }
+    BackupPlan { cluster, node, backups }
 }

@@ -40,8 +40,10 @@ pub(super) struct BringUp {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Changes {
     Settings,
-    /// Also the versions of Kubernetes and an external etcd.
-    Versions,
+    /// Also the versions of Kubernetes and an external etcd, perhaps after a backup.
+    Versions {
+        backup: bool,
+    },
     /// Also the endpoint.
     Endpoint,
 }
@@ -51,7 +53,7 @@ impl Changes {
     fn fields(self) -> &'static [&'static str] {
         match self {
             Self::Settings => &[],
-            Self::Versions => &VERSIONS,
+            Self::Versions { .. } => &VERSIONS,
             Self::Endpoint => &[ENDPOINT],
         }
     }
@@ -87,8 +89,8 @@ impl Steps for BringUp {
 
         up.prepare_machines(observed);
         let balancers = up.configure_load_balancers(observed);
-        if self.changes == Changes::Versions {
-            up.snapshots = save_etcd(&mut up.builder, spec, observed);
+        if let Changes::Versions { backup } = self.changes {
+            up.snapshots = save_etcd(&mut up.builder, spec, observed, backup);
         }
         up.start_external_etcd(observed);
         if self.changes == Changes::Endpoint {

@@ -1,7 +1,7 @@
 //! Starts a temporary control plane with the newest backup.
 
-use quorate_proto::goal::{DrillPlan, EtcdGoal};
-use quorate_proto::{Goal, NodeName, Role as OperatorRole};
+use quorate_proto::goal::{BackupRequest, Backups, EtcdGoal};
+use quorate_proto::{Backup, Goal, NodeName, Role as OperatorRole};
 
 use super::back_up::plan;
 use super::{Steps, Title};
@@ -20,18 +20,19 @@ pub struct BackupDrill {
 impl BackupDrill {
     /// Returns the test of the newest backup of etcd, on a node that can read it.
     pub fn of(spec: &ClusterSpec, observed: &Observed) -> Result<Self, Blocked> {
-        if spec.external_etcd.is_some() {
+        // A control plane cannot read the folders of other nodes.
+        if spec.external_etcd.is_some() && !spec.backups.as_ref().is_none_or(Backups::is_shared) {
             return Err(Blocked::NoDrill);
         }
         let newest = |node: &NodeSpec| {
-            let record = observed.facts(&node.name)?.kubernetes.backup.as_ref()?;
-            let newest = record.backups.iter().find(|backup| backup.etcd.is_some())?;
+            let record = observed.backups(&node.name)?;
+            let revision = Backup::select(record.backups.iter(), None).map(Backup::revision);
             let former = record.drill.as_ref().map(|drill| drill.at_s);
-            Some((newest.at_s, Self { node: node.name.clone(), former }))
+            Some((revision, Self { node: node.name.clone(), former }))
         };
         let newest = spec.with_role(Role::ControlPlane).filter_map(newest);
-        let newest = newest.max_by_key(|(at_s, _)| *at_s);
-        newest.map(|(_, test)| test).ok_or(Blocked::NoBackup { id: None })
+        let newest = newest.max_by_key(|(revision, _)| *revision);
+        newest.map(|(_, drill)| drill).ok_or(Blocked::NoBackup { id: None })
     }
 }
 
@@ -55,8 +56,11 @@ impl Steps for BackupDrill {
         let Some(backups) = &spec.backups else { return Err(Blocked::NoBackups) };
         let node = spec.node(&self.node).ok_or(Blocked::NoBackup { id: None })?;
         let mut builder = StepsBuilder::new(spec, &state);
-        let plan = DrillPlan { backups: plan(spec, backups, node), former: self.former };
-        builder.add(&node.name, Goal::Etcd(EtcdGoal::Drilled(plan)), &[]);
+        let programs = spec.external_etcd.clone().map(EtcdGoal::EtcdInstalled);
+        let programs = programs.map(|goal| builder.add(&node.name, Goal::Etcd(goal), &[]));
+        let request =
+            BackupRequest { plan: plan(spec, backups, node), former: self.former, before: None };
+        builder.add(&node.name, Goal::Etcd(EtcdGoal::Drilled(request)), programs.as_slice());
         Ok(builder.finish())
     }
 }

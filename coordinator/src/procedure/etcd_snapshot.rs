@@ -1,20 +1,29 @@
 //! The steps that save etcd before an upgrade.
 
 use quorate_proto::goal::EtcdGoal;
-use quorate_proto::{Goal, StepId, Version};
+use quorate_proto::{Goal, Occasion, StepId, Version};
 
+use super::back_up;
 use crate::plan::{ConcurrencyGroup, Observed, StepsBuilder, votes};
 use crate::spec::ClusterSpec;
 
 /// The loss of one node leaves a snapshot.
 const COPIES: usize = 2;
 
-/// Adds the steps, and returns them. They are pending only if a step behind them is.
+/// Adds backups or, without these, snapshots on the nodes, and returns the steps. They are pending
+/// only if a step behind them is.
 pub(super) fn save_etcd(
     builder: &mut StepsBuilder,
     spec: &ClusterSpec,
     observed: &Observed,
+    backup: bool,
 ) -> Vec<StepId> {
+    if backup && spec.backups.is_some() {
+        if has_begun(spec, observed) {
+            return Vec::new();
+        }
+        return back_up::before(Occasion::Upgrade, builder, spec, observed, &[]);
+    }
     let members = spec.etcd_members().map(|node| &node.name);
     // A member that does not work yet is repaired by the steps behind these.
     let works = |node: &&_| observed.why_unreachable(node).is_none() && votes(node, observed);
@@ -27,4 +36,12 @@ pub(super) fn save_etcd(
     let snapshot = || Goal::Etcd(EtcdGoal::EtcdSnapshot(changes.unwrap_or(spec.version)));
     let save = |node| builder.add_in_group(ConcurrencyGroup::EtcdDisks, node, snapshot(), &[]);
     members.filter(works).take(COPIES).map(save).collect()
+}
+
+/// Returns whether components have the new versions, so that a backup would be no way back.
+fn has_begun(spec: &ClusterSpec, observed: &Observed) -> bool {
+    let mut used = observed.all_facts().map(|facts| &facts.kubernetes.in_force);
+    let etcd = spec.external_etcd.as_ref().map(|release| release.version);
+    used.clone().any(|it| it.version == Some(spec.version))
+        && (etcd.is_none() || used.any(|it| it.etcd_version == etcd))
 }

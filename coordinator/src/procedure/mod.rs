@@ -21,6 +21,7 @@ mod renewal;
 mod replace;
 mod reset;
 mod restore;
+mod restore_source;
 mod title;
 mod upgrade;
 
@@ -35,7 +36,8 @@ use quorate_trust::Role;
 pub use remove::{Removal, Then};
 pub use renewal::Renewal;
 pub use replace::Replacement;
-pub use restore::{AbortRestore, From as RestoreFrom, Restoration};
+pub use restore::{AbortRestore, Restoration};
+pub use restore_source::From as RestoreFrom;
 pub use title::Title;
 pub use upgrade::{Upgrade, UpgradedNodes};
 
@@ -43,6 +45,9 @@ use self::bring_up::{BringUp, Changes};
 use self::endpoint_change::EndpointChange;
 use crate::plan::{Blocked, ClusterState, DesiredSteps, Observed, StepsBuilder};
 use crate::spec::ClusterSpec;
+
+/// The option of commands that back up the cluster first, as it is appended to them.
+const NO_BACKUP: &str = " --no-backup";
 
 /// What a run changes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,7 +72,7 @@ pub enum Procedure {
     Renew(Renewal),
     /// Replaces the certificate authority of Kubernetes.
     RotateAuthority(AuthorityRotation),
-    /// Backs up etcd and the files of control planes.
+    /// Backs up etcd and the files of control planes, or checks the backups.
     BackUp(BackUp),
     /// Starts a temporary control plane with the newest backup.
     BackupDrill(BackupDrill),
@@ -121,7 +126,7 @@ impl Procedure {
             Self::Renew(renewal) => renewal,
             Self::RotateAuthority(rotation) => rotation,
             Self::BackUp(back_up) => back_up,
-            Self::BackupDrill(test) => test,
+            Self::BackupDrill(drill) => drill,
             Self::Restore(restoration) => restoration,
             Self::AbortRestore(abort) => abort,
             Self::Maintain(maintenance) => maintenance,

@@ -8,9 +8,9 @@ use std::net::IpAddr;
 use quorate_proto::goal::{
     BalancerGoal, ClusterGoal, Drain, DrainPurpose, EtcdGoal, Evictions, MemberRemoval, NodeRemoval,
 };
-use quorate_proto::{EtcdFacts, EtcdMember, Goal, NodeName, Role};
+use quorate_proto::{EtcdFacts, EtcdMember, Goal, NodeName, Occasion, Role};
 
-use super::{Steps, Title};
+use super::{NO_BACKUP, Steps, Title, back_up};
 use crate::plan::{
     Blocked, ClusterState, ConcurrencyGroup, DesiredSteps, MemberAt, Observed, StepsBuilder,
     etcd_view,
@@ -26,6 +26,8 @@ pub struct Removal {
     /// Whether to remove it even if it is running.
     pub alive: bool,
     pub evictions: Evictions,
+    /// Whether a backup comes first.
+    pub backup: bool,
     pub then: Then,
 }
 
@@ -41,7 +43,7 @@ pub enum Then {
 
 impl Steps for Removal {
     fn title(&self, cluster: &str) -> Title {
-        let Self { node, alive, evictions, then, .. } = self;
+        let Self { node, alive, evictions, backup, then, .. } = self;
         let command = match (then, alive) {
             (Then::Join(new), _) => format!("quorate node replace {node} {new}"),
             (Then::Reset, _) => format!("quorate node remove {node} --reset"),
@@ -49,7 +51,7 @@ impl Steps for Removal {
             (Then::Nothing, false) => format!("quorate node remove {node}"),
         };
         Title {
-            command: evictions.added_to(&command),
+            command: evictions.added_to(&command) + if *backup { "" } else { NO_BACKUP },
             subject: Some(node.clone()),
             purpose: Some(format!("to remove {node}")),
             done: format!("node {node} removed from cluster {cluster}"),
@@ -81,11 +83,14 @@ impl Steps for Removal {
         let mut builder = StepsBuilder::new(spec, &state);
 
         let mut before = Vec::new();
+        if self.backup {
+            before = back_up::before(Occasion::Removal, &mut builder, spec, observed, &[]);
+        }
         if *alive && observed.is_ready(node) {
             let drain =
                 Drain { node: node.clone(), purpose: DrainPurpose::Request, evictions: *evictions };
             let drain = Goal::Cluster(ClusterGoal::NodeDrained(drain));
-            before.push(builder.add(&primary.name, drain, &[]));
+            before.push(builder.add(&primary.name, drain, &before));
         }
         // etcd first: without the Node object nothing shows to which node the member belongs.
         if let Some(member) = member_of(self, spec, &etcd)? {
@@ -111,6 +116,7 @@ impl Steps for Removal {
         }
         let removal = NodeRemoval { node: node.clone(), alive: *alive };
         builder.add(&primary.name, Goal::Cluster(ClusterGoal::NodeRemoved(removal)), &before);
+        back_up::copy_spec(&mut builder, spec, observed);
         Ok(builder.finish())
     }
 }
@@ -119,7 +125,7 @@ impl Removal {
     /// Returns the removal of a failed node, by a command that does nothing else.
     pub fn of_failed(node: NodeName, addresses: Vec<IpAddr>) -> Self {
         let evictions = Evictions::default();
-        Self { node, addresses, alive: false, evictions, then: Then::Nothing }
+        Self { node, addresses, alive: false, evictions, backup: true, then: Then::Nothing }
     }
 
     /// Rejects the removal of a running node at which clients reach the API.

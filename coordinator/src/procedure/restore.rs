@@ -3,21 +3,19 @@
 
 use quorate_proto::goal::{EtcdGoal, RestorePlan};
 use quorate_proto::{
-    Backup, Goal, NodeName, Restore, RestoreRecord, RestoreSource, RestoreStage,
+    Backup, Goal, NodeName, Occasion, Restore, RestoreRecord, RestoreSource, RestoreStage,
     Role as OperatorRole, StepId,
 };
 
-use super::back_up::plan as backup_plan;
+use super::back_up::{self, plan as backup_plan};
 use super::prepare::prepare;
-use super::{Steps, Title};
+use super::restore_source::{self, From};
+use super::{NO_BACKUP, Steps, Title};
 use crate::plan::{
-    Blocked, ClusterState, DesiredSteps, Observed, StepsBuilder, check_immutable, check_versions,
-    etcd_view,
+    Blocked, ClusterState, DesiredSteps, Observed, StepsBuilder, VERSION, check_immutable,
+    check_kubelets, check_versions, etcd_view,
 };
 use crate::spec::{ClusterSpec, NodeSpec, Role};
-
-/// restic's name for the newest backup.
-const LATEST: &str = "latest";
 
 /// A restore that a person requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,17 +23,10 @@ pub struct Restoration {
     /// The ID of a new restore. One that is under way continues.
     pub id: String,
     pub from: From,
-    /// Whether to discard the data of an etcd that has its quorum.
+    /// Whether to discard the data of an etcd that has its quorum, or of newer members.
     pub replace: bool,
-}
-
-/// The source that a person selects.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum From {
-    /// A backup of etcd by its ID, or the newest one.
-    Backup(Option<String>),
-    /// A member that lost its quorum, or the only one.
-    Survivor(Option<NodeName>),
+    /// Whether an etcd that has its quorum is backed up first.
+    pub backup: bool,
 }
 
 impl Steps for Restoration {
@@ -49,10 +40,11 @@ impl Steps for Restoration {
             }
         };
         let replace = if self.replace { " --replace" } else { "" };
-        let done = format!("one member of cluster {cluster} has the data of {source}");
+        let backup = if self.backup { "" } else { NO_BACKUP };
+        let done = format!("cluster {cluster} is ready to start with the data of {source}");
         Title {
-            command: format!("quorate restore{option}{replace}"),
-            purpose: Some(format!("to restore etcd from {source}")),
+            command: format!("quorate restore{option}{replace}{backup}"),
+            purpose: Some(format!("to restore the data of {source}")),
             idle: done.clone(),
             done,
             ..Title::default()
@@ -65,7 +57,12 @@ impl Steps for Restoration {
 
     fn steps(&self, spec: &ClusterSpec, observed: &Observed) -> Result<DesiredSteps, Blocked> {
         check_reachable(spec, observed)?;
-        check_authority(spec, observed)?;
+        if let Some(steps) = restore_authority(spec, observed)? {
+            return Ok(steps);
+        }
+        if self.keeps_etcd(spec, observed) {
+            return Ok(DesiredSteps::default());
+        }
         let state = state(spec, observed)?;
         let mut builder = StepsBuilder::new(spec, &state);
         let restore = match self.continued(observed)? {
@@ -74,10 +71,16 @@ impl Steps for Restoration {
             Some(record) => record.restore.clone(),
             None => self.begin(spec, observed)?,
         };
-        if state.initialised && under_way(observed).is_none() {
+        let is_new = under_way(observed).is_none_or(|record| record.restore != restore);
+        if state.initialised && is_new {
             // The bring-up afterwards finds no manifests with which it could compare.
-            check_immutable(spec, observed, &[])?;
-            check_versions(spec, observed)?;
+            if restore_source::has_version(&restore.source, spec, observed) {
+                check_immutable(spec, observed, &[VERSION])?;
+                check_kubelets(spec, observed)?;
+            } else {
+                check_immutable(spec, observed, &[])?;
+                check_versions(spec, observed)?;
+            }
         }
         let Some(node) = spec.node(&restore.node) else {
             return Err(Blocked::RestoreNodeLost { node: restore.node });
@@ -91,14 +94,23 @@ impl Steps for Restoration {
             prepare(&mut builder, spec, observed, node).all
         };
         let backups = spec.backups.as_ref().map(|backups| backup_plan(spec, backups, node));
-        let plan = RestorePlan { restore: restore.clone(), address: node.address, backups };
-        let prepared = EtcdGoal::RestorePrepared(plan);
+        let prepared = EtcdGoal::RestorePrepared(RestorePlan {
+            restore: restore.clone(),
+            address: node.address,
+            backups,
+            kubernetes: spec.version,
+            encryption: spec.encryption.unwrap_or_default(),
+            revision: restore_source::highest_revision(observed),
+        });
         let from_backup = matches!(restore.source, RestoreSource::Backup(_));
         // A backup that cannot be read stops nothing. A member has to stop before it is read.
         let read = from_backup.then(|| add(&mut builder, &node.name, prepared.clone(), &machine));
+        let mut first = Vec::from_iter(read.clone());
+        if self.backup && is_new && has_leader(observed) {
+            first.extend(back_up::before(Occasion::Restore, &mut builder, spec, observed, &first));
+        }
         let stop = |member: &NodeSpec| {
-            let stopped = EtcdGoal::EtcdStopped(restore.clone());
-            add(&mut builder, &member.name, stopped, read.as_slice())
+            add(&mut builder, &member.name, EtcdGoal::EtcdStopped(restore.clone()), &first)
         };
         let mut needed: Vec<StepId> = members(spec).map(stop).collect();
         needed.push(read.unwrap_or_else(|| add(&mut builder, &node.name, prepared, &needed)));
@@ -108,13 +120,35 @@ impl Steps for Restoration {
 }
 
 impl Restoration {
+    /// Returns the backup that etcd has got or, as far as the nodes know, will get.
+    pub fn source<'a>(&self, spec: &ClusterSpec, observed: &'a Observed) -> Option<&'a Backup> {
+        let From::Backup(id) = &self.from else { return None };
+        if self.continued(observed).is_ok_and(|record| record.is_some()) {
+            return records(observed).find_map(|(_, record)| record.backup.as_ref());
+        }
+        let known = restore_source::known(id.as_deref(), spec, observed);
+        known.filter(|_| !self.keeps_etcd(spec, observed)).map(|(_, backup)| backup)
+    }
+
+    /// Returns whether only the control planes were lost, and their external etcd works.
+    fn keeps_etcd(&self, spec: &ClusterSpec, observed: &Observed) -> bool {
+        let has_api_server =
+            observed.all_facts().any(|it| it.kubernetes.in_force.version.is_some());
+        spec.external_etcd.is_some()
+            && self.from == From::Backup(None)
+            && !self.replace
+            && has_leader(observed)
+            && !has_api_server
+            && under_way(observed).is_none()
+    }
+
     /// Returns the restore that is under way, if this is the same.
     fn continued<'a>(&self, observed: &'a Observed) -> Result<Option<&'a RestoreRecord>, Blocked> {
         let Some(record) = under_way(observed) else { return Ok(None) };
         let restore = &record.restore;
         let is_it = match (&self.from, &restore.source) {
             (From::Backup(wanted), RestoreSource::Backup(id)) => {
-                wanted.as_ref().is_none_or(|wanted| id.starts_with(wanted))
+                wanted.as_ref().is_none_or(|it| id.as_ref().is_some_and(|id| id.starts_with(it)))
             }
             (From::Survivor(wanted), RestoreSource::Survivor) => {
                 wanted.as_ref().is_none_or(|wanted| *wanted == restore.node)
@@ -130,14 +164,14 @@ impl Restoration {
     }
 
     fn begin(&self, spec: &ClusterSpec, observed: &Observed) -> Result<Restore, Blocked> {
-        let has_leader = etcd_view(observed).is_some_and(|etcd| etcd.leader.is_some());
-        if has_leader && !self.replace {
+        if has_leader(observed) && !self.replace {
             return Err(Blocked::EtcdServes);
         }
         let (node, source) = match &self.from {
-            From::Backup(id) => backup(id.as_deref(), spec, observed)?,
+            From::Backup(id) => restore_source::backup(id.as_deref(), spec, observed)?,
             From::Survivor(node) => {
-                (survivor(node.as_ref(), spec, observed)?, RestoreSource::Survivor)
+                let node = restore_source::survivor(node.as_ref(), self.replace, spec, observed)?;
+                (node, RestoreSource::Survivor)
             }
         };
         Ok(Restore { id: self.id.clone(), source, node })
@@ -219,7 +253,8 @@ fn records(observed: &Observed) -> impl Iterator<Item = (&NodeName, &RestoreReco
 
 fn incomplete(restore: &Restore) -> Blocked {
     let command = match &restore.source {
-        RestoreSource::Backup(id) => format!("quorate restore --snapshot {id}"),
+        RestoreSource::Backup(Some(id)) => format!("quorate restore --snapshot {id}"),
+        RestoreSource::Backup(None) => "quorate restore".to_owned(),
         RestoreSource::Survivor => format!("quorate restore --from-survivor {}", restore.node),
     };
     Blocked::RestoreIncomplete { command }
@@ -250,69 +285,28 @@ fn check_reachable(spec: &ClusterSpec, observed: &Observed) -> Result<(), Blocke
     }
 }
 
-/// With an external etcd, a restore returns no files of control planes.
-fn check_authority(spec: &ClusterSpec, observed: &Observed) -> Result<(), Blocked> {
+fn has_leader(observed: &Observed) -> bool {
+    etcd_view(observed).is_some_and(|etcd| etcd.leader.is_some())
+}
+
+/// Returns the steps that come before all others if no control plane has the certificate
+/// authorities, which the backups of an external etcd do not have.
+fn restore_authority(
+    spec: &ClusterSpec,
+    observed: &Observed,
+) -> Result<Option<DesiredSteps>, Blocked> {
     let has_key =
         |node: &NodeSpec| observed.facts(&node.name).is_some_and(|it| it.kubernetes.ca_key);
     if spec.external_etcd.is_none() || spec.with_role(Role::ControlPlane).any(has_key) {
-        return Ok(());
+        return Ok(None);
     }
-    Err(Blocked::AuthorityLost)
-}
-
-/// Returns the backup with an ID, or the newest one, and a member that can read it.
-fn backup(
-    id: Option<&str>,
-    spec: &ClusterSpec,
-    observed: &Observed,
-) -> Result<(NodeName, RestoreSource), Blocked> {
-    let can_restore: Vec<&NodeSpec> = spec.etcd_members().collect();
-    let backups_of = |node: &&NodeSpec| {
-        let record = observed.facts(&node.name).and_then(|it| it.kubernetes.backup.as_ref());
-        let backups = record.map(|record| record.backups.as_slice()).unwrap_or_default();
-        let node = node.name.clone();
-        backups.iter().map(move |backup| (node.clone(), backup))
-    };
-    let is_wanted =
-        |backup: &Backup| backup.etcd.is_some() && id.is_none_or(|id| backup.id.starts_with(id));
-    let known = can_restore.iter().flat_map(backups_of).filter(|(_, backup)| is_wanted(backup));
-    if let Some((node, backup)) = known.max_by_key(|(_, backup)| backup.at_s) {
-        let is_newer = backup.kubernetes.is_some_and(|it| it.minor > spec.version.minor);
-        return match backup.kubernetes.filter(|_| is_newer) {
-            Some(version) => Err(Blocked::NewerBackup { id: backup.id.clone(), version }),
-            None => Ok((node, RestoreSource::Backup(backup.id.clone()))),
-        };
-    }
-    // Only machines that have made a backup know what the repository has.
-    let has_record = |node: &&NodeSpec| {
-        observed.facts(&node.name).is_some_and(|it| it.kubernetes.backup.is_some())
-    };
-    let are_new = spec.backups.is_some() && !can_restore.iter().any(has_record);
-    match can_restore.first().filter(|_| are_new) {
-        Some(node) => {
-            let id = id.unwrap_or(LATEST).to_owned();
-            Ok((node.name.clone(), RestoreSource::Backup(id)))
-        }
-        None => Err(Blocked::NoBackup { id: id.map(str::to_owned) }),
-    }
-}
-
-/// Returns the member whose data remain, if the others cannot come back.
-fn survivor(
-    wanted: Option<&NodeName>,
-    spec: &ClusterSpec,
-    observed: &Observed,
-) -> Result<NodeName, Blocked> {
-    let has_data =
-        |node: &&NodeSpec| observed.facts(&node.name).is_some_and(|it| it.kubernetes.etcd_data);
-    let with_data: Vec<&NodeName> =
-        spec.etcd_members().filter(has_data).map(|node| &node.name).collect();
-    match (wanted, &with_data[..]) {
-        (Some(wanted), found) if found.contains(&wanted) => Ok(wanted.clone()),
-        (None, [only]) => Ok((*only).clone()),
-        (_, []) | (Some(_), _) => Err(Blocked::NoSurvivor),
-        (None, several) => Err(Blocked::SeveralSurvivors {
-            nodes: several.iter().map(|it| (*it).clone()).collect(),
-        }),
-    }
+    let first = spec.with_role(Role::ControlPlane).next().ok_or(Blocked::NoControlPlane)?;
+    let backups = spec.backups.as_ref().ok_or(Blocked::AuthorityLost)?;
+    // The data of etcd belong to no cluster yet.
+    let alone = ClusterSpec { nodes: vec![first.clone()], ..spec.clone() };
+    let mut builder = StepsBuilder::new(spec, &ClusterState::of(&alone, observed)?);
+    let machine = prepare(&mut builder, spec, observed, first).all;
+    let goal = Goal::Etcd(EtcdGoal::AuthorityRestored(backup_plan(spec, backups, first)));
+    builder.add(&first.name, goal, &machine);
+    Ok(Some(builder.finish()))
 }

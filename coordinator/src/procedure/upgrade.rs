@@ -10,7 +10,7 @@ use quorate_proto::goal::{ClusterGoal, Evictions, Kind};
 use quorate_proto::{Facts, Goal, GoalId, NodeName, Role, StepId, Version};
 
 use super::bring_up::{BringUp, Changes};
-use super::{Steps, Title};
+use super::{NO_BACKUP, Steps, Title};
 use crate::plan::{Blocked, ClusterState, DesiredSteps, Observed, Scope, Step};
 use crate::spec::{self, ClusterSpec};
 
@@ -24,6 +24,8 @@ pub struct Upgrade {
     pub via: Vec<Version>,
     pub evictions: Evictions,
     pub nodes: UpgradedNodes,
+    /// Whether a backup comes first. Otherwise two nodes save a snapshot of etcd.
+    pub backup: bool,
     /// The nodes whose pods did not move; `None` if such a node stops the upgrade.
     pub skipped: Option<BTreeSet<NodeName>>,
     /// The last version of the command: no client may use an API that it does not have. `None` if
@@ -51,6 +53,7 @@ impl Upgrade {
             via: Vec::new(),
             evictions: Evictions::default(),
             nodes: UpgradedNodes::All,
+            backup: true,
             skipped: None,
             apis: Some(spec.version),
         }
@@ -87,7 +90,7 @@ impl Upgrade {
 
 impl Steps for Upgrade {
     fn title(&self, cluster: &str) -> Title {
-        let Self { to, etcd, via, evictions, nodes, skipped, apis } = self;
+        let Self { to, etcd, via, evictions, nodes, backup, skipped, apis } = self;
         let etcd = etcd.map(|version| format!(" with etcd {version}")).unwrap_or_default();
         let to = format!("{to}{etcd}");
         let via: String = via.iter().map(|version| format!(" --via {version}")).collect();
@@ -122,6 +125,7 @@ impl Steps for Upgrade {
         let options = [
             (skipped.is_some(), " --skip-after-timeout"),
             (apis.is_none(), " --allow-removed-apis"),
+            (!backup, NO_BACKUP),
         ];
         let options: String = options.iter().filter(|it| it.0).map(|it| it.1).collect();
         Title { command: evictions.added_to(&title.command) + &options, ..title }
@@ -133,7 +137,10 @@ impl Steps for Upgrade {
 
     fn steps(&self, spec: &ClusterSpec, observed: &Observed) -> Result<DesiredSteps, Blocked> {
         ClusterState::of_existing(spec, observed)?;
-        let up = BringUp { changes: Changes::Versions, evictions: self.evictions };
+        let up = BringUp {
+            changes: Changes::Versions { backup: self.backup },
+            evictions: self.evictions,
+        };
         let mut all = up.steps(spec, observed)?;
         if let Some(apis) = self.apis {
             all.steps.extend(check_clients(spec, observed, apis));

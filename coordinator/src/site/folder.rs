@@ -71,7 +71,7 @@ pub(super) fn read(path: &Path) -> Result<Option<Secret>, SiteError> {
     Ok(Some(Secret::new(content)))
 }
 
-fn failed(attempt: &'static str, path: &Path) -> impl FnOnce(io::Error) -> SiteError {
+pub(super) fn failed(attempt: &'static str, path: &Path) -> impl FnOnce(io::Error) -> SiteError {
     move |source| SiteError::Io { attempt, path: path.to_owned(), source }
 }
 

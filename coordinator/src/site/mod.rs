@@ -4,6 +4,7 @@
 mod attempts;
 mod backup;
 mod claim;
+mod copy;
 mod enrolment;
 mod folder;
 mod keys;

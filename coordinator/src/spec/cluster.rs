@@ -41,6 +41,8 @@ pub struct ClusterSpec {
     pub images: Vec<Archive>,
     /// `None` if quorate makes no backups.
     pub backups: Option<Backups>,
+    /// The file itself, for backups.
+    pub text: String,
     /// How many workers may join simultaneously.
     pub worker_joins: usize,
     /// How many workers a change may interrupt simultaneously.

@@ -93,7 +93,7 @@ fn parse_as(
         let plain = version.to_string().trim_start_matches('v').to_owned();
         *packages = revision.map(|revision| format!("{plain}-{revision}"));
     }
-    let spec = file.and_then(|file| cluster(&file, folder, &mut report));
+    let spec = file.and_then(|file| cluster(&file, text, folder, &mut report));
     let spec = report.finish(spec)?;
     let sha256 = Sha256::of(text.as_bytes());
     Ok(Loaded { spec, sha256, warnings: report.problems, defaults: report.defaults })
@@ -105,7 +105,12 @@ pub fn schema() -> String {
 }
 
 /// Returns `None` only after reporting an error.
-fn cluster(file: &file::File, folder: &Path, report: &mut Report) -> Option<ClusterSpec> {
+fn cluster(
+    file: &file::File,
+    text: &str,
+    folder: &Path,
+    report: &mut Report,
+) -> Option<ClusterSpec> {
     let name = version::name(file, report);
     let file = file.spec.as_ref()?;
     let version = version::version(file.kubernetes.as_ref(), report);
@@ -160,6 +165,7 @@ fn cluster(file: &file::File, folder: &Path, report: &mut Report) -> Option<Clus
         packages: packages?,
         images,
         backups,
+        text: text.to_owned(),
         worker_joins: usize::from(worker_joins),
         max_unavailable,
         time_sync: !matches!(file.time_sync, Some(file::TimeSync::None)),

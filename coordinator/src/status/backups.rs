@@ -13,8 +13,8 @@ use crate::spec::ClusterSpec;
 pub struct BackupStatus {
     /// The verified backups, newest first.
     pub backups: Vec<Backup>,
-    /// Why the last backup of a node failed.
-    pub failed: BTreeMap<NodeName, String>,
+    /// What is wrong with the last backup of a node, such as that it failed or is outdated.
+    pub problems: BTreeMap<NodeName, String>,
     /// The last test with a temporary control plane.
     pub drill: Option<Drill>,
     /// How long ago the newest backup of etcd was made.
@@ -24,11 +24,11 @@ pub struct BackupStatus {
 impl BackupStatus {
     /// Derives the status. `now_ms` is the time in milliseconds since 1970.
     pub fn of(spec: &ClusterSpec, observed: &Observed, now_ms: u64) -> Self {
+        let now_s = i64::try_from(now_ms / 1000).unwrap_or(i64::MAX);
         let mut status = Self::default();
         for node in &spec.nodes {
-            let record = observed.facts(&node.name).and_then(|it| it.kubernetes.backup.as_ref());
-            let Some(record) = record else { continue };
-            status.failed.extend(record.failed.clone().map(|why| (node.name.clone(), why)));
+            let Some(record) = observed.backups(&node.name) else { continue };
+            status.problems.extend(record.problem(now_s).map(|why| (node.name.clone(), why)));
             status.backups.extend(record.backups.iter().cloned());
             let drill = status.drill.iter().chain(&record.drill);
             status.drill = drill.max_by_key(|drill| drill.at_s).cloned();
@@ -36,8 +36,7 @@ impl BackupStatus {
         // Nodes with a common repository have the same ones.
         status.backups.sort_by(|one, other| (other.at_s, &other.id).cmp(&(one.at_s, &one.id)));
         status.backups.dedup_by(|one, other| one.id == other.id);
-        let now_s = i64::try_from(now_ms / 1000).unwrap_or(i64::MAX);
-        let newest = status.backups.iter().find(|backup| backup.etcd.is_some());
+        let newest = Backup::select(status.backups.iter(), None);
         status.age_s = newest.map(|newest| now_s - newest.at_s);
         status
     }

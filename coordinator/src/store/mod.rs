@@ -111,6 +111,23 @@ impl Store {
         Ok(Self { connection })
     }
 
+    /// Returns whether a file in a state folder belongs to the store.
+    pub fn has_file(name: &str) -> bool {
+        name.starts_with(FILE)
+    }
+
+    /// Writes a consistent copy to a folder that has no store.
+    pub fn copy_to(&self, folder: &Path) -> Result<(), StoreError> {
+        let path = folder.join(FILE);
+        let failed =
+            |source: std::io::Error| StoreError::Open { path: path.clone(), source: source.into() };
+        // SQLite would create a file that others can read.
+        let file = OpenOptions::new().create_new(true).write(true).mode(0o600).open(&path);
+        let file = file.map_err(failed)?;
+        self.connection.execute("VACUUM INTO ?", [path.to_string_lossy()])?;
+        file.sync_all().map_err(failed)
+    }
+
     /// Returns all rows of a query.
     fn select<T>(
         &self,

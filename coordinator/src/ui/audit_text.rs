@@ -59,6 +59,7 @@ fn event_text(event: &AuditEvent) -> String {
         AuditEvent::FrontEndChanged { by: who, change: FrontEndChange::Certificate { key } } => {
             format!("{}: installed a certificate for key {key}", by(who))
         }
+        AuditEvent::RepositoryRead { by: who } => format!("{}: fetched the backups", by(who)),
         AuditEvent::KubeconfigRead { by: who } => format!("{}: read the admin kubeconfig", by(who)),
     }
 }

@@ -2,41 +2,60 @@
 
 use quorate_proto::{Backup, Drill, NodeName, SavedEtcd};
 
-use super::{duration, table, utc};
+use super::{duration, table, utc_s};
 use crate::status::BackupStatus;
 
-/// Returns one line per backup, then the last test, then what failed.
+/// Returns one line per backup, then the last drill, then the problems.
 pub fn text(status: &BackupStatus) -> String {
     if status.backups.is_empty() {
-        return "no backups\n".to_owned() + &failures(status);
+        return "no backups\n".to_owned() + &problems(status);
     }
-    let head = ["ID", "TIME (UTC)", "NODE", "KUBERNETES", "ETCD", "KEYS"].map(str::to_owned);
+    let head = ["ID", "TIME (UTC)", "NODE", "KUBERNETES", "ETCD", "KEYS", "SIZE", "BEFORE"];
     let rows = status.backups.iter().map(|backup| {
-        let Backup { id, node, at_s, kubernetes, etcd } = backup;
+        let Backup { id, node, at_s, kubernetes, etcd, bytes, before, .. } = backup;
         let shown = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
-        let at_ms = u64::try_from(*at_s).unwrap_or_default().saturating_mul(1000);
         let (version, keys) = etcd
             .map(|SavedEtcd { version, keys, .. }| (version.to_string(), keys.to_string()))
             .unzip();
-        let kubernetes = kubernetes.map(|version| version.to_string());
-        [id.clone(), utc(at_ms), node.to_string(), shown(kubernetes), shown(version), shown(keys)]
+        [
+            id.clone(),
+            utc_s(*at_s),
+            node.to_string(),
+            shown(kubernetes.map(|version| version.to_string())),
+            shown(version),
+            shown(keys),
+            size(*bytes),
+            shown(before.map(|occasion| occasion.to_string())),
+        ]
     });
-    let rows: Vec<[String; 6]> = std::iter::once(head).chain(rows).collect();
-    table(&rows, 5..6) + &drill(status) + &failures(status)
+    let rows: Vec<[String; 8]> = std::iter::once(head.map(str::to_owned)).chain(rows).collect();
+    table(&rows, 5..7) + &drill(status) + &problems(status)
 }
 
 /// Returns a line about the last test with a temporary control plane; nothing before the first.
 pub fn drill(status: &BackupStatus) -> String {
-    let Some(Drill { backup, at_s, took_ms, objects, in_cluster }) = &status.drill else {
+    let Some(Drill { backup, at_s, took_ms, bytes, objects, in_cluster }) = &status.drill else {
         return String::new();
     };
-    let at_ms = u64::try_from(*at_s).unwrap_or_default().saturating_mul(1000);
     format!(
-        "drill: on {} (UTC), a control plane with backup {backup} served {objects} objects after {}; the cluster \
-         had {in_cluster}\n",
-        utc(at_ms),
-        duration(*took_ms)
+        "drill of {} UTC: a restore takes {} for {}; backup {backup} served {objects} objects, and the \
+         cluster had {in_cluster}\n",
+        utc_s(*at_s),
+        duration(*took_ms),
+        size(*bytes),
     )
+}
+
+/// Returns the line that says which changes a restore discards. `now_ms` is since 1970.
+pub fn loss(Backup { id, at_s, .. }: &Backup, now_ms: u64) -> String {
+    let at_ms = u64::try_from(*at_s).unwrap_or_default().saturating_mul(1000);
+    let age = duration(now_ms.saturating_sub(at_ms));
+    format!("lost: all changes since {} UTC, the time of backup {id} ({age} ago)\n", utc_s(*at_s))
+}
+
+/// Formats bytes as MiB, rounded up.
+pub fn size(bytes: u64) -> String {
+    format!("{} MiB", bytes.div_ceil(1 << 20))
 }
 
 /// Returns the line of `quorate status`.
@@ -48,16 +67,14 @@ pub(super) fn line(status: &BackupStatus) -> String {
         }
         None => "ETCD HAS NO BACKUP".to_owned(),
     };
-    format!("backup: {newest}\n{}", failures(status))
+    format!("backup: {newest}\n{}", problems(status))
 }
 
-fn failures(status: &BackupStatus) -> String {
-    let failure = |(node, why): (&NodeName, &String)| {
-        format!(
-            "warning: the last backup of {node} failed: {why}\nhint: run `quorate backup now`\n"
-        )
+fn problems(status: &BackupStatus) -> String {
+    let problem = |(node, why): (&NodeName, &String)| {
+        format!("warning: the last backup of {node} {why}\nhint: run `quorate backup now`\n")
     };
-    status.failed.iter().map(failure).collect()
+    status.problems.iter().map(problem).collect()
 }
 
 #[cfg(test)]
@@ -74,21 +91,27 @@ mod tests {
             at_s: 1_766_000_000,
             kubernetes: Some("v1.35.4".parse().unwrap()),
             etcd,
+            bytes: 20 << 20,
+            cluster: None,
+            before: etcd.map(|_| quorate_proto::Occasion::Upgrade),
         };
         let etcd = SavedEtcd { version: "v3.6.6".parse().unwrap(), revision: 4_711, keys: 312 };
-        let why = "restic: Fatal: unable to save snapshot: no space left on device".to_owned();
+        let why =
+            "failed: restic: Fatal: unable to save snapshot: no space left on device".to_owned();
         let status = BackupStatus {
             backups: vec![backup("07376582", Some(etcd)), backup("df98f1ec", None)],
-            failed: [("cp-2".parse().unwrap(), why)].into(),
+            problems: [("cp-2".parse().unwrap(), why)].into(),
             drill: Some(Drill {
                 backup: "07376582".to_owned(),
                 at_s: 1_766_003_600,
                 took_ms: 14_200,
+                bytes: 20 << 20,
                 objects: 187,
                 in_cluster: 189,
             }),
             age_s: Some(7_200),
         };
-        assert_snapshot!(text(&status) + "\n" + &line(&status));
+        let loss = loss(&status.backups[0], 1_766_007_200_000);
+        assert_snapshot!([text(&status), line(&status), loss].join("\n"));
     }
 }

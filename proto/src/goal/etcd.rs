@@ -7,8 +7,9 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 use super::Goal;
+use super::host::ConfigFile;
 use super::kubeadm::{KubeNode, KubeadmGoal};
-use crate::backup::{Restore, RestoreSource};
+use crate::backup::{Occasion, Restore, RestoreSource};
 use crate::digest::Sha256;
 use crate::facts::Facts;
 use crate::id::NodeName;
@@ -32,14 +33,23 @@ pub enum EtcdGoal {
     /// the same leader.
     EtcdHealthy(KubeNode),
     /// The node has a snapshot of etcd from before an upgrade to this version of Kubernetes or of
-    /// an external etcd. It is at most a day old.
+    /// an external etcd. It is at most a day old. It replaces a backup.
     EtcdSnapshot(Version),
     /// A timer backs up the etcd member and the files of this node, and the last backup succeeded.
     BackedUp(BackupPlan),
+    /// The node has made another backup.
+    BackupMade(BackupRequest),
+    /// All data in the node's repository are undamaged.
+    RepositoryChecked(BackupRequest),
     /// The newest backup served as a temporary control plane on this node.
-    Drilled(DrillPlan),
+    Drilled(BackupRequest),
+    /// The node has this cluster.yaml for its backups.
+    SpecCopied(ConfigFile),
     /// The node makes no backups any more.
     BackupsEnded,
+    /// The control plane has the certificate authorities from a backup. Only for external etcd,
+    /// whose members do not have them.
+    AuthorityRestored(BackupPlan),
     /// The data of a restore are ready beside those of the member.
     RestorePrepared(RestorePlan),
     /// etcd and the API server of the node have ended for a restore. Their data and manifests are
@@ -77,19 +87,18 @@ pub struct BackupPlan {
     pub cluster: String,
     pub node: NodeName,
     pub backups: Backups,
-    /// The ID of a former backup: the newest one must be another.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub former: Option<String>,
 }
 
-/// A requested test of the newest backup.
+/// A backup, a check or a drill that does not wait for the schedule.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct DrillPlan {
-    pub backups: BackupPlan,
-    /// The time of a former test, in seconds since 1970: the last one must be newer.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+pub struct BackupRequest {
+    pub plan: BackupPlan,
+    /// The time of the last one before the request, in seconds since 1970. The node has to record
+    /// another time.
     pub former: Option<i64>,
+    /// The change that waits for it.
+    pub before: Option<Occasion>,
 }
 
 /// How the data of a restore are prepared.
@@ -100,13 +109,20 @@ pub struct RestorePlan {
     pub address: IpAddr,
     /// The repository of the backup; `None` for other sources.
     pub backups: Option<BackupPlan>,
+    /// The version of the API servers that will read the data.
+    pub kubernetes: Version,
+    /// The highest number of a key with which they can decrypt Secrets; zero without encryption.
+    pub encryption: u16,
+    /// The highest revision that etcd is known to have had.
+    pub revision: u64,
 }
 
 impl RestorePlan {
     /// Returns the text for the source of the data.
     pub fn source(&self) -> String {
         match &self.restore.source {
-            RestoreSource::Backup(id) => format!("backup {id}"),
+            RestoreSource::Backup(Some(id)) => format!("backup {id}"),
+            RestoreSource::Backup(None) => "the newest backup".to_owned(),
             RestoreSource::Survivor => format!("the former member {}", self.restore.node),
         }
     }

@@ -19,8 +19,8 @@ pub use cluster::{
     Scheduling, Taint, TaintEffect, TaintError,
 };
 pub use etcd::{
-    BackupPlan, Backups, DrillPlan, ETCD_CLIENT, ETCD_SERVER, EtcdGoal, EtcdIssued, EtcdRelease,
-    EtcdSigning, EtcdSubject, MemberRemoval, RestorePlan,
+    BackupPlan, BackupRequest, Backups, ETCD_CLIENT, ETCD_SERVER, EtcdGoal, EtcdIssued,
+    EtcdRelease, EtcdSigning, EtcdSubject, MemberRemoval, RestorePlan,
 };
 pub use host::{
     ApiServerFiles, ConfigFile, DebRepository, Firewall, HostGoal, Hosts, KernelModules, Package,
@@ -73,7 +73,13 @@ impl Goal {
 
     /// Returns whether only the current run needs the goal.
     pub fn is_of_one_run(&self) -> bool {
-        self.traits().lifetime == Lifetime::WhileNeeded || self.drains_for_change()
+        self.traits().lifetime == Lifetime::WhileNeeded
+            || self.drains_for_change()
+            || self.backs_up_for_change()
+    }
+
+    fn backs_up_for_change(&self) -> bool {
+        matches!(self, Self::Etcd(EtcdGoal::BackupMade(request)) if request.before.is_some())
     }
 
     fn drains_for_change(&self) -> bool {
@@ -108,7 +114,7 @@ impl Goal {
             self,
             Self::Etcd(EtcdGoal::EtcdSnapshot(_)) | Self::Balancer(BalancerGoal::BackendDrained(_))
         );
-        is_other || self.drains_for_change()
+        is_other || self.drains_for_change() || self.backs_up_for_change()
     }
 
     /// Returns whether the goal creates a bootstrap token in the cluster. Goals of nodes only use

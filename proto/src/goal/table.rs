@@ -100,6 +100,8 @@ pub enum Lifetime {
     Lasting,
     /// While other steps of the same run need it. Later runs do not need it.
     WhileNeeded,
+    /// It records what a run changes, so it is no reason for a run, and no difference.
+    Record,
     /// It deletes the results of such goals, even if steps before it failed.
     Cleanup,
     /// It reverts what a step did for others of the same run. Unlike a cleanup, it also runs after
@@ -379,7 +381,19 @@ table! {
             => text("backing up to {the repository}", "{the repository} has a verified backup")
                 .by_hand("restic --repo {the repository} --password-file /etc/quorate/backup.key snapshots")
                 .within_s(1_800).with(Material::BackupPassword);
-        Drilled "drilled" shown |plan| plan.backups.backups.repository.clone(),
+        BackupMade "backup-made" shown |request| request.plan.backups.repository.clone(),
+            => text("backing up to {the repository}", "{the repository} has a new verified backup")
+                .by_hand("journalctl --unit quorate-backup").within_s(1_800)
+                .with(Material::BackupPassword);
+        RepositoryChecked "repository-checked"
+            shown |request| request.plan.backups.repository.clone(),
+            => text("reading all data in {the repository}", "all data in {the repository} are undamaged")
+                .by_hand("restic --repo {the repository} --password-file /etc/quorate/backup.key check --read-data")
+                .within_s(1_800).with(Material::BackupPassword);
+        SpecCopied "spec-copied"
+            => text("copying cluster.yaml for backups", "backups have this cluster.yaml")
+                .within_s(60).lives(Lifetime::Record);
+        Drilled "drilled" shown |request| request.plan.backups.repository.clone(),
             => text("starting a temporary control plane with the newest backup in {the repository}",
                 "the newest backup in {the repository} served as a control plane")
                 .by_hand("journalctl --unit quorate-temporary-api-server").within_s(900)
@@ -387,6 +401,10 @@ table! {
         BackupsEnded "backups-ended"
             => text("ending backups", "the node makes no backups")
                 .by_hand("systemctl status quorate-backup.timer").within_s(60);
+        AuthorityRestored "authority-restored"
+            => text("restoring the certificate authorities", "the certificate authorities are restored")
+                .by_hand("ls /etc/kubernetes/pki").within_s(900).by_admin()
+                .with(Material::BackupPassword);
         RestorePrepared "restore-prepared" shown |plan| plan.source(),
             => text("reading {the backup}", "the data of {the backup} are ready to be restored")
                 .by_hand("ls /var/lib/etcd").within_s(900).by_admin().with(Material::BackupPassword);

@@ -403,7 +403,9 @@ impl SimCluster {
             | Blocked::EtcdServes
             | Blocked::MayServeFormerData { .. }
             | Blocked::NoBackup { .. }
-            | Blocked::NewerBackup { .. }
+            | Blocked::BackupVersion { .. }
+            | Blocked::QuorumCanReturn { .. }
+            | Blocked::OlderSurvivor { .. }
             | Blocked::NoSurvivor
             | Blocked::SeveralSurvivors { .. }
             | Blocked::InMaintenance { .. }

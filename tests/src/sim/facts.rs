@@ -36,6 +36,7 @@ impl SimCluster {
             term: node.term.clone(),
             under_way,
             kubernetes: KubernetesFacts {
+                etcd_commit: None,
                 ca: node.authority.map(authority),
                 ca_key: plane && node.authority.is_some(),
                 super_admin: node.super_admin,

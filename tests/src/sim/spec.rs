@@ -57,6 +57,7 @@ pub fn sample(planes: u8, workers: u16) -> ClusterSpec {
         packages: PackageSettings { repository: None, kubernetes: "1.35.4-1.1".to_owned() },
         images: Vec::new(),
         backups: None,
+        text: String::new(),
         worker_joins: 2,
         max_unavailable: 1,
         time_sync: false,

@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use quorate_proto::goal::{BackupPlan, Package, Packages};
+use quorate_proto::goal::{BackupPlan, BackupRequest, Package, Packages};
 use quorate_proto::{ActivityKind, BackupRecord, Drift, Finding, Secret};
 use serde::Serialize;
 
-use crate::backup::{self, PASSWORD, REQUESTED, SETTINGS};
+use crate::backup::{self, PASSWORD, SETTINGS};
 use crate::goal::host::packages;
 use crate::goal::host::service_running::{ServiceState, reload_units, systemctl_within};
 use crate::goal::{Work, own_file};
@@ -37,19 +37,25 @@ pub(super) async fn check(host: &dyn Host, plan: &BackupPlan) -> Result<Finding>
         drifts.push(Drift::new(TIMER, "inactive", "active"));
     }
     let service = ServiceState::of(host, SERVICE).await?;
-    let is_running = service.active_or_starting() && plan.former.is_none();
-    if !is_running {
+    if !service.active_or_starting() {
         let record = backup::record(host).await?.unwrap_or_default();
-        let found = shortcoming(&record, plan, service.failed());
+        let found = shortcoming(&record, plan, service.failed(), host.clock_s().await);
         drifts.extend(found.map(|found| Drift::new("backup", found, "a verified one")));
     }
     Ok(Finding::from_drifts(drifts))
 }
 
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, plan: &BackupPlan) -> Result<()> {
-    write_password(host, work).await?;
-    // Not with the other packages: without it, everything but backups works.
-    packages::apply(host, work, &restic()).await?;
+    set_up(host, work, plan).await?;
+    if check(host, plan).await?.is_satisfied() {
+        return Ok(());
+    }
+    back_up(host, work, plan, "").await
+}
+
+/// Installs the timer, and what a backup needs.
+pub(super) async fn set_up(host: &dyn Host, work: &Work<'_>, plan: &BackupPlan) -> Result<()> {
+    install_restic(host, work).await?;
     own_file::put(host, SETTINGS, &settings(plan)).await?;
     let timer = async |verb: &str| {
         host.output_of(&Command::new("systemctl", &[verb, "--", TIMER])).await.map(drop)
@@ -62,22 +68,35 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, plan: &BackupPlan) -
         timer("enable").await?;
         timer("restart").await?;
     }
-    if check(host, plan).await?.is_satisfied() {
-        return Ok(());
-    }
-    if plan.former.is_some() {
-        host.write(REQUESTED, b"", 0o600).await?;
-    }
+    Ok(())
+}
+
+/// Runs the service. `remedy` follows the reason for a failure.
+pub(super) async fn back_up(
+    host: &dyn Host,
+    work: &Work<'_>,
+    plan: &BackupPlan,
+    remedy: &str,
+) -> Result<()> {
     work.progress.doing(ActivityKind::Own, format!("backing up to {}", plan.backups.repository));
     let started = systemctl_within(host, "start", SERVICE, DEADLINE).await;
     match backup::record(host).await?.and_then(|record| record.failed) {
-        Some(why) => Err(HostError::Refused(format!("{why}: see `journalctl -u {SERVICE}`"))),
+        Some(why) => {
+            Err(HostError::Refused(format!("{why}; see `journalctl -u {SERVICE}`{remedy}")))
+        }
         None => started,
     }
 }
 
+/// Installs restic and the password of the repository.
+pub(super) async fn install_restic(host: &dyn Host, work: &Work<'_>) -> Result<()> {
+    write_password(host, work).await?;
+    // Not with the other packages: without it, everything but backups works.
+    packages::apply(host, work, &restic()).await
+}
+
 /// Writes the password of the repository, unless the node has one.
-pub(super) async fn write_password(host: &dyn Host, work: &Work<'_>) -> Result<()> {
+async fn write_password(host: &dyn Host, work: &Work<'_>) -> Result<()> {
     if host.read_secret(PASSWORD).await?.is_some() {
         return Ok(());
     }
@@ -106,30 +125,43 @@ pub(super) async fn run_command(
     host.run_unit(&unit, work.progress).await
 }
 
-pub(super) fn restic() -> Packages {
+fn restic() -> Packages {
     Packages { packages: vec![Package::any("restic")] }
 }
 
+/// Returns whether the node has recorded another time than that before a request.
+pub(super) fn answered(what: &str, recorded_s: Option<i64>, request: &BackupRequest) -> Finding {
+    let found = if recorded_s.is_none() { "none" } else { "an older one" };
+    let is_new = recorded_s.is_some() && recorded_s != request.former;
+    Finding::from_drifts((!is_new).then(|| Drift::new(what, found, "a new one")))
+}
+
 /// Returns why the node has no usable backup; `None` if it has one.
-fn shortcoming(record: &BackupRecord, plan: &BackupPlan, has_crashed: bool) -> Option<String> {
-    if let Some(why) = &record.failed {
-        return Some(format!("the last one failed: {why}"));
+fn shortcoming(
+    record: &BackupRecord,
+    plan: &BackupPlan,
+    has_crashed: bool,
+    now_s: i64,
+) -> Option<String> {
+    if let Some(problem) = record.problem(now_s) {
+        return Some(format!("the last one {problem}"));
     }
-    let is_other = record.repository != plan.backups.repository;
-    let Some(newest) = record.backups.first().filter(|_| !is_other) else {
+    if record.backups.is_empty() || record.repository != plan.backups.repository {
         return Some("none".to_owned());
-    };
-    if plan.former.as_ref() == Some(&newest.id) {
-        return Some("an older one".to_owned());
+    }
+    if record.at_s.is_none() {
+        return Some("none since the restore".to_owned());
+    }
+    if record.schedule != plan.backups.schedule {
+        return Some("none by this schedule".to_owned());
     }
     has_crashed.then(|| format!("{SERVICE} was killed"))
 }
 
 /// Returns the settings of the command.
 fn settings(plan: &BackupPlan) -> String {
-    let plan = BackupPlan { former: None, ..plan.clone() };
     // It has only plain data.
-    serde_json::to_string_pretty(&plan).unwrap_or_default() + "\n"
+    serde_json::to_string_pretty(plan).unwrap_or_default() + "\n"
 }
 
 fn schedule(plan: &BackupPlan) -> String {
@@ -138,7 +170,7 @@ fn schedule(plan: &BackupPlan) -> String {
 }
 
 /// Returns why systemd does not understand a schedule, or that it never comes.
-async fn invalid_schedule(host: &dyn Host, schedule: &str) -> Result<Option<String>> {
+pub(super) async fn invalid_schedule(host: &dyn Host, schedule: &str) -> Result<Option<String>> {
     let calendar = Command::new("systemd-analyze", &["calendar", "--", schedule]);
     let output = host.run_remembered(&calendar).await?;
     if output.status == 0 && !output.stdout.contains("Next elapse: never") {

@@ -3,12 +3,12 @@
 use quorate_proto::{Drift, Finding};
 
 use super::backed_up::{SCHEDULE, TIMER};
-use crate::backup::{PASSWORD, RECORD, SETTINGS};
+use crate::backup::{PASSWORD, RECORD, SETTINGS, SPEC};
 use crate::goal::Work;
 use crate::host::{Command, Host, Result};
 
 /// The record is the reason for this goal, so it is removed last.
-const FILES: [&str; 4] = [SETTINGS, PASSWORD, SCHEDULE, RECORD];
+const FILES: [&str; 5] = [SETTINGS, SPEC, PASSWORD, SCHEDULE, RECORD];
 
 pub(super) async fn check(host: &dyn Host) -> Result<Finding> {
     let mut drifts = Vec::new();

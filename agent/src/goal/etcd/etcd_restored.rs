@@ -30,7 +30,8 @@ pub(super) async fn apply(host: &dyn Host, _: &Work<'_>, restore: &Restore) -> R
     if !host.list(&member).await?.is_empty() {
         rename(host, &member, ETCD_DATA).await?;
     }
-    let record = RestoreRecord { restore: restore.clone(), stage: RestoreStage::Restored };
+    let backup = restore::prepared_from(host, restore).await?;
+    let record = RestoreRecord { restore: restore.clone(), stage: RestoreStage::Restored, backup };
     restore::set_record(host, &record).await?;
     remove(host, &prepared).await
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use quorate_proto::{Drift, Finding, Restore, RestoreRecord, RestoreStage};
 
+use crate::backup;
 use crate::backup::restore::{self, make_folder, rename};
 use crate::goal::host::service_running::{ServiceState, systemctl};
 use crate::goal::{Work, wait};
@@ -40,8 +41,9 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, restore: &Restore) -
     if check(host, restore).await?.is_satisfied() {
         return Ok(());
     }
-    let record = |stage| RestoreRecord { restore: restore.clone(), stage };
+    let record = |stage| RestoreRecord { restore: restore.clone(), stage, backup: None };
     restore::set_record(host, &record(RestoreStage::Stopping)).await?;
+    backup::outdate(host).await?;
     let former = restore::former(restore);
     for component in manifest::COMPONENTS {
         keep(host, &manifest::path(component), &format!("{former}/{component}.yaml")).await?;

@@ -1,6 +1,8 @@
 //! Goals of etcd and its members.
 
+mod authority_restored;
 mod backed_up;
+mod backup_made;
 mod backups_ended;
 mod drilled;
 mod etcd_certificate;
@@ -13,9 +15,11 @@ mod etcd_member_removed;
 mod etcd_restored;
 pub(in crate::goal) mod etcd_snapshot;
 mod etcd_stopped;
+mod repository_checked;
 mod restore_aborted;
 mod restore_ended;
 mod restore_prepared;
+mod spec_copied;
 
 use quorate_proto::goal::EtcdGoal;
 
@@ -32,8 +36,12 @@ modules!(EtcdGoal {
     EtcdGoal::EtcdHealthy(node) => etcd_healthy(node),
     EtcdGoal::EtcdSnapshot(version) => etcd_snapshot(version),
     EtcdGoal::BackedUp(plan) => backed_up(plan),
-    EtcdGoal::Drilled(plan) => drilled(plan),
+    EtcdGoal::BackupMade(request) => backup_made(request),
+    EtcdGoal::RepositoryChecked(request) => repository_checked(request),
+    EtcdGoal::Drilled(request) => drilled(request),
+    EtcdGoal::SpecCopied(spec) => spec_copied(spec),
     EtcdGoal::BackupsEnded => backups_ended(),
+    EtcdGoal::AuthorityRestored(plan) => authority_restored(plan),
     EtcdGoal::RestorePrepared(plan) => restore_prepared(plan),
     EtcdGoal::EtcdStopped(restore) => etcd_stopped(restore),
     EtcdGoal::EtcdRestored(restore) => etcd_restored(restore),

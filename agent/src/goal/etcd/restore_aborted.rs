@@ -1,10 +1,8 @@
 //! Goal: a restore that has stopped etcd is aborted, and etcd and the API server have their former
 //! data and manifests again.
 
-use quorate_proto::{Drift, Finding, Restore, RestoreStage};
+use quorate_proto::{Drift, Finding, Restore, RestoreRecord, RestoreStage};
 
-use super::backed_up::TIMER;
-use crate::backup::SETTINGS;
 use crate::backup::restore::{self, remove, rename};
 use crate::goal::Work;
 use crate::goal::host::service_running::{ServiceState, systemctl};
@@ -40,6 +38,10 @@ pub(super) async fn apply(host: &dyn Host, _: &Work<'_>, restore: &Restore) -> R
         remove(host, ETCD_DATA).await?;
         rename(host, &format!("{former}/member"), ETCD_DATA).await?;
     }
+    // A stopped node with data and a member counts as one that has joined the restored member.
+    let stage = RestoreStage::Stopping;
+    restore::set_record(host, &RestoreRecord { restore: restore.clone(), stage, backup: None })
+        .await?;
     if service.installed() {
         service.enable(host).await?;
         // It starts once most of the members run.
@@ -58,10 +60,6 @@ pub(super) async fn apply(host: &dyn Host, _: &Work<'_>, restore: &Restore) -> R
     }
     for folder in [former, restore::prepared(restore)] {
         remove(host, &folder).await?;
-    }
-    // It was stopped so that the restore could read a backup.
-    if host.read(SETTINGS).await?.is_some() {
-        host.output_of(&Command::new("systemctl", &["start", "--", TIMER])).await?;
     }
     restore::remove_record(host).await
 }

@@ -7,7 +7,6 @@ use quorate_proto::{ActivityKind, Drift, Finding, RestoreSource, RestoreStage};
 use super::backed_up;
 use crate::backup::restore;
 use crate::goal::Work;
-use crate::goal::host::packages;
 use crate::host::{Command, Host, Result};
 use crate::kubeadm::ETCD_DATA;
 
@@ -25,13 +24,10 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, plan: &RestorePlan) 
         return Ok(());
     }
     if let RestoreSource::Backup(_) = plan.restore.source {
-        backed_up::write_password(host, work).await?;
-        packages::apply(host, work, &backed_up::restic()).await?;
+        backed_up::install_restic(host, work).await?;
     }
-    // A backup would use the same folder. The next one starts the timer again.
-    for unit in [backed_up::TIMER, backed_up::SERVICE] {
-        host.run(&Command::new("systemctl", &["stop", "--", unit])).await?;
-    }
+    // It would wait for a backup that is running.
+    host.run(&Command::new("systemctl", &["stop", "--", backed_up::SERVICE])).await?;
     work.progress.doing(ActivityKind::Own, format!("reading {}", plan.source()));
     backed_up::run_command(host, work, "prepare-restore", plan).await
 }

@@ -7,10 +7,10 @@
 use std::collections::BTreeSet;
 
 use quorate_proto::goal::{
-    ApiServerFiles, Archive, Backend, BackupPlan, Backups, BalancerGoal, BalancerProgram,
-    ConfigFile, Containerd, DebRepository, DrillPlan, EtcdGoal, Firewall, HealthCheck, HostGoal,
-    Hosts, Images, KernelModules, Kind, LoadBalancer, Package, PackageSource, Packages, Release,
-    RestorePlan, RuntimeGoal, Selinux, Service, Sysctls, VirtualIp,
+    ApiServerFiles, Archive, Backend, BackupPlan, BackupRequest, Backups, BalancerGoal,
+    BalancerProgram, ConfigFile, Containerd, DebRepository, EtcdGoal, Firewall, HealthCheck,
+    HostGoal, Hosts, Images, KernelModules, Kind, LoadBalancer, Package, PackageSource, Packages,
+    Release, RestorePlan, RuntimeGoal, Selinux, Service, Sysctls, VirtualIp,
 };
 use quorate_proto::{
     Finding, Goal, NodeName, Restore, RestoreRecord, RestoreSource, RestoreStage, Sha256,
@@ -93,19 +93,12 @@ fn samples() -> Vec<Sample> {
         sample(etcd::key(), etcd::machine),
         sample(etcd::signing(), etcd::machine),
         sample(etcd::certificate(), etcd::with_key),
-        sample(backed_up(), || {
-            let host = FakeHost::bare();
-            host.state().put("/etc/quorate/backup.key", "password");
-            for unit in ["quorate-backup", "quorate-backup.timer"] {
-                host.state().systemd.services.entry(unit.to_owned()).or_default();
-            }
-            host
-        }),
-        sample(Goal::Etcd(EtcdGoal::Drilled(drill_plan())), || {
-            let host = FakeHost::bare();
-            host.state().put("/etc/quorate/backup.key", "password");
-            host
-        }),
+        sample(backed_up(), with_backup_units),
+        sample(Goal::Etcd(EtcdGoal::BackupMade(backup_request())), with_backup_units),
+        sample(Goal::Etcd(EtcdGoal::RepositoryChecked(backup_request())), with_backup_units),
+        sample(Goal::Etcd(EtcdGoal::Drilled(backup_request())), with_backup_units),
+        sample(Goal::Etcd(EtcdGoal::AuthorityRestored(backup_plan())), with_backup_units),
+        sample(spec_copied(), FakeHost::bare),
         sample(Goal::Etcd(EtcdGoal::BackupsEnded), || {
             let host = FakeHost::bare();
             host.state().put("/etc/quorate/backup.key", "password");
@@ -257,23 +250,43 @@ fn backup_plan() -> BackupPlan {
             repository: "/var/backups/quorate".to_owned(),
             keep: [("daily".to_owned(), 7)].into(),
         },
-        former: None,
     }
 }
 
-fn drill_plan() -> DrillPlan {
-    DrillPlan { backups: backup_plan(), former: None }
+fn backup_request() -> BackupRequest {
+    BackupRequest { plan: backup_plan(), former: None, before: None }
+}
+
+fn with_backup_units() -> FakeHost {
+    let host = FakeHost::bare();
+    host.state().put("/etc/quorate/backup.key", "password");
+    for unit in ["quorate-backup", "quorate-backup.timer"] {
+        host.state().systemd.services.entry(unit.to_owned()).or_default();
+    }
+    host
+}
+
+fn spec_copied() -> Goal {
+    let (name, content) = ("cluster.yaml".to_owned(), "kind: Cluster\n".to_owned());
+    Goal::Etcd(EtcdGoal::SpecCopied(ConfigFile { name, content }))
 }
 
 fn restore_plan() -> RestorePlan {
-    let source = RestoreSource::Backup("1".to_owned());
+    let source = RestoreSource::Backup(Some("1".to_owned()));
     let restore = Restore { id: "today".to_owned(), source, node: "cp-1".parse().unwrap() };
-    RestorePlan { restore, address: [10, 0, 0, 1].into(), backups: Some(backup_plan()) }
+    RestorePlan {
+        restore,
+        address: [10, 0, 0, 1].into(),
+        backups: Some(backup_plan()),
+        kubernetes: "v1.35.4".parse().unwrap(),
+        encryption: 0,
+        revision: 0,
+    }
 }
 
 /// Returns a node that has come so far in the restore.
 fn restoring(stage: RestoreStage) -> FakeHost {
-    let record = RestoreRecord { restore: restore_plan().restore, stage };
+    let record = RestoreRecord { restore: restore_plan().restore, stage, backup: None };
     let host = FakeHost::bare();
     let record = serde_json::to_string(&record).unwrap();
     host.state().put("/var/lib/quorate-executor/restore.json", &record);

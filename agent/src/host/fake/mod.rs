@@ -223,8 +223,7 @@ impl State {
                 }
                 Ok(printed(""))
             }
-            "quorate-agent" if args == ["drill"] => restic::drill(self),
-            "quorate-agent" => restic::prepare_restore(self, command),
+            "quorate-agent" => restic::agent(self, command),
             "rm" => {
                 for path in args.into_iter().filter(|arg| arg.starts_with('/')) {
                     self.change(format!("removing {path}"))?;

@@ -1,14 +1,15 @@
 //! The fake restic with one repository, the programs of etcd that verify a backup, and
 //! quorate-backup.service.
 
-use quorate_proto::goal::RestorePlan;
+use quorate_proto::goal::{BackupPlan, RestorePlan};
 use quorate_proto::{Backup, BackupRecord, Drill};
 use serde_json::json;
 
 use super::{State, failed, printed};
 use crate::backup::restore::prepared;
-use crate::backup::{PASSWORD, RECORD, SNAPSHOT};
+use crate::backup::{PASSWORD, RECORD, SETTINGS, SNAPSHOT};
 use crate::host::{Command, HostError, Output};
+use crate::kubeadm::CA_KEY;
 
 /// The repository.
 #[derive(Debug, Default)]
@@ -31,20 +32,53 @@ pub struct Snapshot {
 /// Models quorate-backup.service, which records a backup.
 pub(super) fn service_ran(state: &mut State) {
     let at_s = i64::try_from(state.machine.clock_ms / 1000).unwrap_or_default();
-    let Ok(node) = "cp-1".parse() else { return };
-    let backup = Backup { id: "1".to_owned(), node, at_s, kubernetes: None, etcd: None };
-    let repository = "/var/backups/quorate".to_owned();
-    let record = BackupRecord { repository, backups: vec![backup], ..BackupRecord::default() };
+    let Ok(BackupPlan { node, backups, .. }) = serde_json::from_str(&state.text(SETTINGS)) else {
+        return;
+    };
+    let id = "1".to_owned();
+    let backup = Backup {
+        id,
+        node,
+        at_s,
+        kubernetes: None,
+        etcd: None,
+        bytes: 1,
+        cluster: None,
+        before: None,
+    };
+    let record = BackupRecord {
+        repository: backups.repository,
+        schedule: backups.schedule,
+        at_s: Some(at_s),
+        backups: vec![backup],
+        ..BackupRecord::default()
+    };
     state.put(RECORD, &json!(record).to_string());
 }
 
-/// Runs `quorate-agent drill`.
-pub(super) fn drill(state: &mut State) -> Result<Output, HostError> {
-    state.change("testing a backup")?;
-    let drill =
-        Drill { backup: "1".to_owned(), at_s: 1, took_ms: 9_000, objects: 40, in_cluster: 41 };
-    let record = BackupRecord { drill: Some(drill), ..BackupRecord::default() };
-    state.put(RECORD, &json!(record).to_string());
+/// Runs a command of `quorate-agent` about backups.
+pub(super) fn agent(state: &mut State, command: &Command) -> Result<Output, HostError> {
+    let name = command.args.first().map_or("", String::as_str);
+    let plan = command.stdin.as_ref().map_or("", |plan| plan.expose());
+    state.change(format!("quorate-agent {name}"))?;
+    let mut record = BackupRecord::default();
+    match (name, serde_json::from_str::<RestorePlan>(plan)) {
+        ("drill", _) => {
+            let (backup, objects) = ("1".to_owned(), 40);
+            record.drill =
+                Some(Drill { backup, at_s: 1, took_ms: 9_000, bytes: 1, objects, in_cluster: 41 });
+            state.put(RECORD, &json!(record).to_string());
+        }
+        ("check-backups", _) => {
+            record.checked_s = Some(1);
+            state.put(RECORD, &json!(record).to_string());
+        }
+        ("restore-authority", _) => state.put(CA_KEY, "key"),
+        ("prepare-restore", Ok(plan)) => {
+            state.put(&format!("{}/member/snap/db", prepared(&plan.restore)), "snapshot");
+        }
+        _ => return Ok(failed(1, "the plan is invalid\n")),
+    }
     Ok(printed(""))
 }
 
@@ -102,17 +136,6 @@ pub(super) fn run(state: &mut State, args: &[&str]) -> Result<Output, HostError>
         }
         _ => {}
     }
-    Ok(printed(""))
-}
-
-/// Runs `quorate-agent prepare-restore`.
-pub(super) fn prepare_restore(state: &mut State, command: &Command) -> Result<Output, HostError> {
-    let plan = command.stdin.as_ref().map_or("", |plan| plan.expose());
-    let Ok(plan) = serde_json::from_str::<RestorePlan>(plan) else {
-        return Ok(failed(1, "the plan is invalid\n"));
-    };
-    state.change("preparing a restore")?;
-    state.put(&format!("{}/member/snap/db", prepared(&plan.restore)), "snapshot");
     Ok(printed(""))
 }
 

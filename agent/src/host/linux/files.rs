@@ -2,7 +2,7 @@
 //! written with `place`.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, ErrorKind, Read as _, Write as _};
+use std::io::{self, ErrorKind, Read as _, Seek as _, SeekFrom, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::Path;
 use std::time::Duration;
@@ -37,12 +37,7 @@ const LARGEST: u64 = 64 << 20;
 /// # Errors
 /// If the file is too large, or not a regular file: a pipe would block its reader.
 pub(super) fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
-    let flags = OFlag::O_NONBLOCK.bits();
-    let opened = OpenOptions::new().read(true).custom_flags(flags).open(path);
-    let Some(file) = found(opened)? else { return Ok(None) };
-    if !file.metadata()?.is_file() {
-        return Err(refused("it is not a regular file".to_owned()));
-    }
+    let Some(file) = found(open_regular(path))? else { return Ok(None) };
     let mut content = Vec::new();
     let mut rest = file.take(LARGEST + 1);
     rest.read_to_end(&mut content)?;
@@ -50,6 +45,23 @@ pub(super) fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
         return Err(io::Error::new(ErrorKind::FileTooLarge, "it is larger than 64 MiB"));
     }
     Ok(Some(content))
+}
+
+/// Returns at most this number of bytes of a regular file, from an offset on.
+pub(super) fn read_part(path: &Path, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
+    let mut file = open_regular(path)?;
+    file.seek(SeekFrom::Start(offset))?;
+    let mut part = Vec::with_capacity(bytes);
+    file.take(bytes.try_into().unwrap_or_default()).read_to_end(&mut part)?;
+    Ok(part)
+}
+
+fn open_regular(path: &Path) -> io::Result<File> {
+    let file = OpenOptions::new().read(true).custom_flags(OFlag::O_NONBLOCK.bits()).open(path)?;
+    if !file.metadata()?.is_file() {
+        return Err(refused("it is not a regular file".to_owned()));
+    }
+    Ok(file)
 }
 
 /// Returns the time since a file was written; `None` if it does not exist, or if the clock was set

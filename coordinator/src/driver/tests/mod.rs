@@ -163,7 +163,7 @@ async fn removal_runs_once() {
     let procedure = Procedure::Remove(removal);
     for _ in 0..2 {
         assert_eq!(site.carry_out(procedure.clone()).await, Outcome::Satisfied);
-        assert_eq!(site.fleet.orders(), orders + 1, "a second run finds nothing to do");
+        assert_eq!(site.fleet.orders(), orders + 3, "two backups and the removal, only once");
     }
     assert_eq!(site.fleet.applied("cp-1", "node-removed:worker-9"), 1);
     let stored = site.stored();

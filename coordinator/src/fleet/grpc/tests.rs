@@ -95,6 +95,14 @@ impl Node for Agent {
         Err(Status::unimplemented("no servers"))
     }
 
+    async fn repository(
+        &self,
+        _: Request<node::SignedCommand>,
+    ) -> Result<Response<node::RepositoryReply>, Status> {
+        let files = vec!["../../.ssh/authorized_keys".to_owned()];
+        Ok(Response::new(node::RepositoryReply { files, part: Vec::new() }))
+    }
+
     async fn settings(
         &self,
         _: Request<node::SettingsRequest>,
@@ -190,6 +198,8 @@ async fn calls_return_answers() {
     let findings = fleet.check(&cp_1, &[Goal::Host(HostGoal::SwapOff)]).await.unwrap();
     assert_eq!(findings, [Finding::Drifted(vec![Drift::new("swap-off", "no", "yes")])]);
     assert_eq!(fleet.kubeconfig(&cp_1).await.unwrap().expose(), "the kubeconfig");
+    let outside = fleet.repository_files(&cp_1).await;
+    assert!(matches!(outside, Err(FleetError::Refused { .. })), "{outside:?}");
     assert_eq!(fleet.settings(&cp_1).await.unwrap().kubelet, "the settings");
     let (lines, mut read) = tokio::sync::mpsc::channel(9);
     let error = fleet.audit(&cp_1, lines).await.unwrap_err();

@@ -157,10 +157,10 @@ fn choices_have_short_and_long_forms() {
     let balancer = tcp.unwrap().spec.load_balancer.unwrap();
     assert_eq!(balancer.program, BalancerProgram::Haproxy(HealthCheck::Tcp));
     let nginx = ["nginx", "{nginx: {}}"].map(|text| parsed(&swapped("haproxy", text)).unwrap());
-    assert_eq!(nginx[0].spec, nginx[1].spec);
+    assert_eq!(nginx[0].spec.load_balancer, nginx[1].spec.load_balancer);
     assert_eq!(nginx[0].spec.load_balancer.as_ref().unwrap().program, BalancerProgram::Nginx);
     let short = parsed(&swapped("{flannel: {}}", "flannel")).unwrap();
-    assert_eq!(short.spec, parsed(GOOD).unwrap().spec);
+    assert_eq!(short.spec.plugin, parsed(GOOD).unwrap().spec.plugin);
     assert_eq!(parsed(&swapped("{flannel: {}}", "none")).unwrap().spec.plugin, Plugin::None);
     let own = "{manifest: {file: calico.yaml, images: ['quay.io/calico/node:v3.31.0']}}";
     let Plugin::Manifest { manifest, images } =

@@ -1,0 +1,69 @@
+//! `quorate backup fetch`: copies the repositories of the nodes to this machine.
+
+use std::path::PathBuf;
+
+use quorate_proto::Role;
+
+use super::{CliError, ClusterArgs, Exit};
+use crate::driver::survey;
+use crate::fetch::{Fetched, fetch};
+use crate::plan::Blocked;
+use crate::session::SessionError;
+use crate::spec::plural;
+use crate::ui::{self, backup_text};
+
+/// Copy the repositories of the nodes to this machine, encrypted as they are
+///
+/// Each node gets a folder with its name. The same command brings the copies up to date: it
+/// transfers new files only, and removes the backups that a node has removed. Restore from a copy
+/// by putting it at the path of spec.backup.repository on a new machine.
+#[derive(Debug, clap::Args)]
+pub(super) struct FetchArgs {
+    /// Folder for the copies
+    #[arg(value_name = "DIR")]
+    folder: PathBuf,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+impl FetchArgs {
+    /// Continues with the other nodes if one fails.
+    pub(super) async fn run(&self) -> Result<Exit, CliError> {
+        let session = self.cluster.open()?;
+        session.require_role(Role::Admin)?;
+        let spec = &session.loaded.spec;
+        let backups =
+            spec.backups.as_ref().ok_or_else(|| SessionError::from(Blocked::NoBackups))?;
+        if backups.is_shared() {
+            let message = "the backups are in a place outside of the nodes already";
+            return Err(CliError::message(Exit::Usage, message)
+                .hint("`restic copy` copies them, with the password from `quorate backup key`"));
+        }
+        let observed = survey(&session.fleet, spec, None).await.observed;
+        let has_backups =
+            |node: &&_| observed.backups(node).is_some_and(|it| !it.backups.is_empty());
+        let nodes: Vec<_> = observed.nodes.keys().filter(has_backups).collect();
+        if nodes.is_empty() {
+            return Err(CliError::message(Exit::Failed, "no reachable node has backups").hint(
+                "`quorate status` shows the nodes, and `quorate backup now` makes a backup",
+            ));
+        }
+        let mut exit = Exit::Success;
+        for node in nodes {
+            let folder = self.folder.join(node.as_str());
+            ui::print(&format!("{node}: copying {} to {}\n", backups.repository, folder.display()));
+            match fetch(&*session.fleet, node, &folder).await {
+                Ok(Fetched { files, bytes }) => ui::print(&format!(
+                    "{node}: the copy is up to date: {} with {} fetched\n",
+                    plural(files, "file"),
+                    backup_text::size(bytes),
+                )),
+                Err(error) => {
+                    ui::print_error(&CliError::new(Exit::Failed, &error).text());
+                    exit = Exit::Failed;
+                }
+            }
+        }
+        Ok(exit)
+    }
+}

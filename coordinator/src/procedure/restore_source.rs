@@ -1,0 +1,118 @@
+//! Selects the data of a restore, and the member that gets them.
+
+use quorate_proto::goal::Backups;
+use quorate_proto::{Backup, NodeName, RestoreSource, Version};
+
+use crate::plan::{Blocked, Observed};
+use crate::spec::ClusterSpec;
+
+/// The source that a person selects.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum From {
+    /// A backup of etcd by its ID, or the newest one.
+    Backup(Option<String>),
+    /// A member that lost its quorum, or the one with the newest data.
+    Survivor(Option<NodeName>),
+}
+
+/// Returns the backup with an ID, or the newest one, and a member that can read it.
+pub(super) fn backup(
+    id: Option<&str>,
+    spec: &ClusterSpec,
+    observed: &Observed,
+) -> Result<(NodeName, RestoreSource), Blocked> {
+    let mut members = spec.etcd_members().map(|node| &node.name);
+    let is_shared = spec.backups.as_ref().is_some_and(Backups::is_shared);
+    if let Some((node, backup)) = known(id, spec, observed) {
+        let version = kubernetes_of(backup, observed);
+        if let Some(version) = version.filter(|it| !spec.version.reads_data_of(*it)) {
+            let (id, wanted) = (backup.id.clone(), spec.version);
+            return Err(Blocked::BackupVersion { id, version, wanted });
+        }
+        // A node that is lost may have added a newer one to a common repository.
+        let id = (id.is_some() || !is_shared).then(|| backup.id.clone());
+        return Ok((node.clone(), RestoreSource::Backup(id)));
+    }
+    // Only machines that have made a backup know what the repository has.
+    let are_new = spec.etcd_members().all(|node| observed.backups(&node.name).is_none());
+    match members.next().filter(|_| is_shared || (are_new && spec.backups.is_some())) {
+        Some(node) => Ok((node.clone(), RestoreSource::Backup(id.map(str::to_owned)))),
+        None => Err(Blocked::NoBackup { id: id.map(str::to_owned) }),
+    }
+}
+
+/// Returns the backup among those that members have recorded, and such a member.
+pub(super) fn known<'a>(
+    id: Option<&str>,
+    spec: &ClusterSpec,
+    observed: &'a Observed,
+) -> Option<(&'a NodeName, &'a Backup)> {
+    let of_members = || recorded(observed).filter(|(node, _)| spec.has_member(node));
+    let selected = Backup::select(of_members().map(|(_, backup)| backup), id)?;
+    of_members().find(|(_, backup)| *backup == selected)
+}
+
+fn recorded(observed: &Observed) -> impl Iterator<Item = (&NodeName, &Backup)> {
+    let records = observed.nodes.keys().filter_map(|node| Some((node, observed.backups(node)?)));
+    records.flat_map(|(node, record)| record.backups.iter().map(move |backup| (node, backup)))
+}
+
+/// Returns the version of Kubernetes at the time of a backup. For one of an external etcd, that is
+/// the version in the nearest backup of a control plane.
+fn kubernetes_of(backup: &Backup, observed: &Observed) -> Option<Version> {
+    let distance = |other: &Backup| Some((other.at_s.abs_diff(backup.at_s), other.kubernetes?));
+    let nearest = || recorded(observed).filter_map(|(_, other)| distance(other)).min();
+    backup.kubernetes.or_else(|| Some(nearest()?.1))
+}
+
+/// Returns whether a backup is of exactly the specified version of Kubernetes. It is the way back
+/// from an upgrade then.
+pub(super) fn has_version(source: &RestoreSource, spec: &ClusterSpec, observed: &Observed) -> bool {
+    let RestoreSource::Backup(Some(id)) = source else { return false };
+    let found = known(Some(id), spec, observed);
+    found.and_then(|(_, backup)| kubernetes_of(backup, observed)) == Some(spec.version)
+}
+
+/// Returns the highest revision that a member or a backup has. Clients may have seen it.
+pub(super) fn highest_revision(observed: &Observed) -> u64 {
+    let served = observed.all_facts().filter_map(|it| it.etcd.as_ref()?.revision.try_into().ok());
+    recorded(observed).map(|(_, backup)| backup.revision()).chain(served).max().unwrap_or_default()
+}
+
+/// Returns the member with the newest data, if the others cannot bring the quorum back. With
+/// `replace` they may be able to, and any member with data can be named.
+pub(super) fn survivor(
+    wanted: Option<&NodeName>,
+    replace: bool,
+    spec: &ClusterSpec,
+    observed: &Observed,
+) -> Result<NodeName, Blocked> {
+    let members = spec.etcd_members().filter_map(|node| observed.facts(&node.name));
+    let survivors: Vec<_> = members.filter(|facts| facts.kubernetes.etcd_data).collect();
+    let nodes: Vec<NodeName> = survivors.iter().map(|facts| facts.node.clone()).collect();
+    let commit = |node: &NodeName| observed.facts(node)?.kubernetes.etcd_commit;
+    let newest = nodes.iter().rev().max_by_key(|node| commit(node)).ok_or(Blocked::NoSurvivor)?;
+    let chosen = wanted.unwrap_or(newest).clone();
+    if !nodes.contains(&chosen) {
+        return Err(Blocked::NoSurvivor);
+    }
+    if nodes.len() == 1 || (replace && wanted.is_some()) {
+        return Ok(chosen);
+    }
+    if let Some((own, highest)) = commit(&chosen).zip(commit(newest))
+        && own < highest
+    {
+        let (newest, behind) = (newest.clone(), highest - own);
+        return Err(Blocked::OlderSurvivor { node: chosen, newest, behind });
+    }
+    let voters = observed.etcd().map(|(_, etcd)| etcd.voters().count());
+    if !replace && voters.is_some_and(|voters| nodes.len() > voters / 2) {
+        return Err(Blocked::QuorumCanReturn { nodes });
+    }
+    let is_known = nodes.iter().all(|node| commit(node).is_some());
+    if !is_known || (voters.is_none() && !replace) {
+        let newest = is_known.then(|| newest.clone());
+        return Err(Blocked::SeveralSurvivors { nodes, newest });
+    }
+    Ok(chosen)
+}
