@@ -6,7 +6,9 @@ CARGO_FLAGS := --locked --workspace
 LAB := tests/lab/lab
 BIN := target/debug
 RESTORES := $(foreach etcd,stacked external,$(foreach test,backup_replaces_later_changes survivor_is_enough \
-	backup_returns_on_new_machines restore_is_aborted,restore_matrix::$(etcd)_$(test)))
+	backup_returns_on_new_machines restore_is_aborted,restore_matrix::$(etcd)_$(test))) \
+	$(addprefix restore_matrix::,stacked_backup_returns_at_another_address stacked_newer_survivor_is_preferred \
+	external_common_repository_is_enough)
 # The lab's nodes install the agent as people do, by apt.
 LAB_ENV = QUORATE_BIN=$(abspath $(BIN)) QUORATE_AGENT=$(abspath $(BIN)/quorate-agent.deb)
 

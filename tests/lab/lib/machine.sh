@@ -9,6 +9,7 @@ nsenter util-linux
 curl curl
 busybox busybox
 dnsmasq dnsmasq-base
+rclone rclone
 apt-ftparchive apt-utils
 dpkg-deb dpkg
 gpg gpg

@@ -166,11 +166,6 @@ impl Lab {
         copy(from, &self.root_of(node, to));
     }
 
-    /// Copies a file or the content of a folder from a running node.
-    pub fn fetch(&self, node: &str, from: &str, to: &Path) {
-        copy(&self.root_of(node, from), to);
-    }
-
     fn root_of(&self, node: &str, path: &str) -> PathBuf {
         let init = self.init_of(node).expect("the node is running");
         format!("/proc/{init}/root{path}").into()

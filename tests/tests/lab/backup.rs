@@ -21,10 +21,15 @@ fn nodes_back_up_without_the_coordinator() {
     cluster.must(&["apply"]);
     let list = cluster.must(&["backup", "list"]);
     assert!(list.lines().filter(|line| line.contains(" cp-3 ")).count() > 1, "{list}");
+    let due = "grep --count '\"due_s\":[0-9]' /var/lib/quorate-executor/backup.json";
+    cluster.in_node("cp-3", due);
+    cluster.must(&["backup", "check"]);
+    cluster.must(&["backup", "drill"]);
 
     // restic trusts its index, so only the copy that is read back shows the damage.
     let damage = "find /var/backups/quorate/data -type f -exec truncate --size=100 {} +";
     cluster.in_node("cp-2", damage);
+    assert!(!cluster.quorate(&["backup", "check"]).status.success());
     assert!(!cluster.quorate(&["backup", "now"]).status.success());
     assert!(!cluster.quorate(&["verify"]).status.success());
     cluster.in_node("cp-2", "rm -r /var/backups/quorate");

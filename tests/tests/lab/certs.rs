@@ -8,6 +8,7 @@ use quorate_tests::lab::{Watch, text};
 use serde_json::Value;
 
 use crate::cluster::{CONTROL_PLANES, Cluster};
+use crate::runbook::Runbook;
 
 /// Nothing restarts that serves requests, but all nodes share two slow cores.
 const WRITE_GAP: Duration = Duration::from_secs(4);
@@ -28,7 +29,9 @@ fn certificates_are_renewed_before_and_after_expiry() {
     for node in CONTROL_PLANES {
         cluster.in_node(node, "pkill -9 kube-apiserver; pkill -9 etcd; true");
     }
-    cluster.must(&["certs", "renew"]);
+    let page = Runbook::of("certificates-expired");
+    page.be_sure(&cluster);
+    page.repair(&cluster);
     assert!(days_left(&cluster) >= 364);
     cluster.is_as_specified();
 

@@ -121,23 +121,24 @@ impl Cluster {
         gap
     }
 
-    /// Replaces the members of etcd by new machines. Only the repository with the backups remains,
-    /// on the first one.
-    pub(crate) fn replace_machines(&self, members: &[&str]) {
-        const REPOSITORY: &str = "/var/backups/quorate";
-        let copy = self.lab.site.with_extension("backups");
-        let has_backups =
-            |node: &&&str| self.lab.in_node(node, &["test", "-d", REPOSITORY]).status.success();
-        self.lab.fetch(members.iter().find(has_backups).unwrap(), REPOSITORY, &copy);
+    /// Replaces nodes by new machines, and enrols these.
+    pub(crate) fn replace_machines(&self, nodes: &[&str]) {
         let spec = fs::read_to_string(self.spec()).unwrap();
-        for node in members {
+        for node in nodes {
             self.lab.lab(&["wipe", node]);
             self.lab.add(node);
         }
         // The enrolment has written the sample.
         fs::write(self.spec(), spec).unwrap();
-        self.lab.copy(&copy, members.first().unwrap(), REPOSITORY);
-        fs::remove_dir_all(&copy).unwrap();
+    }
+
+    /// Returns the ID of the newest backup of etcd from before a change, such as `upgrade`.
+    pub(crate) fn backup_before(&self, change: &str) -> String {
+        let list = self.must(&["backup", "list", "--output", "json"]);
+        let list: Value = serde_json::from_str(&list).unwrap();
+        let mut backups = list.get("backups").and_then(Value::as_array).unwrap().iter();
+        let found = backups.find(|it| it["before"] == change && !it["etcd"].is_null()).unwrap();
+        found.get("id").and_then(Value::as_str).unwrap().to_owned()
     }
 
     /// Returns the load balancer that has the virtual IP address.

@@ -25,4 +25,13 @@ fn certificates_and_patch_version_change() {
     assert!(days_left(&cluster) >= 364);
     cluster.edit(&[("v1.35.4", "v1.35.5")]);
     change("upgrade");
+    cluster.backup_before("upgrade");
+
+    // The running kubelet is not the installed one any more.
+    cluster.in_node(
+        "worker-1",
+        "apt-get install --yes --reinstall --allow-change-held-packages kubelet=1.35.5-1.1",
+    );
+    assert!(!cluster.quorate(&["verify"]).status.success());
+    change("apply");
 }

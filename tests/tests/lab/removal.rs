@@ -25,6 +25,7 @@ fn removed_worker_is_reset_and_joins_again(cluster: &Cluster) {
         "worker-1, address: 10.77.0.21",
     )]);
     cluster.must(&["node", "remove", "worker-2", "--reset"]);
+    cluster.backup_before("removal");
     is_reset(cluster, "worker-2");
     fs::write(cluster.spec(), &spec).unwrap();
     cluster.must(&["apply"]);

@@ -43,6 +43,7 @@ fn backup_replaces_later_changes(cluster: &Cluster) {
     drop(writes);
     page.run(cluster, "Check");
     cluster.is_as_specified();
+    cluster.backup_before("restore");
 
     cluster.kubectl(&["rollout", "status", "deployment/kept", "--timeout=2m"]);
     let pods = cluster.kubectl(&["get", "pods", "--output=name"]);
@@ -69,13 +70,9 @@ fn survivor_is_enough(cluster: &Cluster) {
     let spec = fs::read_to_string(cluster.spec()).unwrap();
     let all = r#""cp-[1-3]", address: "10.77.0.[11-13]""#;
     cluster.edit(&[(all, "cp-2, address: 10.77.0.12")]);
-    page.run(cluster, "Repair");
-    page.run(cluster, "Check");
+    page.repair(cluster);
     cluster.kubectl(&["get", "configmap", "newest"]);
-    for node in ["cp-1", "cp-3"] {
-        cluster.lab.lab(&["wipe", node]);
-        cluster.lab.add(node);
-    }
+    cluster.replace_machines(&["cp-1", "cp-3"]);
     fs::write(cluster.spec(), spec).unwrap();
     cluster.must(&["apply"]);
     cluster.is_as_specified();

@@ -1,13 +1,15 @@
 //! etcd is restored after each kind of loss, stacked and external, while programs and machines are
 //! killed. `make restore-matrix` runs all of these tests.
 
+use std::fs;
+use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use quorate::run::RunEvent;
 use quorate_proto::goal::Kind;
 use quorate_proto::{Event, NodeName};
-use quorate_tests::lab::{Fault, Run, Watcher};
+use quorate_tests::lab::{Fault, Run, Watcher, text};
 
 use crate::cluster::{Cluster, external_etcd, lab};
 
@@ -59,21 +61,9 @@ impl Topology {
         let Self { cluster, members } = &self;
         let [first, _, third] = members;
         cluster.kubectl(&["create", "configmap", "kept"]);
-        for node in [first, third] {
-            cluster.lab.lab(&["kill", node]);
-        }
-        let spec = std::fs::read_to_string(cluster.spec()).unwrap();
-        let is_lost =
-            |line: &&str| [first, third].iter().any(|it| line.contains(&format!("{it},")));
-        let remaining: Vec<&str> = spec.lines().filter(|line| !is_lost(line)).collect();
-        std::fs::write(cluster.spec(), remaining.join("\n")).unwrap();
+        self.loses(&[first, third]);
         self.restores(&["restore", "--from-survivor"]);
-        // Nodes of an external etcd are none of Kubernetes.
-        for node in [first, third].iter().filter(|node| node.starts_with("cp-")) {
-            let unknown = ["--for=condition=Ready=Unknown", "--timeout=3m"];
-            cluster.kubectl(&[&["wait", &format!("node/{node}")], &unknown[..]].concat());
-            cluster.must(&["node", "remove", node]);
-        }
+        self.removes(&[first, third]);
         self.is_complete();
     }
 
@@ -82,9 +72,103 @@ impl Topology {
         let Self { cluster, members } = &self;
         cluster.kubectl(&["create", "configmap", "kept"]);
         cluster.must(&["backup", "now"]);
-        cluster.replace_machines(members);
+        self.with_copy_on(members[0], || cluster.replace_machines(members));
         self.restores(&["restore"]);
         self.is_complete();
+    }
+
+    /// A single machine with another name and another address replaces three control planes.
+    fn returns_at_another_address(self) {
+        let Self { cluster, members } = &self;
+        cluster.kubectl(&["create", "configmap", "kept"]);
+        cluster.must(&["backup", "now"]);
+        self.with_copy_on("cp-4", || {
+            members.iter().for_each(|node| drop(cluster.lab.lab(&["kill", node])));
+            cluster.lab.add("cp-4");
+        });
+        fs::copy(cluster.lab.specify(&["lb-1", "cp-4", "worker-1"]), cluster.spec()).unwrap();
+        self.restores(&["restore"]);
+        self.removes(members);
+        self.is_complete();
+    }
+
+    /// Of two members that do not reach each other, one lacks the last write.
+    fn prefers_newer_survivor(self) {
+        let Self { cluster, .. } = &self;
+        let stop = "rm /etc/kubernetes/manifests/etcd.yaml; pkill -x etcd; while pgrep -x etcd; do sleep 1; done";
+        cluster.in_node("cp-3", stop);
+        Watcher::start(&cluster.lab, "writes").expect(10, "without cp-3");
+        cluster.in_node("cp-2", "kubectl --kubeconfig /etc/kubernetes/admin.conf --server https://10.77.0.12:6443 create configmap kept");
+        self.loses(&["cp-1"]);
+        let refusal = |args: &[&str]| {
+            let refused = cluster.quorate(&[&["restore", "--from-survivor"], args].concat());
+            assert_eq!(refused.status.code(), Some(4));
+            text(&refused)
+        };
+        refusal(&[]);
+        cluster.lab.lab(&["kill", "cp-2"]);
+        cluster.lab.lab(&["boot", "cp-2"]);
+        assert!(refusal(&["cp-3"]).contains("entries that cp-2 has"));
+        self.restores(&["restore", "--from-survivor", "--replace"]);
+        self.removes(&["cp-1"]);
+        self.is_complete();
+    }
+
+    /// The control plane is lost, then etcd too.
+    fn returns_from_common_repository(self) {
+        let Self { cluster, members } = &self;
+        let server = Server::start();
+        let backup =
+            format!("\nspec:\n  backup: {{repository: 'rest:http://{}/'}}\n", Server::ADDRESS);
+        cluster.edit(&[("\nspec:\n", &backup)]);
+        cluster.must(&["apply"]);
+        cluster.kubectl(&["create", "configmap", "kept"]);
+        cluster.must(&["backup", "now"]);
+        cluster.must(&["backup", "check"]);
+        cluster.must(&["backup", "drill"]);
+        cluster.kubectl(&["create", "configmap", "later"]);
+        cluster.replace_machines(&["cp-1"]);
+        cluster.must(&["restore"]);
+        cluster.is_as_specified();
+        cluster.kubectl(&["get", "configmap", "later"]);
+
+        cluster.replace_machines(&[&members[..], &["cp-1"]].concat());
+        self.restores(&["restore"]);
+        cluster.is_as_specified();
+        drop(server);
+        let refused = cluster.quorate(&["restore", "--replace"]);
+        assert!(text(&refused).contains("start its server"));
+        let _server = Server::start();
+        self.is_complete();
+    }
+
+    /// Fetches the backups before a loss, and copies a repository of etcd to a node afterwards.
+    fn with_copy_on(&self, node: &str, loss: impl FnOnce()) {
+        let Self { cluster, members } = self;
+        let copies = cluster.lab.site.with_extension("backups");
+        cluster.must(&["backup", "fetch", copies.to_str().unwrap()]);
+        loss();
+        let copy = members.iter().map(|node| copies.join(node)).find(|it| it.exists()).unwrap();
+        cluster.lab.copy(&copy, node, "/var/backups/quorate");
+    }
+
+    /// Kills nodes, and removes them from cluster.yaml.
+    fn loses(&self, nodes: &[&str]) {
+        let Self { cluster, .. } = self;
+        nodes.iter().for_each(|node| drop(cluster.lab.lab(&["kill", node])));
+        let spec = fs::read_to_string(cluster.spec()).unwrap();
+        let is_lost = |line: &&str| nodes.iter().any(|it| line.contains(&format!("{it},")));
+        let remaining: Vec<&str> = spec.lines().filter(|line| !is_lost(line)).collect();
+        fs::write(cluster.spec(), remaining.join("\n")).unwrap();
+    }
+
+    /// Removes lost nodes from Kubernetes. Those of an external etcd are none of its nodes.
+    fn removes(&self, nodes: &[&str]) {
+        for node in nodes.iter().filter(|node| node.starts_with("cp-")) {
+            let unknown = ["--for=condition=Ready=Unknown", "--timeout=3m"];
+            self.cluster.kubectl(&[&["wait", &format!("node/{node}")], &unknown[..]].concat());
+            self.cluster.must(&["node", "remove", node]);
+        }
     }
 
     /// A restore is interrupted when etcd has stopped, and the former data are used again.
@@ -156,6 +240,27 @@ impl Topology {
     }
 }
 
+/// A server for repositories of restic, on the machine of the lab.
+struct Server(Child);
+
+impl Server {
+    const FOLDER: &str = "/var/lib/quorate-lab/repository";
+    const ADDRESS: &str = "10.77.0.1:8081";
+
+    fn start() -> Self {
+        let mut rclone = Command::new("rclone");
+        rclone.args(["serve", "restic", "--addr", Self::ADDRESS, Self::FOLDER]);
+        Self(rclone.stderr(Stdio::null()).spawn().unwrap())
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        drop(self.0.kill());
+        drop(self.0.wait());
+    }
+}
+
 /// Returns the node that begins to work on a goal, and the kind of the goal.
 fn begins(event: &RunEvent) -> Option<(NodeName, Kind)> {
     let RunEvent::Progress { step, event: Event::Started { attached: false } } = event else {
@@ -209,4 +314,19 @@ fn external_survivor_is_enough() {
 #[test]
 fn external_backup_returns_on_new_machines() {
     play(Topology::external(), Topology::returns_on_new_machines);
+}
+
+#[test]
+fn stacked_backup_returns_at_another_address() {
+    play(Topology::stacked(), Topology::returns_at_another_address);
+}
+
+#[test]
+fn stacked_newer_survivor_is_preferred() {
+    play(Topology::stacked(), Topology::prefers_newer_survivor);
+}
+
+#[test]
+fn external_common_repository_is_enough() {
+    play(Topology::external(), Topology::returns_from_common_repository);
 }

@@ -7,62 +7,98 @@ use std::os::unix::fs::DirBuilderExt as _;
 use crate::cluster::{CONTROL_PLANES, Cluster};
 use crate::runbook::Runbook;
 
+/// Moves the data of etcd to a small disk, which former data fill.
+const FULL_DISK: &str = "set -e
+    systemctl stop kubelet
+    pkill -KILL -x etcd
+    mv /var/lib/etcd/member /var/lib/member
+    mount -t tmpfs -o size=400m,mode=0700 tmpfs /var/lib/etcd
+    rm -f /var/lib/member/wal/*.tmp
+    mv /var/lib/member /var/lib/etcd
+    mkdir /var/lib/etcd/before-20261223T040500Z
+    cat /dev/zero >/var/lib/etcd/before-20261223T040500Z/db || systemctl start kubelet";
+
+/// Raises the alarm with which etcd reports a diverged member.
+const ALARM: &str = r#"cd /etc/kubernetes/pki/etcd
+    curl --silent --fail --cacert ca.crt --cert server.crt --key server.key --retry 5 --retry-all-errors \
+        https://127.0.0.1:2379/v3/maintenance/alarm --data '{"action": 1, "memberID": 1, "alarm": 2}'"#;
+
+/// Writes a large object until etcd refuses it.
+const FULL_ETCD: &str = "export KUBECONFIG=/etc/kubernetes/admin.conf
+    for _ in $(seq 200); do
+        head -c 750000 /dev/urandom | base64 >/run/large
+        kubectl create configmap large --from-file=/run/large || exit 0
+        kubectl delete configmap large || exit 0
+    done
+    exit 1";
+
 #[test]
 fn runbooks_repair_the_cluster() {
     let Some(cluster) = Cluster::unedited() else { return };
-    let lab = |args: &[&str]| drop(cluster.lab.lab(args));
-
-    let page = Runbook::of("control-plane-lost");
-    lab(&["kill", "cp-3"]);
-    page.be_sure(&cluster);
-    lab(&["boot", "cp-3"]);
-    page.run(&cluster, "Repair");
-    page.run(&cluster, "Check");
-
-    let page = Runbook::of("quorum-returns");
-    lab(&["kill", "cp-1"]);
-    lab(&["kill", "cp-2"]);
-    page.be_sure(&cluster);
-    lab(&["boot", "cp-1"]);
-    lab(&["boot", "cp-2"]);
-    page.run(&cluster, "Repair");
-    page.run(&cluster, "Check");
-
-    let page = Runbook::of("endpoint-lost");
-    cluster.in_node("lb-1", "systemctl disable --now haproxy");
-    page.be_sure(&cluster);
-    page.run(&cluster, "Repair");
-    page.run(&cluster, "Check");
-
-    let page = Runbook::of("network-split");
-    lab(&["cut", "cp-2"]);
-    page.be_sure(&cluster);
-    lab(&["mend", "cp-2"]);
-    page.run(&cluster, "Repair");
-    page.run(&cluster, "Check");
-
+    let lab =
+        |command, nodes: &[&str]| nodes.iter().for_each(|it| drop(cluster.lab.lab(&[command, it])));
+    for (page, fault, remedy, nodes) in [
+        ("control-plane-lost", "kill", "boot", &["cp-3"][..]),
+        ("quorum-returns", "kill", "boot", &["cp-1", "cp-2"]),
+        ("network-split", "cut", "mend", &["cp-2"]),
+    ] {
+        let page = Runbook::of(page);
+        lab(fault, nodes);
+        page.be_sure(&cluster);
+        lab(remedy, nodes);
+        page.repair(&cluster);
+    }
+    for (page, node, fault) in [
+        ("endpoint-lost", "lb-1", "systemctl disable --now haproxy"),
+        ("site-keys-stolen", "lb-1", "true"),
+    ] {
+        let page = Runbook::of(page);
+        cluster.in_node(node, fault);
+        page.be_sure(&cluster);
+        page.repair(&cluster);
+    }
     etcd_is_damaged(&cluster);
     coordinator_is_lost(&cluster);
-    let page = Runbook::of("site-keys-stolen");
-    page.be_sure(&cluster);
-    page.run(&cluster, "Repair");
-    page.run(&cluster, "Check");
     cluster.is_as_specified();
+    control_planes_are_lost(&cluster);
+}
 
-    let page = Runbook::of("control-planes-lost");
+/// It leaves a small disk and a small quota, so the cluster is not reused.
+#[test]
+fn runbooks_make_space() {
+    let quota = "  kubeadm:\n    extraArgs: {etcd: {quota-backend-bytes: 33554432}}\n";
+    let nodes = [&["lb-1"], &CONTROL_PLANES[..]].concat();
+    let Some(cluster) = Cluster::of(&nodes, &[], &[("  kubeadm:\n", quota)]) else { return };
+    for (page, fault) in [("etcd-full", FULL_ETCD), ("disk-full", FULL_DISK)] {
+        let page = Runbook::of(page);
+        cluster.in_node("cp-3", fault);
+        page.be_sure(&cluster);
+        page.repair(&cluster);
+    }
+    cluster.lab.lab(&["down"]);
+}
+
+fn control_planes_are_lost(cluster: &Cluster) {
+    let copies = cluster.lab.site.with_extension("backups");
+    let page = Runbook::of("control-planes-lost").with("/srv/backups", copies.to_str().unwrap());
+    cluster.kubectl(&["create", "configmap", "kept"]);
     cluster.must(&["backup", "now"]);
+    page.run(cluster, "Before it happens");
     cluster.replace_machines(&CONTROL_PLANES);
-    page.be_sure(&cluster);
-    page.run(&cluster, "Repair");
-    page.run(&cluster, "Check");
+    page.be_sure(cluster);
+    page.repair(cluster);
+    cluster.kubectl(&["delete", "configmap", "kept"]);
     cluster.is_as_specified();
+    fs::remove_dir_all(&copies).unwrap();
 }
 
 fn etcd_is_damaged(cluster: &Cluster) {
     let page = Runbook::of("etcd-damaged");
     let damage = "pkill -KILL -x etcd; truncate --size=10000 /var/lib/etcd/member/snap/db";
     cluster.in_node("cp-3", damage);
+    cluster.in_node("cp-1", ALARM);
     page.be_sure(cluster);
+    page.run(cluster, "Stop the member");
     let all = r#""cp-[1-3]", address: "10.77.0.[11-13]""#;
     let others = r#""cp-[1-2]", address: "10.77.0.[11-12]""#;
     cluster.edit(&[(all, others)]);
@@ -72,19 +108,28 @@ fn etcd_is_damaged(cluster: &Cluster) {
     page.run(cluster, "Check");
 }
 
-/// Only the copy of the root keys is left.
+/// First a copy of the state folder is left, then only one of the root keys.
 fn coordinator_is_lost(cluster: &Cluster) {
-    let page = Runbook::of("coordinator-lost");
     let site = &cluster.lab.site;
-    let lost = site.with_extension("lost");
-    fs::rename(site, &lost).unwrap();
-    DirBuilder::new().mode(0o700).create(site).unwrap();
-    for kept in ["cluster.yaml", "images.yaml", "key.asc", "kubeconfig"] {
-        fs::copy(lost.join(kept), site.join(kept)).unwrap();
+    let [lost, copy] = ["lost", "copy"].map(|name| site.with_extension(name));
+    let page = Runbook::of("coordinator-lost").with("/var/lib/quorate", site.to_str().unwrap());
+    let page = page.with("/mnt/quorate-state", copy.to_str().unwrap());
+    page.run(cluster, "Before it happens");
+    let lose = || {
+        fs::rename(site, &lost).unwrap();
+        DirBuilder::new().mode(0o700).create(site).unwrap();
+        for kept in ["cluster.yaml", "images.yaml", "key.asc", "kubeconfig"] {
+            fs::copy(lost.join(kept), site.join(kept)).unwrap();
+        }
+        fs::remove_dir_all(&lost).unwrap();
+        page.be_sure(cluster);
+    };
+    for section in ["Repair with a copy of the state folder", "Repair with the root keys"] {
+        lose();
+        page.run(cluster, section);
+        page.run(cluster, "Check");
     }
-    page.be_sure(cluster);
-    fs::rename(lost.join("root-keys"), site.join("root-keys")).unwrap();
-    page.run(cluster, "Repair");
-    page.run(cluster, "Check");
-    fs::remove_dir_all(&lost).unwrap();
+    let applied = cluster.in_node("cp-2", "cat /etc/quorate/applied-cluster.yaml");
+    assert_eq!(applied, fs::read_to_string(cluster.spec()).unwrap());
+    fs::remove_dir_all(&copy).unwrap();
 }

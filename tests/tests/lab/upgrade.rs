@@ -1,15 +1,19 @@
 //! Upgrades of a running cluster with a writing client: to the next patch version, then to the next
-//! minor version, for which the nodes are drained.
+//! minor version, for which the nodes are drained. The runbook undoes the second one.
 
 use std::time::Duration;
 
 use quorate_tests::lab::{Watch, text};
 
 use crate::cluster::{CONTROL_PLANES, Cluster, WORKERS};
+use crate::runbook::Runbook;
+use crate::upgrade_chain::BUDGET;
 
 const VERSIONS: [&str; 3] = ["v1.35.4", "v1.35.5", "v1.36.4"];
 /// While one of the nodes unpacks images, all of them share two slow cores and one disk.
 const WRITE_GAP: Duration = Duration::from_secs(10);
+const KUBELETS: &str = "{.items[*].status.nodeInfo.kubeletVersion}";
+const CORDONED: &str = "{.items[*].spec.unschedulable}";
 
 #[test]
 fn cluster_serves_during_upgrades() {
@@ -18,50 +22,77 @@ fn cluster_serves_during_upgrades() {
     let pause = "  containerd:\n    sandboxImage: registry.k8s.io/pause:3.10.1\n";
     cluster.edit(&[("  containerd:\n", pause)]);
     let watch = Watch::start(&cluster.lab);
-    for versions in VERSIONS.windows(2) {
-        let [former, next] = versions else { unreachable!("two versions") };
-        upgrade(&cluster, &watch, former, next);
-        snapshots_are_complete(&cluster, next);
-    }
+    let [first, patch, minor] = VERSIONS;
+    begin(&cluster, first, patch);
+    finish(&cluster, &watch, first, patch);
+    begin(&cluster, patch, minor);
+    cluster.must(&["upgrade", "--pause-after", "cp-3"]);
+    stuck_node_is_skipped(&cluster, patch, minor);
+    finish(&cluster, &watch, patch, minor);
+    drop(watch);
+
+    let page = Runbook::of("upgrade-wrong").with("07376582", &cluster.backup_before("upgrade"));
+    page.be_sure(&cluster);
+    page.run(&cluster, "Continue");
+    cluster.edit(&[(minor, patch)]);
+    page.run(&cluster, "Go back");
+    page.run(&cluster, "Check");
+    has_version(&cluster, patch, minor);
 }
 
-/// Checks the snapshot of each node that saved one, with etcd's own program.
-fn snapshots_are_complete(cluster: &Cluster, version: &str) {
-    for node in ["cp-1", "cp-2"] {
-        // The container of etcd has no other folder.
-        let copy = "/var/lib/etcd/snapshot.db";
-        let snapshot = format!("/var/lib/quorate-executor/etcd-before-{version}.db");
-        cluster.in_node(node, &format!("cp {snapshot} {copy}"));
-        let pod = format!("etcd-{node}");
-        let status =
-            ["--namespace=kube-system", "exec", &pod, "--", "etcdutl", "snapshot", "status"];
-        println!("{}", cluster.kubectl(&[&status[..], &[copy]].concat()));
-        cluster.in_node(node, &format!("rm {copy}"));
-    }
+/// The budget stays, so that the last run has to delete the pod.
+fn stuck_node_is_skipped(cluster: &Cluster, former: &str, next: &str) {
+    let manifest = cluster.lab.site.join("web.yaml");
+    let pinned = BUDGET.replace(
+        "spec: {containers",
+        "spec: {nodeSelector: {kubernetes.io/hostname: worker-1}, containers",
+    );
+    std::fs::write(&manifest, pinned).unwrap();
+    cluster.kubectl(&["apply", "--filename", manifest.to_str().unwrap()]);
+    cluster.kubectl(&["rollout", "status", "deployment/web"]);
+    let skipped = cluster.quorate(&["upgrade", "--drain-timeout=30s", "--skip-after-timeout"]);
+    assert_eq!(skipped.status.code(), Some(1), "{}", text(&skipped));
+    assert_eq!(of_nodes(cluster, KUBELETS), [next, next, next, former, next].join(" "));
+    assert_eq!(of_nodes(cluster, CORDONED), "", "a node is still cordoned");
 }
 
-fn upgrade(cluster: &Cluster, watch: &Watch, former: &str, next: &str) {
+fn of_nodes(cluster: &Cluster, path: &str) -> String {
+    cluster.kubectl(&["get", "nodes", &format!("--output=jsonpath={path}")])
+}
+
+fn api_version(cluster: &Cluster, node: &str) -> String {
+    cluster.in_node(node, "curl --silent --insecure https://127.0.0.1:6443/version")
+}
+
+/// Upgrades a canary.
+fn begin(cluster: &Cluster, former: &str, next: &str) {
     cluster.edit(&[(former, next)]);
     let refused = cluster.quorate(&["apply"]);
     assert_eq!(refused.status.code(), Some(4), "{}", text(&refused));
     let planned = cluster.must(&["upgrade", "--dry-run"]);
     assert!(planned.contains(next), "{planned}");
 
-    let version =
-        |node| cluster.in_node(node, "curl --silent --insecure https://127.0.0.1:6443/version");
     cluster.must(&["upgrade", "--canary", "cp-2"]);
-    assert!(version("cp-2").contains(next) && version("cp-1").contains(former));
+    assert!(api_version(cluster, "cp-2").contains(next));
+    assert!(api_version(cluster, "cp-1").contains(former));
     let again = cluster.must(&["upgrade", "--canary", "cp-2"]);
     assert!(again.contains("already upgraded"), "{again}");
+}
 
-    let output = cluster.roll(watch, "upgrade", WRITE_GAP);
+fn finish(cluster: &Cluster, watch: &Watch, former: &str, next: &str) {
+    let output =
+        cluster.roll(watch, "upgrade --drain-timeout=10s --delete-after-timeout", WRITE_GAP);
     assert!(output.status.success(), "{}", text(&output));
+    has_version(cluster, next, former);
+}
+
+fn has_version(cluster: &Cluster, next: &str, former: &str) {
     cluster.is_as_specified();
-    let of_nodes = |path| cluster.kubectl(&["get", "nodes", &format!("--output=jsonpath={path}")]);
-    assert_eq!(of_nodes("{.items[*].status.nodeInfo.kubeletVersion}"), [next; 5].join(" "));
-    assert_eq!(of_nodes("{.items[*].spec.unschedulable}"), "", "a node is still cordoned");
+    assert_eq!(of_nodes(cluster, KUBELETS), [next; 5].join(" "));
+    assert_eq!(of_nodes(cluster, CORDONED), "", "a node is still cordoned");
     for node in CONTROL_PLANES {
-        assert!(version(node).contains(next), "{node}: {}", version(node));
+        let version = api_version(cluster, node);
+        assert!(version.contains(next), "{node}: {version}");
     }
     for node in [&CONTROL_PLANES[..], &WORKERS].concat() {
         let held = cluster.in_node(node, "apt-mark showhold && kubeadm version --output short");

@@ -15,7 +15,7 @@ const EXTERNAL: [&str; 7] = ["lb-1", "etcd-1", "etcd-2", "etcd-3", "cp-1", "cp-2
 /// As at pkgs.k8s.io, each minor version has a repository of its own.
 const REPOSITORY: (&str, &str) = ("10.77.0.1:8080/apt/", "10.77.0.1:8080/v{minor}/apt/");
 /// A Deployment, and a budget that allows no eviction.
-const BUDGET: &str = "
+pub(crate) const BUDGET: &str = "
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: web}
