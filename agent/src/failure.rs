@@ -28,13 +28,13 @@ pub async fn of(host: &dyn Host, activity: Option<ActivityKind>, error: &HostErr
     journal.extend(complaints);
     // A refusal contains its own advice.
     let refused = matches!(error, HostError::Refused(_));
-    let advice = known.or_else(|| refused.then(|| SEE_TO_IT.to_owned()));
+    let advice = known.or_else(|| refused.then(|| FIX_AND_REPEAT.to_owned()));
     let transient = matches!(error, HostError::NotYet(_)) || failures::got_no_answer(output);
     let output = last_lines(output);
     Failure { causes, output, journal, advice, transient }
 }
 
-const SEE_TO_IT: &str = "see to that, then run the same command again, which continues from here";
+const FIX_AND_REPEAT: &str = "fix that, then run the same command again, which continues from here";
 
 /// Returns an error and its causes in one line. Secrets in the texts are hidden by their shape.
 pub fn redacted(error: &(dyn Error + 'static)) -> String {
@@ -153,7 +153,7 @@ mod tests {
     async fn refusal_advises_no_log() {
         let error = HostError::Refused("ask for another version".to_owned());
         let failure = of(&FakeHost::bare(), Some(ActivityKind::Packages), &error).await;
-        assert_eq!(failure.advice.as_deref(), Some(SEE_TO_IT));
+        assert_eq!(failure.advice.as_deref(), Some(FIX_AND_REPEAT));
     }
 
     /// The wait has used its whole time, so a retry would not help.

@@ -50,8 +50,7 @@ where
         if u128::from(host.uptime_ms().saturating_sub(started_ms)) >= timeout.as_millis() {
             let seconds = timeout.as_secs();
             return Err(HostError::WaitTimeout(format!(
-                "waited {seconds} s until {what} ({found}): see to that, then run the same \
-                 command again"
+                "waited {seconds} s until {what} ({found}): fix that, then run the same command again"
             )));
         }
         host.pause(POLL_INTERVAL).await;
