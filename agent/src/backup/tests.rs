@@ -111,6 +111,19 @@ async fn backup_before_a_change_removes_no_other() {
 }
 
 #[tokio::test]
+async fn backup_before_an_upgrade_stays_for_a_week() {
+    let host = control_plane("/var/backups/quorate");
+    host.state().put(REQUESTED, "upgrade");
+    run(&host).await.unwrap();
+    let upgraded_ms = host.state().machine.clock_ms;
+    for (days, kept) in [(6, Some("before=upgrade")), (8, None)] {
+        host.state().machine.clock_ms = upgraded_ms + days * 86_400_000;
+        run(&host).await.unwrap();
+        assert_eq!(host.state().restic.kept_tag.as_deref(), kept, "after {days} days");
+    }
+}
+
+#[tokio::test]
 async fn only_finished_files_are_fetched() {
     let host = control_plane("/backups");
     let digest = "ab".repeat(32);

@@ -19,13 +19,6 @@ use crate::kubeadm::{ETCD_DATA, manifest};
 const SERVICE: &str = "etcd";
 const KUBELET: &str = "kubelet";
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// The static pods, each with an argument that the same program of an application does not share.
-const IDENTITIES: [(&str, &str); 4] = [
-    ("etcd", "initial-advertise-peer-urls"),
-    ("kube-apiserver", "advertise-address"),
-    ("kube-controller-manager", "kubeconfig"),
-    ("kube-scheduler", "kubeconfig"),
-];
 
 pub(super) async fn check(host: &dyn Host, restore: &Restore) -> Result<Finding> {
     let found = match restore::stage(host, restore).await? {
@@ -80,7 +73,8 @@ async fn keep(host: &dyn Host, path: &str, former: &str) -> Result<()> {
 /// Kills the components that still run. etcd has its writes on the disk before it confirms them.
 async fn ended(host: &dyn Host, former: &str) -> Result<Finding> {
     let mut drifts = Vec::new();
-    for (component, identity) in IDENTITIES {
+    for component in manifest::COMPONENTS {
+        let identity = identifying_argument(component);
         let manifest = host.read(&format!("{former}/{component}.yaml")).await?;
         let Some(pod) = manifest.and_then(|it| StaticPod::parse(&it)) else { continue };
         let processes = host.processes(component).await?.into_iter();
@@ -93,4 +87,13 @@ async fn ended(host: &dyn Host, former: &str) -> Result<Finding> {
         }
     }
     Ok(Finding::from_drifts(drifts))
+}
+
+/// Returns an argument whose value the same program in the pod of an application does not share.
+fn identifying_argument(component: &str) -> &'static str {
+    match component {
+        "etcd" => "initial-advertise-peer-urls",
+        "kube-apiserver" => "advertise-address",
+        _ => "kubeconfig",
+    }
 }

@@ -124,13 +124,7 @@ fn samples() -> Vec<Sample> {
             host
         }),
         sample(Goal::Etcd(EtcdGoal::RestoreEnded), || restoring(RestoreStage::Stopped)),
-        sample(Goal::Etcd(EtcdGoal::RestoreAborted(restore_plan().restore)), || {
-            let host = restoring(RestoreStage::Stopped);
-            for name in ["etcd.yaml", "member/snap/db"] {
-                host.state().put(&format!("/var/lib/etcd/before-today/{name}"), "former");
-            }
-            host
-        }),
+        sample(Goal::Etcd(EtcdGoal::RestoreAborted(restore_plan().restore)), stopped),
         sample(Goal::Etcd(EtcdGoal::EtcdSnapshot("v1.36.4".parse().unwrap())), || {
             let host = FakeHost::bare();
             host.state().uptime_ms = 1_000;
@@ -291,6 +285,34 @@ fn restoring(stage: RestoreStage) -> FakeHost {
     let record = serde_json::to_string(&record).unwrap();
     host.state().put("/var/lib/quorate-executor/restore.json", &record);
     host
+}
+
+/// Returns a node whose etcd has stopped for the restore.
+fn stopped() -> FakeHost {
+    let host = restoring(RestoreStage::Stopped);
+    for name in ["etcd.yaml", "member/snap/db"] {
+        host.state().put(&format!("/var/lib/etcd/before-today/{name}"), "former");
+    }
+    host
+}
+
+/// A later restore would not stop the node again.
+#[tokio::test]
+async fn node_that_may_run_etcd_is_not_stopped() {
+    let abort = Goal::Etcd(EtcdGoal::RestoreAborted(restore_plan().restore));
+    for changes in 0.. {
+        let host = stopped();
+        host.interrupt_after(changes);
+        let is_complete = apply(&abort, &host).await.is_ok();
+        let has_pod = host.state().files.contains_key("/etc/kubernetes/manifests/etcd.yaml");
+        let stage = crate::backup::restore::record(&host).await.unwrap().map(|it| it.stage);
+        assert!(!has_pod || stage != Some(RestoreStage::Stopped), "after {changes} changes");
+        if is_complete {
+            assert_eq!((has_pod, stage), (true, None));
+            return;
+        }
+        assert!(host.revive(), "the abort fails by itself");
+    }
 }
 
 fn kernel_modules() -> Goal {

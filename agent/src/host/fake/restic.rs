@@ -19,6 +19,8 @@ pub struct Restic {
     pub snapshots: Vec<Snapshot>,
     /// Keys of the member, and of a temporary etcd with the copy from the repository.
     pub keys: [u64; 2],
+    /// The tag that the last pruning kept, whatever the age of its snapshots.
+    pub kept_tag: Option<String>,
 }
 
 /// A snapshot of files.
@@ -123,6 +125,10 @@ pub(super) fn run(state: &mut State, args: &[&str]) -> Result<Output, HostError>
             }
         }
         ["forget", "--", _] => state.restic.snapshots.retain(|snapshot| snapshot.id != last),
+        ["forget", "--prune", ..] => {
+            let tag = args.iter().find_map(|arg| arg.strip_prefix("--keep-tag="));
+            state.restic.kept_tag = tag.map(str::to_owned);
+        }
         ["snapshots", ..] => {
             let of_cluster = after("--tag").unwrap_or_default();
             let snapshots = state.restic.snapshots.iter();
