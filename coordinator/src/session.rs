@@ -137,22 +137,31 @@ impl Session {
     /// that run is complete, or older than a day.
     pub(crate) fn unfinished(&self, beginning: &str) -> Result<Option<String>, SiteError> {
         let oldest_ms = now_ms().saturating_sub(DAY_MS);
-        let newest = self.recent_runs(beginning)?.into_iter().next();
+        let newest = self.recent_runs(beginning, 1)?.pop();
         let is_open = |PastRun { stored, .. }: &PastRun| {
             stored.started_ms > oldest_ms && stored.outcome != Some(Outcome::Satisfied)
         };
         Ok(newest.filter(is_open).map(|run| run.state.title.command))
     }
 
-    /// Returns those of the last runs whose command begins like this, newest first.
-    pub(crate) fn recent_runs(&self, beginning: &str) -> Result<Vec<PastRun>, SiteError> {
+    /// Returns at most `count` of the last runs whose command begins like this, newest first.
+    pub(crate) fn recent_runs(
+        &self,
+        beginning: &str,
+        count: usize,
+    ) -> Result<Vec<PastRun>, SiteError> {
         let Some(store) = self.paths.anchors()? else { return Ok(Vec::new()) };
         let mut runs = Vec::new();
-        for run in store.runs().map_err(SiteError::Store)?.into_iter().take(RECENT_RUNS) {
-            let events = store.milestones(&run.id).map_err(SiteError::Store)?;
-            runs.push(PastRun::of(run, &events, None));
+        for stored in store.runs().map_err(SiteError::Store)?.into_iter().take(RECENT_RUNS) {
+            let events = store.milestones(&stored.id).map_err(SiteError::Store)?;
+            let run = PastRun::of(stored, &events, None);
+            if run.state.title.command.starts_with(beginning) {
+                runs.push(run);
+            }
+            if runs.len() == count {
+                break;
+            }
         }
-        runs.retain(|run| run.state.title.command.starts_with(beginning));
         Ok(runs)
     }
 

@@ -5,11 +5,12 @@ use quorate_proto::NodeName;
 use tokio::time::Instant;
 
 use super::args::BackupArgs;
-use super::procedure::{carry_out, show};
+use super::procedure::{carry_out, print_plan};
 use super::{CliError, ClusterArgs, Exit};
-use crate::driver::{now_ms, survey};
+use crate::driver::{Assessment, now_ms, survey};
+use crate::plan::Observed;
 use crate::procedure::{AbortRestore, Procedure, Restoration, RestoreFrom};
-use crate::session::Session;
+use crate::spec::ClusterSpec;
 use crate::ui::plan_text::Detail;
 use crate::ui::{self, Output, backup_text};
 
@@ -47,16 +48,18 @@ impl RestoreArgs {
         let session = self.cluster.open()?;
         let procedure = self.procedure();
         if self.dry_run {
-            let exit = show(&self.cluster, &session, &procedure, &[], Detail::Full).await?;
-            ui::print(&self.loss(&session, &procedure).await);
-            return Ok(exit);
+            let Assessment { observed, plan } = session.assess(&procedure).await?;
+            print_plan(&self.cluster, &session, &procedure, &plan, &[], Detail::Full);
+            ui::print(&self.loss(&session.loaded.spec, &procedure, &observed));
+            return Ok(Exit::Success);
         }
         let exit = carry_out(&self.cluster, session, procedure.clone(), began, false).await?;
         if exit != Exit::Success {
             return Ok(exit);
         }
         let session = self.cluster.open()?;
-        let loss = self.loss(&session, &procedure).await;
+        let spec = &session.loaded.spec;
+        let loss = self.loss(spec, &procedure, &survey(&session.fleet, spec, None).await.observed);
         // Waits until etcd serves, and lets the other members join.
         let exit =
             carry_out(&self.cluster, session, Procedure::BringUp, Instant::now(), false).await;
@@ -65,15 +68,13 @@ impl RestoreArgs {
     }
 
     /// Returns the line that says which changes are lost; nothing if the source is no backup.
-    async fn loss(&self, session: &Session, procedure: &Procedure) -> String {
+    fn loss(&self, spec: &ClusterSpec, procedure: &Procedure, observed: &Observed) -> String {
         let (Procedure::Restore(restoration), false) =
             (procedure, self.cluster.output == Output::Json)
         else {
             return String::new();
         };
-        let spec = &session.loaded.spec;
-        let observed = survey(&session.fleet, spec, None).await.observed;
-        let backup = restoration.source(spec, &observed);
+        let backup = restoration.source(spec, observed);
         backup.map(|backup| backup_text::loss(backup, now_ms())).unwrap_or_default()
     }
 

@@ -153,7 +153,7 @@ impl UpgradeArgs {
     async fn show(&self, session: &Session, procedure: &Procedure) -> Result<Exit, CliError> {
         let assessed = session.assess(procedure).await?;
         if self.cluster.output != Output::Json {
-            let runs = session.recent_runs(COMMAND)?;
+            let runs = session.recent_runs(COMMAND, usize::MAX)?;
             // Newer runs overwrite older ones.
             let ended = runs.into_iter().rev().flat_map(|run| run.state.ended);
             let took_ms: HashMap<StepId, u64> = ended.map(|it| (it.step, it.took_ms)).collect();
@@ -167,7 +167,7 @@ impl UpgradeArgs {
 
 /// Returns the steps that failed in the upgrade that has just ended.
 fn failed_steps(session: &Session) -> Result<Vec<StepId>, CliError> {
-    let newest = session.recent_runs(COMMAND)?.into_iter().next();
+    let newest = session.recent_runs(COMMAND, 1)?.pop();
     let RunState { failed, .. } = newest.map(|run| run.state).unwrap_or_default();
     Ok(failed.into_iter().map(|failed| failed.step).collect())
 }

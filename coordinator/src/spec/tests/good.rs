@@ -156,11 +156,11 @@ fn choices_have_short_and_long_forms() {
         parsed(&swapped("loadBalancer: haproxy", "loadBalancer: {haproxy: {healthCheck: tcp}}"));
     let balancer = tcp.unwrap().spec.load_balancer.unwrap();
     assert_eq!(balancer.program, BalancerProgram::Haproxy(HealthCheck::Tcp));
-    let nginx = ["nginx", "{nginx: {}}"].map(|text| parsed(&swapped("haproxy", text)).unwrap());
-    assert_eq!(nginx[0].spec.load_balancer, nginx[1].spec.load_balancer);
-    assert_eq!(nginx[0].spec.load_balancer.as_ref().unwrap().program, BalancerProgram::Nginx);
-    let short = parsed(&swapped("{flannel: {}}", "flannel")).unwrap();
-    assert_eq!(short.spec.plugin, parsed(GOOD).unwrap().spec.plugin);
+    let meaning = |text: &str| ClusterSpec { text: String::new(), ..parsed(text).unwrap().spec };
+    let [short, long] = ["nginx", "{nginx: {}}"].map(|text| meaning(&swapped("haproxy", text)));
+    assert_eq!(short, long);
+    assert_eq!(short.load_balancer.unwrap().program, BalancerProgram::Nginx);
+    assert_eq!(meaning(&swapped("{flannel: {}}", "flannel")), meaning(GOOD));
     assert_eq!(parsed(&swapped("{flannel: {}}", "none")).unwrap().spec.plugin, Plugin::None);
     let own = "{manifest: {file: calico.yaml, images: ['quay.io/calico/node:v3.31.0']}}";
     let Plugin::Manifest { manifest, images } =
