@@ -54,6 +54,12 @@ contents:
 - src: docs/TROUBLESHOOTING.md
   dst: /usr/share/doc/quorate/TROUBLESHOOTING.md
   file_info: {mode: 0644}
+- src: docs/RECOVERY.md
+  dst: /usr/share/doc/quorate/RECOVERY.md
+  file_info: {mode: 0644}
+- src: docs/runbooks/*.md
+  dst: /usr/share/doc/quorate/runbooks/
+  file_info: {mode: 0644}
 - src: docs/EVENTS.md
   dst: /usr/share/doc/quorate/EVENTS.md
   file_info: {mode: 0644}

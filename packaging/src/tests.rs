@@ -103,7 +103,10 @@ fn listed_files_exist() {
         for path in listed.chain(scripts).chain([package.changelog]) {
             let exists = match path.strip_prefix(MADE) {
                 Some(path) => made.iter().any(|file| names(path, file)),
-                None => root().join(&path).is_file(),
+                None => match path.split_once('*') {
+                    Some((folder, _)) => root().join(folder).is_dir(),
+                    None => root().join(&path).is_file(),
+                },
             };
             assert!(exists, "{path}");
         }

@@ -160,7 +160,7 @@ pub enum Blocked {
         "{node} runs {component} {found}, which quorate does not change to {wanted}\nhint: set \
          spec.kubernetes.version to {found}, a newer patch version or, from v1.{first} on, the next minor \
          version; for a later one, run `quorate upgrade --via VERSION` with a version of each minor version \
-         between. The way back from an upgrade is in the runbook `An upgrade went wrong`",
+         between. To undo an upgrade, see docs/runbooks/upgrade-wrong.md",
         first = Version::FIRST_UPGRADED
     )]
     OtherVersion { node: NodeName, component: &'static str, found: Version, wanted: Version },
