@@ -156,9 +156,13 @@ async fn command(cli: &Cli) -> Result<(), CommandError> {
         Command::Backup => {
             let _lock = linux::lock(backup::LOCK).map_err(CommandError::Lock)?;
             log(settings.log_level);
+            linux::sync_continuously(backup::FOLDER);
             Ok(backup::run(&*host).await?)
         }
-        Command::Drill => with_plan(async |plan| backup::drill::run(&*host, plan).await).await,
+        Command::Drill => {
+            linux::sync_continuously(backup::FOLDER);
+            with_plan(async |plan| backup::drill::run(&*host, plan).await).await
+        }
         Command::CheckBackups => with_plan(async |plan| backup::check(&*host, plan).await).await,
         Command::RestoreAuthority => {
             with_plan(async |plan| backup::restore::authority(&*host, plan).await).await

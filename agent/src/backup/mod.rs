@@ -37,7 +37,7 @@ pub const REQUESTED: &str = "/run/quorate/backup-requested";
 /// Locked by the command that uses the work folder.
 pub const LOCK: &str = "/var/lib/quorate-executor/backup.lock";
 /// Copies of the database, while a backup is made.
-const FOLDER: &str = "/var/lib/quorate-backup/work";
+pub const FOLDER: &str = "/var/lib/quorate-backup/work";
 pub(crate) const SNAPSHOT: &str = "/var/lib/quorate-backup/work/etcd.db";
 const RESTORED: &str = "/var/lib/quorate-backup/work/restored";
 /// Certificates, keys, manifests and kubeconfigs.

@@ -13,6 +13,7 @@ mod servers;
 pub mod socket;
 mod unit;
 pub mod user;
+mod writeback;
 
 use std::io;
 use std::path::PathBuf;
@@ -24,6 +25,7 @@ use tokio::time;
 
 pub use self::files::lock;
 use self::place::Place;
+pub use self::writeback::sync_continuously;
 use super::{Clock, Command, Commands, Files, Host, Output, Process, Result, SELINUX, Unit, Units};
 use crate::progress::Progress;
 
