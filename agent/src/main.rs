@@ -154,15 +154,10 @@ async fn command(cli: &Cli) -> Result<(), CommandError> {
             Ok(())
         }
         Command::Backup => {
-            let _lock = linux::lock(backup::LOCK).map_err(CommandError::Lock)?;
             log(settings.log_level);
-            linux::sync_continuously(backup::FOLDER);
-            Ok(backup::run(&*host).await?)
+            exclusively(backup::run(&*host)).await
         }
-        Command::Drill => {
-            linux::sync_continuously(backup::FOLDER);
-            with_plan(async |plan| backup::drill::run(&*host, plan).await).await
-        }
+        Command::Drill => with_plan(async |plan| backup::drill::run(&*host, plan).await).await,
         Command::CheckBackups => with_plan(async |plan| backup::check(&*host, plan).await).await,
         Command::RestoreAuthority => {
             with_plan(async |plan| backup::restore::authority(&*host, plan).await).await
@@ -177,13 +172,22 @@ async fn command(cli: &Cli) -> Result<(), CommandError> {
     }
 }
 
-/// Runs a command about backups with the plan on standard input, when no other one is running.
+/// Runs a command about backups with the plan on standard input.
 async fn with_plan(
     run: impl AsyncFnOnce(&str) -> Result<(), HostError>,
 ) -> Result<(), CommandError> {
     let plan = std::io::read_to_string(std::io::stdin()).map_err(CommandError::Stdin)?;
+    exclusively(run(&plan)).await
+}
+
+/// Runs a command about backups when no other one is running. Its copies of the database reach the
+/// disk in small portions.
+async fn exclusively(
+    command: impl Future<Output = Result<(), HostError>>,
+) -> Result<(), CommandError> {
     let _lock = linux::lock(backup::LOCK).map_err(CommandError::Lock)?;
-    Ok(run(&plan).await?)
+    linux::sync_continuously(backup::FOLDER);
+    Ok(command.await?)
 }
 
 /// Enrols the node, and removes the file of the token.
