@@ -50,7 +50,9 @@ impl RestoreArgs {
         if self.dry_run {
             let Assessment { observed, plan } = session.assess(&procedure).await?;
             print_plan(&self.cluster, &session, &procedure, &plan, &[], Detail::Full);
-            ui::print(&self.loss(&session.loaded.spec, &procedure, &observed));
+            if let Some(restoration) = self.reported(&procedure) {
+                ui::print(&loss(restoration, &session.loaded.spec, &observed));
+            }
             return Ok(Exit::Success);
         }
         let exit = carry_out(&self.cluster, session, procedure.clone(), began, false).await?;
@@ -59,7 +61,10 @@ impl RestoreArgs {
         }
         let session = self.cluster.open()?;
         let spec = &session.loaded.spec;
-        let loss = self.loss(spec, &procedure, &survey(&session.fleet, spec, None).await.observed);
+        let loss = match self.reported(&procedure) {
+            Some(it) => loss(it, spec, &survey(&session.fleet, spec, None).await.observed),
+            None => String::new(),
+        };
         // Waits until etcd serves, and lets the other members join.
         let exit =
             carry_out(&self.cluster, session, Procedure::BringUp, Instant::now(), false).await;
@@ -67,15 +72,10 @@ impl RestoreArgs {
         exit
     }
 
-    /// Returns the line that says which changes are lost; nothing if the source is no backup.
-    fn loss(&self, spec: &ClusterSpec, procedure: &Procedure, observed: &Observed) -> String {
-        let (Procedure::Restore(restoration), false) =
-            (procedure, self.cluster.output == Output::Json)
-        else {
-            return String::new();
-        };
-        let backup = restoration.source(spec, observed);
-        backup.map(|backup| backup_text::loss(backup, now_ms())).unwrap_or_default()
+    /// Returns the restore whose loss is printed: none for `--abort`, and none beside JSON.
+    fn reported<'a>(&self, procedure: &'a Procedure) -> Option<&'a Restoration> {
+        let Procedure::Restore(restoration) = procedure else { return None };
+        (self.cluster.output != Output::Json).then_some(restoration)
     }
 
     fn procedure(&self) -> Procedure {
@@ -92,4 +92,10 @@ impl RestoreArgs {
             backup: self.first.backup,
         })
     }
+}
+
+/// Returns the line that says which changes are lost; nothing if the source is no backup.
+fn loss(restoration: &Restoration, spec: &ClusterSpec, observed: &Observed) -> String {
+    let backup = restoration.source(spec, observed);
+    backup.map(|backup| backup_text::loss(backup, now_ms())).unwrap_or_default()
 }
