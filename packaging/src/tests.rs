@@ -93,6 +93,13 @@ fn names(path: &str, file: &str) -> bool {
         .map_or(path == file, |(before, after)| file.starts_with(before) && file.ends_with(after))
 }
 
+/// Returns whether a path of a description names at least one file of the repository.
+fn is_in_repository(path: &str) -> bool {
+    let (folder, name) = path.rsplit_once('/').unwrap_or((".", path));
+    let mut files = fs::read_dir(root().join(folder)).into_iter().flatten().flatten();
+    files.any(|file| file.path().is_file() && names(name, &file.file_name().to_string_lossy()))
+}
+
 #[test]
 fn listed_files_exist() {
     let (_folder, made) = made();
@@ -103,10 +110,7 @@ fn listed_files_exist() {
         for path in listed.chain(scripts).chain([package.changelog]) {
             let exists = match path.strip_prefix(MADE) {
                 Some(path) => made.iter().any(|file| names(path, file)),
-                None => match path.split_once('*') {
-                    Some((folder, _)) => root().join(folder).is_dir(),
-                    None => root().join(&path).is_file(),
-                },
+                None => is_in_repository(&path),
             };
             assert!(exists, "{path}");
         }
