@@ -72,10 +72,11 @@ impl RestoreArgs {
         exit
     }
 
-    /// Returns the restore whose loss is printed: none for `--abort`, and none beside JSON.
+    /// Returns the restore whose loss is printed: that of a backup, but not beside JSON.
     fn reported<'a>(&self, procedure: &'a Procedure) -> Option<&'a Restoration> {
         let Procedure::Restore(restoration) = procedure else { return None };
-        (self.cluster.output != Output::Json).then_some(restoration)
+        let is_of_backup = matches!(restoration.from, RestoreFrom::Backup(_));
+        (is_of_backup && self.cluster.output != Output::Json).then_some(restoration)
     }
 
     fn procedure(&self) -> Procedure {
