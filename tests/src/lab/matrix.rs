@@ -186,21 +186,19 @@ impl Selection {
 fn everywhere(fault: Fault) -> Journey {
     let worker =
         [ActivityKind::Packages, ActivityKind::Images].map(|kind| Moment::work(WORKER, kind));
+    // The coordinator is not killed in preflight and download-certs, which begin longer operations.
+    // The next run would see their further phases late, and could be killed when it has already
+    // requested the next operation, whose start no run would see.
+    let is_due = |phase: &&&str| fault != Fault::Coordinator || !phase.ends_with("preflight");
     let phases = |node, phases: &[&'static str]| {
-        phases.iter().map(move |phase| Moment::phase(node, phase)).collect::<Vec<_>>()
+        phases.iter().filter(is_due).map(|phase| Moment::phase(node, phase)).collect::<Vec<_>>()
     };
     let points = |moments: Vec<Moment>| moments.into_iter().map(|moment| (fault, moment)).collect();
-    let mut of_worker: Vec<Moment> =
-        worker.into_iter().chain(phases(WORKER, &WORKER_PHASES)).collect();
     let mut first = phases(INIT_PLANE, &INIT_PHASES);
-    // Operations continue without their coordinator, which would skip later faults if it were
-    // killed here: in the last phases of the init control plane, and in the operation that also
-    // starts the worker's kubelet.
-    if fault == Fault::Coordinator {
-        of_worker.retain(|moment| *moment != Moment::phase(WORKER, "join phase preflight"));
-    } else {
+    if fault != Fault::Coordinator {
         first.push(Moment::phase(SECOND_PLANE, "join phase control-plane-prepare download-certs"));
     }
+    let of_worker = worker.into_iter().chain(phases(WORKER, &WORKER_PHASES)).collect();
     life(points(first), points(phases(JOINER, &JOIN_PHASES)), points(of_worker))
 }
 
