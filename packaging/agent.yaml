@@ -18,3 +18,10 @@
 # ADDRESS:7444 of each `quorate serve`, for `quorate-agent enrol` and quorate-agent-enrol.service.
 # They are tried in turn.
 #enrol: {coordinators: []}
+
+# Where Prometheus scrapes /metrics; null turns it off. With TLS, and optionally only for clients
+# with a certificate, add: tls: {certFile: FILE, keyFile: FILE, clientCaFile: FILE}
+#metrics: {listen: "127.0.0.1:7445"}
+
+# How often the node checks whether it still is as `quorate apply` left it, or never.
+#drift: {every: 10m}

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::{Parser, Subcommand};
 
-use crate::settings;
+use crate::settings::{self, duration};
 
 /// Names standard input where a file is asked for.
 pub const STDIN: &str = "-";
@@ -63,6 +63,10 @@ pub enum Command {
     ///
     /// `quorate restore` runs it, with a description on standard input.
     PrepareRestore,
+    /// Check whether this node still is as the last `quorate apply` left it
+    ///
+    /// The agent runs it at the interval drift.every of the settings. It changes nothing.
+    CheckDrift,
     /// Check the settings and print them
     CheckConfig,
 }
@@ -84,7 +88,7 @@ pub struct EnrolArgs {
     #[arg(long, value_name = "FILE", default_value = STDIN, value_parser = file)]
     pub token_file: String,
     /// Wait this long for approval, such as 90s, 30m or 24h
-    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = wait)]
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = duration)]
     pub wait: Duration,
 }
 
@@ -95,16 +99,6 @@ fn file(text: &str) -> Result<String, String> {
     }
     let path = std::path::absolute(text).map_err(|error| error.to_string())?;
     path.to_str().map(str::to_owned).ok_or_else(|| format!("{} is not UTF-8", path.display()))
-}
-
-fn wait(text: &str) -> Result<Duration, String> {
-    let units = [("s", 1), ("m", 60), ("h", 3600)];
-    let parts = units.iter().find_map(|(unit, seconds)| Some((text.strip_suffix(unit)?, seconds)));
-    let number = parts.and_then(|(number, seconds)| number.parse::<u32>().ok().zip(Some(seconds)));
-    let wrong = || "a time is a number and s, m or h, such as 30m".to_owned();
-    number
-        .map(|(number, seconds)| Duration::from_secs(u64::from(number) * seconds))
-        .ok_or_else(wrong)
 }
 
 #[cfg(test)]
@@ -122,11 +116,11 @@ mod tests {
 
     #[test]
     fn times_are_a_number_and_a_unit() {
-        assert_eq!(wait("90s"), Ok(Duration::from_secs(90)));
-        assert_eq!(wait("30m"), Ok(Duration::from_mins(30)));
-        assert_eq!(wait("24h"), Ok(Duration::from_hours(24)));
+        assert_eq!(duration("90s"), Ok(Duration::from_secs(90)));
+        assert_eq!(duration("30m"), Ok(Duration::from_mins(30)));
+        assert_eq!(duration("24h"), Ok(Duration::from_hours(24)));
         for wrong in ["", "h", "1", "-1h", "1.5h", "soon", "99999999999h"] {
-            assert!(wait(wrong).is_err(), "{wrong}");
+            assert!(duration(wrong).is_err(), "{wrong}");
         }
     }
 

@@ -17,10 +17,10 @@ use crate::kubeadm::{
     ETCD_SERVER, KUBELET_CONF, KUBELET_CONFIG, KUBELET_FLAGS, KUBELET_PEM, MANIFESTS,
     SUPER_ADMIN_CONF, kubelet_flags, manifest, pki,
 };
-use crate::{backup, hosts_file, keepalived};
+use crate::{backup, drift, hosts_file, keepalived};
 
 pub(crate) use self::ca_rotation::{authority, of as ca_rotation};
-pub(crate) use self::certificates::served;
+pub(crate) use self::certificates::{of as certificates, served};
 pub(crate) use self::etcd_log::commit as etcd_commit;
 
 /// The annotation of drained nodes. Its value says who uncordons them.
@@ -51,6 +51,7 @@ pub async fn kubernetes(host: &dyn Host) -> Result<KubernetesFacts> {
         ca_rotation: ca_rotation::of(host).await?,
         backup: backup::record(host).await?,
         restore: backup::restore::record(host).await?,
+        drift: drift::record(host).await?,
     })
 }
 
@@ -107,7 +108,7 @@ async fn in_force(host: &dyn Host, etcd_data: bool, kubelet: &Value) -> Result<I
 
 /// On a control plane, kubelet.conf has the API server of the node. Its admin.conf may be missing
 /// while it is replaced.
-async fn endpoint(host: &dyn Host) -> Result<Option<String>> {
+pub(crate) async fn endpoint(host: &dyn Host) -> Result<Option<String>> {
     let is_control_plane = host.read(CA_KEY).await?.is_some();
     let path = if is_control_plane { ADMIN_CONF } else { KUBELET_CONF };
     let Some(content) = host.read(path).await? else { return Ok(None) };

@@ -2,10 +2,11 @@
 
 use std::error::Error;
 
+use quorate_proto::diagnosis::Cause;
 use quorate_proto::{ActivityKind, Failure, Redactor, causes, in_one_line};
 
 use crate::host::{Host, HostError};
-use crate::kubeadm::{etcd_log, failures, journal};
+use crate::kubeadm::{etcd_log, journal};
 
 /// Most lines of output in a failure, so that it fits on a screen.
 const LINES: usize = 40;
@@ -24,14 +25,29 @@ pub async fn of(host: &dyn Host, activity: Option<ActivityKind>, error: &HostErr
     let of_etcd = said.iter().any(|line| line.contains("etcd"));
     let complaints = if of_etcd { etcd_log::complaints(host).await } else { Vec::new() };
     said.extend(complaints.iter().map(String::as_str));
-    let known = failures::advice(said);
+    let known = Cause::in_output(said).map(Cause::advice);
     journal.extend(complaints);
     // A refusal contains its own advice.
     let refused = matches!(error, HostError::Refused(_));
     let advice = known.or_else(|| refused.then(|| FIX_AND_REPEAT.to_owned()));
-    let transient = matches!(error, HostError::NotYet(_)) || failures::got_no_answer(output);
+    let transient = matches!(error, HostError::NotYet(_)) || got_no_answer(output);
     let output = last_lines(output);
     Failure { causes, output, journal, advice, transient }
+}
+
+/// Returns whether kubeadm got no answer when it read its configuration, before it changed
+/// anything. nginx, for example, also sends requests to an API server that is only starting.
+fn got_no_answer(output: &[String]) -> bool {
+    const READS: &str = "unable to fetch the kubeadm-config ConfigMap";
+    const NO_ANSWER: [&str; 5] = [
+        "context deadline exceeded",
+        "TLS handshake timeout",
+        "connection refused",
+        "connection reset",
+        "EOF",
+    ];
+    let mut reads = output.iter().filter(|line| line.contains(READS));
+    reads.any(|line| NO_ANSWER.iter().any(|why| line.contains(why)))
 }
 
 const FIX_AND_REPEAT: &str = "fix that, then run the same command again, which continues from here";
@@ -103,7 +119,7 @@ mod tests {
         assert_eq!(failure.causes, ["`kubeadm init phase kubelet-start` ended with status 1"]);
         assert_eq!(failure.output.last().map(String::as_str), Some(said));
         assert_eq!(failure.journal, [line]);
-        assert_eq!(failure.advice, failures::advice([said]));
+        assert_eq!(failure.advice, Some(Cause::SwapOn.advice()));
     }
 
     #[tokio::test]
@@ -138,7 +154,7 @@ mod tests {
         };
         let failure = of(&host, Some(ActivityKind::Kubeadm), &error).await;
         assert_eq!(failure.journal, ["etcd: failed to create WAL: no space left on device"]);
-        assert_eq!(failure.advice, failures::advice(["no space left on device"]));
+        assert_eq!(failure.advice, Some(Cause::DiskFull.advice()));
     }
 
     #[tokio::test]

@@ -5,7 +5,7 @@ use std::error::Error;
 use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use futures_util::{StreamExt as _, stream};
+use futures_util::{FutureExt as _, StreamExt as _, stream};
 use quorate_proto::Refusal;
 use quorate_proto::audit::FrontEndChange;
 use quorate_proto::wire::Command;
@@ -16,14 +16,19 @@ use crate::audit::AuditError;
 use crate::caller::Caller;
 use crate::executor::{Call, Execute, Replies, Reply, Request};
 use crate::failure::redacted;
+use crate::goal::cluster_settings;
+use crate::host::HostError;
+use crate::observe::{self, Collector};
 use crate::operators::{Operators, TrustedError, VerifyError};
 use crate::worker::{RequestError, Worker};
+use crate::{backup, drift, facts};
 
 /// The worker of this process, and the operators that may command it.
 #[derive(Clone)]
 pub struct Local {
     worker: Arc<Worker>,
     operators: Arc<Operators>,
+    metrics: Arc<Collector>,
 }
 
 /// Why a trust bundle was not stored.
@@ -47,7 +52,7 @@ impl Execute for Local {
 impl Local {
     /// Executes commands that these operators have signed.
     pub fn new(worker: Arc<Worker>, operators: Operators) -> Self {
-        Self { worker, operators: Arc::new(operators) }
+        Self { worker, operators: Arc::new(operators), metrics: Arc::default() }
     }
 
     async fn answer(self, Request { caller, call }: Request) -> Replies {
@@ -56,20 +61,30 @@ impl Local {
             tracing::warn!(%operator, %address, %invalid, "request rejected");
             return one(Reply::Refused(Refusal::Invalid(redacted(&invalid))));
         }
-        let worker = Arc::clone(&self.worker);
+        let (worker, host) = (Arc::clone(&self.worker), Arc::clone(self.worker.host()));
         match call {
-            Call::Describe { node } => one(match worker.describe(&node).await {
-                Ok(facts) => Reply::Facts(Box::new(facts)),
-                Err(error) => failed(&error),
-            }),
-            Call::Check { goals } => one(Reply::Findings(worker.check(&goals).await)),
-            Call::Settings => one(match worker.settings().await {
-                Ok(settings) => Reply::Settings(Box::new(settings)),
-                Err(error) => failed(&error),
-            }),
-            Call::Served => {
-                one(worker.served().await.map_or_else(|error| failed(&error), Reply::Served))
+            Call::Describe { node } => {
+                reply(worker.describe(&node).await.map(Box::new).map(Reply::Facts))
             }
+            Call::Check { goals } => one(Reply::Findings(worker.check(&goals).await)),
+            Call::Settings => {
+                reply(cluster_settings(&*host).await.map(Box::new).map(Reply::Settings))
+            }
+            Call::Served => reply(facts::served(&*host).await.map(Reply::Served)),
+            Call::Examine(probes) => {
+                one(Reply::Evidence(Box::new(observe::examine(&*host, &probes).await)))
+            }
+            Call::Objects => reply(observe::objects(&*host).boxed().await.map(Reply::Objects)),
+            Call::Measure(measurement) => match observe::measure(host, measurement).await {
+                Ok(samples) => samples.map(|sample| Ok(Reply::Sample(sample))).boxed(),
+                Err(error) => one(failed(&error)),
+            },
+            Call::Metrics { node } => {
+                let under_way = worker.under_way().await;
+                let readings = self.metrics.collect(&*host, &node, under_way).boxed().await;
+                reply(readings.map(|readings| Reply::Metrics(readings.text())))
+            }
+            Call::CheckDrift => reply(drift::start(&*host).await.map(|()| Reply::Recorded)),
             Call::Audit { after } => {
                 let lines = worker
                     .audit(after)
@@ -93,7 +108,7 @@ impl Local {
     /// Executes a command if an operator signed it. The audit log names that operator, not the one
     /// that the front end reports.
     async fn execute(self, mut caller: Caller, signed: SignedCommand) -> Replies {
-        let Self { worker, operators } = self;
+        let Self { worker, operators, .. } = self;
         let command = match operators.verify(&signed).await {
             Ok((operator, command)) => {
                 caller.operator = operator;
@@ -133,16 +148,17 @@ impl Local {
                 one(files.map_or_else(rejected, Reply::RepositoryFiles))
             }
             Command::ReadRepository { file, offset } => {
-                one(match worker.repository_part(&file, offset).await {
-                    Ok(part) => Reply::RepositoryPart(BASE64_STANDARD.encode(part)),
-                    Err(error) => failed(&error),
-                })
+                let part = backup::fetch::part(&**worker.host(), &file, offset).await;
+                reply(part.map(|part| Reply::RepositoryPart(BASE64_STANDARD.encode(part))))
+            }
+            Command::Watch(goals) => {
+                reply(drift::watch(&**worker.host(), &goals).await.map(|()| Reply::Recorded))
             }
         }
     }
 
     async fn put(self, caller: Caller, json: String) -> Result<(), PutError> {
-        let Self { worker, operators } = self;
+        let Self { worker, operators, .. } = self;
         let record = async |generation| -> Result<(), PutError> {
             Ok(worker.record(&caller, FrontEndChange::Bundle { generation }).await?)
         };
@@ -160,6 +176,10 @@ async fn to_the_end<T: Send + 'static>(
 
 fn one(reply: Reply) -> Replies {
     stream::iter([Ok(reply)]).boxed()
+}
+
+fn reply(result: Result<Reply, HostError>) -> Replies {
+    one(result.unwrap_or_else(|error| failed(&error)))
 }
 
 fn recorded<E: Error + 'static>(result: Result<Result<(), E>, Reply>) -> Reply {

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use clap::Parser as _;
 use futures_util::FutureExt as _;
-use quorate_agent::backup;
 use quorate_agent::cli::{Cli, Command, EnrolArgs, STDIN};
 use quorate_agent::enrol::{self, EnrolError, Enrolment, Remedy, token_file, unclaimed};
 use quorate_agent::execute::{self, ExecuteError};
@@ -15,9 +14,12 @@ use quorate_agent::host::linux::user::{self, UserError};
 use quorate_agent::host::linux::{self, LinuxHost};
 use quorate_agent::host::{Host, HostError};
 use quorate_agent::identity::{self, NodeIdentity, NodeIdentityError};
+use quorate_agent::ledger::LedgerError;
+use quorate_agent::monitor::{self, MetricsError};
 use quorate_agent::operators::{self, Trusted, TrustedError};
 use quorate_agent::serve::{self, ServeError};
 use quorate_agent::settings::{LogLevel, Settings, SettingsError};
+use quorate_agent::{backup, drift};
 use quorate_proto::{Secret, in_one_line, redact};
 use quorate_trust::EnrolToken;
 use tracing_subscriber::filter::{LevelFilter, Targets};
@@ -51,6 +53,10 @@ enum CommandError {
     #[error(transparent)]
     Backup(#[from] HostError),
     #[error(transparent)]
+    Drift(#[from] LedgerError),
+    #[error(transparent)]
+    Metrics(#[from] MetricsError),
+    #[error(transparent)]
     Trusted(#[from] TrustedError),
     #[error("cannot switch to the user of the agent")]
     User(#[from] UserError),
@@ -67,6 +73,7 @@ impl CommandError {
         match self {
             Self::Settings(SettingsError::Read { .. }) => 1,
             Self::Settings(_)
+            | Self::Metrics(_)
             | Self::Serve(ServeError::NotEnrolled { .. } | ServeError::Identity(_))
             | Self::Execute(ExecuteError::Socket(_) | ExecuteError::Admission(_)) => EX_CONFIG,
             Self::Enrol(error) => match error.remedy() {
@@ -82,6 +89,7 @@ impl CommandError {
             | Self::Execute(_)
             | Self::Reset(_)
             | Self::Backup(_)
+            | Self::Drift(_)
             | Self::Trusted(_)
             | Self::User(_)
             | Self::Lock(_)
@@ -165,7 +173,18 @@ async fn command(cli: &Cli) -> Result<(), CommandError> {
         Command::PrepareRestore => {
             with_plan(async |plan| backup::restore::run(&*host, plan).await).await
         }
+        Command::CheckDrift => {
+            say(&match drift::check(&*host, &settings.state_folder).await? {
+                None => {
+                    "not checked: `quorate apply` has not completed, or is running\n".to_owned()
+                }
+                Some(record) if record.drifted.is_empty() => "no drift\n".to_owned(),
+                Some(record) => record.drifted.join("\n") + "\n",
+            });
+            Ok(())
+        }
         Command::CheckConfig => {
+            monitor::tls(&*host, &settings.metrics).await?;
             say(&settings.to_string());
             Ok(())
         }

@@ -18,6 +18,7 @@ use crate::daemon::{tell_systemd, until_stopped};
 use crate::executor::Execute;
 use crate::host::Host;
 use crate::identity::{NodeIdentity, NodeIdentityError};
+use crate::monitor::Monitor;
 use crate::server;
 use crate::settings::Settings;
 use crate::trust::{self, Trust};
@@ -77,6 +78,20 @@ pub async fn serve(
     let listener =
         listen(settings.listen).map_err(|error| ServeError::Listen(settings.listen, error))?;
     tracing::info!(%node, listen = %settings.listen, "accepts calls");
+    let monitor = Monitor {
+        host: Arc::clone(&host),
+        executor: Arc::clone(&executor),
+        trust: Arc::clone(&trust),
+        caller: this,
+        node: node.clone(),
+    };
+    if let Some(every) = settings.drift.every.0 {
+        tokio::spawn(monitor.clone().check_drift(every));
+    }
+    // The node has to stay manageable, and Prometheus notices the missing metrics.
+    if let Err(error) = monitor.serve_metrics(&settings.metrics).await {
+        tracing::error!("serves no metrics: {}", in_one_line(&error));
+    }
     let service = server::service(executor, node, trust.access());
     let incoming = incoming(listener, trust.config());
     let services = Routes::new(service).add_service(trust::service(trust));

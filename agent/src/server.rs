@@ -8,8 +8,8 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{FutureExt as _, StreamExt as _};
-use quorate_proto::wire::node::SignedCommand;
 use quorate_proto::wire::node::node_server::{Node, NodeServer};
+use quorate_proto::wire::node::{Document, SignedCommand};
 use quorate_proto::wire::{MESSAGE_BYTES, WireError, node};
 use quorate_proto::{NodeName, Refusal};
 use quorate_trust::{Peer, Right};
@@ -77,6 +77,7 @@ const NO_KUBECONFIG: &str =
 #[tonic::async_trait]
 impl Node for NodeService {
     type EnsureStream = BoxStream<'static, Result<node::Event, Status>>;
+    type MeasureStream = BoxStream<'static, Result<Document, Status>>;
     type AuditStream = BoxStream<'static, Result<node::AuditReply, Status>>;
 
     async fn describe(
@@ -175,6 +176,53 @@ impl Node for NodeService {
         let caller = self.authorise(&request, Right::Served)?;
         match self.ask(caller, Call::Served).await? {
             (Reply::Served(certificates), _) => Ok(Response::new(certificates.into())),
+            (other, _) => Err(unexpected(&other)),
+        }
+    }
+
+    async fn examine(&self, request: Request<Document>) -> Result<Response<Document>, Status> {
+        let caller = self.authorise(&request, Right::Examine)?;
+        let probes = request.get_ref().read().map_err(|error| invalid(&error))?;
+        match self.ask(caller, Call::Examine(probes)).await? {
+            (Reply::Evidence(evidence), _) => Ok(Response::new(Document::of(&evidence))),
+            (other, _) => Err(unexpected(&other)),
+        }
+    }
+
+    async fn objects(
+        &self,
+        request: Request<node::ObjectsRequest>,
+    ) -> Result<Response<Document>, Status> {
+        let caller = self.authorise(&request, Right::Objects)?;
+        match self.ask(caller, Call::Objects).await? {
+            (Reply::Objects(objects), _) => Ok(Response::new(Document::of(&objects))),
+            (other, _) => Err(unexpected(&other)),
+        }
+    }
+
+    async fn measure(
+        &self,
+        request: Request<Document>,
+    ) -> Result<Response<Self::MeasureStream>, Status> {
+        let caller = self.authorise(&request, Right::Measure)?;
+        let peer = request.extensions().get::<Peer>().cloned();
+        let measurement = request.get_ref().read().map_err(|error| invalid(&error))?;
+        let (first, others) = self.ask(caller, Call::Measure(measurement)).await?;
+        let samples = stream::iter([Ok(first)]).chain(others).map(|reply| match reply {
+            Ok(Reply::Sample(sample)) => Ok(Document::of(&sample)),
+            Ok(other) => Err(unexpected(&other)),
+            Err(failed) => Err(unavailable(&failed)),
+        });
+        Ok(Response::new(self.while_permitted(peer, samples.boxed())))
+    }
+
+    async fn watch(
+        &self,
+        request: Request<SignedCommand>,
+    ) -> Result<Response<node::WatchReply>, Status> {
+        let caller = self.authorise(&request, Right::Watch)?;
+        match self.ask(caller, Call::Command(request.into_inner())).await? {
+            (Reply::Recorded, _) => Ok(Response::new(node::WatchReply {})),
             (other, _) => Err(unexpected(&other)),
         }
     }

@@ -2,7 +2,8 @@
 //! and come with each operation.
 
 use std::fmt;
-use std::net::{Ipv6Addr, SocketAddr};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::time::Duration;
 
 use serde::Deserialize;
 
@@ -46,6 +47,99 @@ pub struct Settings {
     pub identity_folder: String,
     pub log_level: LogLevel,
     pub enrol: EnrolSettings,
+    pub metrics: MetricsSettings,
+    pub drift: DriftSettings,
+}
+
+/// The settings of `/metrics`.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase", default)]
+pub struct MetricsSettings {
+    /// `None` turns metrics off.
+    pub listen: Option<SocketAddr>,
+    pub tls: Option<MetricsTls>,
+}
+
+/// The paths of PEM files for `/metrics`.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct MetricsTls {
+    pub cert_file: String,
+    pub key_file: String,
+    /// The authorities of clients; `None` accepts clients without a certificate.
+    pub client_ca_file: Option<String>,
+}
+
+/// The settings of the check for drift.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase", default)]
+pub struct DriftSettings {
+    pub every: Interval,
+}
+
+/// The time between two checks; `None` turns them off.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "String")]
+pub struct Interval(pub Option<Duration>);
+
+impl Default for Interval {
+    fn default() -> Self {
+        Self(Some(Duration::from_mins(10)))
+    }
+}
+
+impl TryFrom<String> for Interval {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        if text == "never" {
+            return Ok(Self(None));
+        }
+        let time = duration(&text).ok().filter(|time| time.as_secs() >= 10);
+        time.map(|time| Self(Some(time)))
+            .ok_or("an interval is at least 10s, such as 10m, or never")
+    }
+}
+
+impl fmt::Display for Interval {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0.map(|time| time.as_secs()) {
+            None => f.write_str("never"),
+            Some(seconds) if seconds.is_multiple_of(60) => write!(f, "{}m", seconds / 60),
+            Some(seconds) => write!(f, "{seconds}s"),
+        }
+    }
+}
+
+impl Default for MetricsSettings {
+    fn default() -> Self {
+        let listen = SocketAddr::from((Ipv4Addr::LOCALHOST, quorate_proto::METRICS_PORT));
+        Self { listen: Some(listen), tls: None }
+    }
+}
+
+impl fmt::Display for MetricsSettings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let listen = self.listen.map_or_else(|| "null".to_owned(), |at| format!("\"{at}\""));
+        write!(f, "{{listen: {listen}")?;
+        if let Some(MetricsTls { cert_file, key_file, client_ca_file }) = &self.tls {
+            write!(f, ", tls: {{certFile: {cert_file:?}, keyFile: {key_file:?}")?;
+            client_ca_file.iter().try_for_each(|file| write!(f, ", clientCaFile: {file:?}"))?;
+            f.write_str("}")?;
+        }
+        f.write_str("}")
+    }
+}
+
+/// Parses a time such as `90s`, `30m` or `24h`.
+pub(crate) fn duration(text: &str) -> Result<Duration, String> {
+    let units = [("s", 1), ("m", 60), ("h", 3600)];
+    let parts = units.iter().find_map(|(unit, seconds)| Some((text.strip_suffix(unit)?, seconds)));
+    let number = parts.and_then(|(number, seconds)| number.parse::<u32>().ok().zip(Some(seconds)));
+    let wrong = || "a time is a number and s, m or h, such as 30m".to_owned();
+    number
+        .map(|(number, seconds)| Duration::from_secs(u64::from(number) * seconds))
+        .ok_or_else(wrong)
 }
 
 /// The settings of `quorate-agent enrol`.
@@ -74,6 +168,8 @@ impl Default for Settings {
             identity_folder: identity::FOLDER.to_owned(),
             log_level: LogLevel::Info,
             enrol: EnrolSettings::default(),
+            metrics: MetricsSettings::default(),
+            drift: DriftSettings::default(),
         }
     }
 }
@@ -120,7 +216,9 @@ impl fmt::Display for Settings {
         writeln!(f, "stateFolder: {}", self.state_folder)?;
         writeln!(f, "identityFolder: {}", self.identity_folder)?;
         writeln!(f, "logLevel: {}", self.log_level)?;
-        writeln!(f, "enrol: {{coordinators: {:?}}}", self.enrol.coordinators)
+        writeln!(f, "enrol: {{coordinators: {:?}}}", self.enrol.coordinators)?;
+        writeln!(f, "metrics: {}", self.metrics)?;
+        writeln!(f, "drift: {{every: {}}}", self.drift.every)
     }
 }
 
@@ -176,6 +274,16 @@ mod tests {
         assert_eq!(settings.enrol.coordinators, ["10.0.0.5:7444", "[fd00::5]:7444"]);
         assert_eq!(Settings::parse(&settings.to_string(), PATH).unwrap(), settings);
         assert!(Settings::parse("enrol: {coordinator: a}\n", PATH).is_err());
+    }
+
+    #[test]
+    fn metrics_and_drift_can_be_turned_off() {
+        let text =
+            "metrics: {listen: null, tls: {certFile: /a, keyFile: /b}}\ndrift: {every: never}";
+        let settings = Settings::parse(text, PATH).unwrap();
+        assert_eq!((settings.metrics.listen, settings.drift.every), (None, Interval(None)));
+        assert_eq!(Settings::parse(&settings.to_string(), PATH).unwrap(), settings);
+        assert!(Settings::parse("drift: {every: 0s}", PATH).is_err());
     }
 
     #[test]

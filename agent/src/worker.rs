@@ -12,9 +12,8 @@ use futures_util::{FutureExt as _, Stream, StreamExt as _, TryStreamExt as _, st
 use quorate_proto::audit::{AuditEvent, FrontEndChange};
 use quorate_proto::wire::OperationRequest;
 use quorate_proto::{
-    Activity, ActivityKind, ClusterSettings, Event, Facts, Failure, Finding, Goal, JoinMaterial,
-    NodeName, Redactor, Refusal, RepositoryFile, Secret, ServedCertificate, Sha256, Term,
-    in_one_line,
+    Activity, ActivityKind, Event, Facts, Failure, Finding, Goal, JoinMaterial, NodeName, Redactor,
+    Refusal, RepositoryFile, Secret, Sha256, Term, UnderWay, in_one_line,
 };
 use tokio::sync::{Mutex, mpsc};
 
@@ -22,7 +21,7 @@ use crate::audit::{self, Audit, AuditError};
 use crate::caller::Caller;
 use crate::facts;
 use crate::failure;
-use crate::goal::{Ensure, Work, cluster_settings};
+use crate::goal::{Ensure, Work};
 use crate::host::{Host, HostError};
 use crate::kubeadm::ADMIN_CONF;
 use crate::ledger::{Begun, Content, Ledger, LedgerError};
@@ -216,26 +215,14 @@ impl Worker {
         Ok(files)
     }
 
-    /// Returns a part of one of these files; empty at its end.
-    pub async fn repository_part(
-        &self,
-        file: &RepositoryFile,
-        offset: u64,
-    ) -> Result<Vec<u8>, HostError> {
-        crate::backup::fetch::part(&*self.host, file, offset).await
+    /// Returns the machine, for calls that only read it.
+    pub fn host(&self) -> &Arc<dyn Host> {
+        &self.host
     }
 
-    /// Returns the settings with which kubeadm manages the cluster.
-    ///
-    /// # Errors
-    /// If the API server on this node does not return them.
-    pub async fn settings(&self) -> Result<ClusterSettings, HostError> {
-        cluster_settings(&*self.host).await
-    }
-
-    /// Returns the certificates with which the servers of this node answer.
-    pub async fn served(&self) -> Result<Vec<ServedCertificate>, HostError> {
-        facts::served(&*self.host).await
+    /// Returns the running operation.
+    pub async fn under_way(&self) -> Option<UnderWay> {
+        self.state.lock().await.running().map(|operation| operation.begun.facts())
     }
 
     /// Returns the lines of the audit log after this number, in several parts.

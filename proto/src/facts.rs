@@ -110,6 +110,18 @@ pub struct KubernetesFacts {
     /// The restore that is under way.
     #[serde(default)]
     pub restore: Option<RestoreRecord>,
+    /// `None` if the node has never checked itself for drift.
+    #[serde(default)]
+    pub drift: Option<DriftRecord>,
+}
+
+/// The result of a node's last check of the goals that were applied to it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DriftRecord {
+    /// Seconds since 1970, by the clock of the node.
+    pub at_s: i64,
+    /// One line for each goal that is not satisfied.
+    pub drifted: Vec<String>,
 }
 
 /// A certificate on the disk of a node.

@@ -6,7 +6,9 @@
 pub mod audit;
 mod backup;
 mod causes;
+pub mod diagnosis;
 mod digest;
+pub mod drill;
 mod event;
 mod facts;
 mod finding;
@@ -14,11 +16,13 @@ pub mod generated;
 pub mod goal;
 mod goal_id;
 mod id;
+pub mod metrics;
 mod plain;
 pub mod redact;
 mod refusal;
 mod role;
 mod secret;
+mod table;
 mod version;
 pub mod wire;
 
@@ -31,8 +35,9 @@ pub use causes::{causes, in_one_line};
 pub use digest::{DigestError, Sha256, hex, unhex};
 pub use event::{Activity, ActivityKind, Event, Failure};
 pub use facts::{
-    CaFacts, CaRotationFacts, CertificateFacts, ClusterSettings, EtcdFacts, EtcdMember, EtcdPki,
-    Facts, InForce, KubernetesFacts, Machine, NodeFacts, ServedCertificate, UnderWay,
+    CaFacts, CaRotationFacts, CertificateFacts, ClusterSettings, DriftRecord, EtcdFacts,
+    EtcdMember, EtcdPki, Facts, InForce, KubernetesFacts, Machine, NodeFacts, ServedCertificate,
+    UnderWay,
 };
 pub use finding::{Drift, Finding};
 pub use goal::Goal;
@@ -49,3 +54,5 @@ pub use version::{Version, VersionError};
 pub const AGENT_PORT: u16 = 7443;
 /// Default port of the coordinator's enrolment service.
 pub const ENROL_PORT: u16 = 7444;
+/// Default port of the metrics of agents.
+pub const METRICS_PORT: u16 = 7445;

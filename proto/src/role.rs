@@ -78,6 +78,10 @@ pub enum Right {
     Repository,
     Settings,
     Served,
+    Examine,
+    Objects,
+    Measure,
+    Watch,
     Audit,
     TrustStatus,
     PutBundle,
@@ -87,7 +91,7 @@ pub enum Right {
 
 impl Right {
     /// All rights.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 18] = [
         Self::Describe,
         Self::Claim,
         Self::Check,
@@ -97,6 +101,10 @@ impl Right {
         Self::Repository,
         Self::Settings,
         Self::Served,
+        Self::Examine,
+        Self::Objects,
+        Self::Measure,
+        Self::Watch,
         Self::Audit,
         Self::TrustStatus,
         Self::PutBundle,
@@ -117,6 +125,11 @@ impl Right {
             // Arguments may contain secrets.
             Self::Settings => ("quorate.node.v1.Node/Settings", Role::Admin),
             Self::Served => ("quorate.node.v1.Node/Served", Role::Viewer),
+            // Logs and the names of workloads are not for every viewer.
+            Self::Examine => ("quorate.node.v1.Node/Examine", Role::Operator),
+            Self::Objects => ("quorate.node.v1.Node/Objects", Role::Operator),
+            Self::Measure => ("quorate.node.v1.Node/Measure", Role::Operator),
+            Self::Watch => ("quorate.node.v1.Node/Watch", Role::Operator),
             Self::Audit => ("quorate.node.v1.Node/Audit", Role::Admin),
             Self::TrustStatus => ("quorate.trust.v1.Trust/Status", Role::Admin),
             Self::PutBundle => ("quorate.trust.v1.Trust/PutBundle", Role::Admin),
@@ -156,6 +169,10 @@ impl fmt::Display for Right {
             Self::Repository => "a copy of the backups",
             Self::Settings => "the settings of the cluster",
             Self::Served => "the served certificates",
+            Self::Examine => "the examination of a node",
+            Self::Objects => "the objects of the cluster",
+            Self::Measure => "a measurement",
+            Self::Watch => "a change of the watched goals",
             Self::Audit => "the audit log",
             Self::TrustStatus => "the trust status of a node",
             Self::PutBundle => "a new trust bundle",

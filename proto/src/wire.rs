@@ -46,6 +46,8 @@ pub enum Command {
     ListRepository,
     /// Returns a part of one of these files, from this byte on.
     ReadRepository { file: RepositoryFile, offset: u64 },
+    /// Stores the goals that the node checks for drift. They were just found satisfied.
+    Watch(Vec<Goal>),
 }
 
 impl Command {
@@ -57,6 +59,10 @@ impl Command {
         match self {
             Self::Claim(term) => term.validate(),
             Self::Ensure(order) => order.validate(),
+            Self::Watch(goals) => {
+                Goal::validate_count(goals.len())?;
+                goals.iter().try_for_each(Goal::validate)
+            }
             Self::Kubeconfig | Self::ListRepository | Self::ReadRepository { .. } => Ok(()),
         }
     }
@@ -68,6 +74,7 @@ impl Command {
             Self::Ensure(order) => Right::of_order(&order.goal),
             Self::Kubeconfig => Right::Kubeconfig,
             Self::ListRepository | Self::ReadRepository { .. } => Right::Repository,
+            Self::Watch(_) => Right::Watch,
         }
     }
 }
@@ -137,6 +144,21 @@ fn to_json(value: &impl Serialize) -> String {
 
 fn from_json<T: DeserializeOwned>(what: &'static str, json: &str) -> Result<T, WireError> {
     serde_json::from_str(json).map_err(|error| WireError::Json(what, error))
+}
+
+impl node::Document {
+    /// Returns the message with a value.
+    pub fn of(value: &impl Serialize) -> Self {
+        Self { json: to_json(value) }
+    }
+
+    /// Returns the value in the message.
+    ///
+    /// # Errors
+    /// If it has another type.
+    pub fn read<T: DeserializeOwned>(&self) -> Result<T, WireError> {
+        from_json("a document", &self.json)
+    }
 }
 
 impl From<&Facts> for node::DescribeReply {

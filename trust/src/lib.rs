@@ -24,6 +24,7 @@ mod peer;
 mod pem;
 mod policy;
 mod roots;
+mod scrapes;
 mod signed;
 mod tls;
 mod token;
@@ -58,6 +59,7 @@ pub use policy::{Policy, party};
 pub use quorate_proto::generated::trust as calls;
 pub use quorate_proto::{NoSuchRole, Right, Role};
 pub use roots::{RootKeys, Roots, RootsPem};
+pub use scrapes::{Collect, ScrapeTlsError, scrape_config, serve_scrapes};
 pub use signed::CommandVerifier;
 pub use tls::{
     client_config, enrol_client_config, enrol_server_config, server_config, server_config_with,

@@ -163,6 +163,10 @@ async fn make(right: Right, credentials: &Credentials, channel: &Channel) -> End
         }
         Right::Settings => client.settings(boasting(node::SettingsRequest {})).await.map(drop),
         Right::Served => client.served(boasting(node::ServedRequest {})).await.map(drop),
+        Right::Examine => client.examine(boasting(node::Document::default())).await.map(drop),
+        Right::Objects => client.objects(boasting(node::ObjectsRequest {})).await.map(drop),
+        Right::Measure => client.measure(boasting(node::Document::default())).await.map(drop),
+        Right::Watch => client.watch(boasting(sign(Command::Watch(Vec::new())))).await.map(drop),
         Right::Audit => client.audit(boasting(node::AuditRequest { after: 0 })).await.map(drop),
         Right::TrustStatus => {
             trust.status(boasting(calls::StatusRequest::default())).await.map(drop)

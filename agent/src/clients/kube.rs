@@ -29,7 +29,9 @@ impl KubeApi for LinuxHost {
     async fn api(&self, request: &ApiRequest) -> Result<ApiAnswer> {
         let config = Arc::new(client_config(&request.at).await?);
         let server = match &request.at {
-            ApiServer::At(address) | ApiServer::Endpoint(address) => address.clone(),
+            ApiServer::At(address)
+            | ApiServer::Endpoint(address)
+            | ApiServer::Anonymous(address) => address.clone(),
             // admin.conf has the cluster's endpoint, and this file the API server of the node.
             ApiServer::Own => server(&kubeconfig(CONTROLLER_MANAGER_CONF).await?),
             ApiServer::OfKubelet => server(&kubeconfig(KUBELET_CONF).await?),
@@ -92,6 +94,9 @@ async fn exchange(
 /// Returns the credentials of the kubelet or of the administrator. Requests to the endpoint are
 /// anonymous before they exist.
 async fn client_config(at: &ApiServer) -> Result<ClientConfig> {
+    if matches!(at, ApiServer::Anonymous(_)) {
+        return tls::anonymous_config(&tls::file(CA).await?);
+    }
     if *at == ApiServer::OfKubelet {
         let (ca, pem) = (tls::file(CA).await?, tls::secret_file(KUBELET_PEM).await?);
         // One file has both the certificate and its key.

@@ -5,6 +5,7 @@ mod dns;
 mod etcd;
 mod etcd_snapshot;
 mod kube;
+mod tcp;
 mod tls;
 mod tls_server;
 mod unix_line;

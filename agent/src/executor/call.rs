@@ -1,5 +1,7 @@
 //! The requests of the front end to the executor, and its replies.
 
+use quorate_proto::diagnosis::{Evidence, Objects, Probes};
+use quorate_proto::drill::{Measurement, Sample};
 use quorate_proto::goal::Invalid;
 use quorate_proto::wire::node::SignedCommand;
 use quorate_proto::{
@@ -33,6 +35,19 @@ pub enum Call {
     Settings,
     /// Returns the certificates with which servers answer.
     Served,
+    /// Returns the evidence for a diagnosis.
+    Examine(Probes),
+    /// Returns the objects of the cluster for a diagnosis.
+    Objects,
+    /// Returns samples until the caller disconnects, or their time is over.
+    Measure(Measurement),
+    /// Returns the metrics of the node.
+    Metrics {
+        /// The name in the certificate of the front end.
+        node: NodeName,
+    },
+    /// Starts a check for drift.
+    CheckDrift,
     /// Returns the lines of the audit log after this number.
     Audit { after: u64 },
     /// Executes a command that an operator signed.
@@ -54,7 +69,7 @@ impl Call {
     }
 }
 
-/// A reply of the executor. Every reply except audit lines and most events is the last of its call.
+/// A reply of the executor. All but audit lines, samples and most events end their call.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Reply {
@@ -68,9 +83,14 @@ pub enum Reply {
     RepositoryPart(String),
     Settings(Box<ClusterSettings>),
     Served(Vec<ServedCertificate>),
+    Evidence(Box<Evidence>),
+    Objects(Objects),
+    Sample(Sample),
+    /// In the text format of OpenMetrics.
+    Metrics(String),
     AuditLines(Vec<String>),
     AuditEnd,
-    /// The claim, trust bundle or certificate is recorded on disk.
+    /// The call has had its effect, and has no result.
     Recorded,
     Refused(Refusal),
     /// The call failed on this machine.
@@ -84,7 +104,7 @@ impl Reply {
     pub fn is_last(&self) -> bool {
         match self {
             Self::Event(event) => matches!(event, Event::Ended { .. }),
-            Self::AuditLines(_) => false,
+            Self::AuditLines(_) | Self::Sample(_) => false,
             Self::Facts(_)
             | Self::Findings(_)
             | Self::Kubeconfig(_)
@@ -92,6 +112,9 @@ impl Reply {
             | Self::RepositoryPart(_)
             | Self::Settings(_)
             | Self::Served(_)
+            | Self::Evidence(_)
+            | Self::Objects(_)
+            | Self::Metrics(_)
             | Self::AuditEnd
             | Self::Recorded
             | Self::Refused(_)

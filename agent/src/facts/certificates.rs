@@ -19,7 +19,7 @@ const KUBECONFIGS: [&str; 4] =
 
 /// Returns the certificates of authorities, components and administrators. `kubelet` is the
 /// configuration of the kubelet.
-pub(super) async fn of(host: &dyn Host, kubelet: &Value) -> Result<Vec<CertificateFacts>> {
+pub(crate) async fn of(host: &dyn Host, kubelet: &Value) -> Result<Vec<CertificateFacts>> {
     let mut found = Vec::new();
     for folder in [PKI.to_owned(), format!("{PKI}/etcd")] {
         for file in host.list(&folder).await?.iter().filter(|file| file.ends_with(".crt")) {

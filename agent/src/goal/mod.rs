@@ -18,8 +18,11 @@ mod wait;
 use async_trait::async_trait;
 use quorate_proto::{Drift, Finding, Goal};
 
-pub(crate) use self::balancer::in_use as balancers_in_use;
+pub(crate) use self::balancer::{
+    answers as balancer_answers, backends, in_use as balancers_in_use,
+};
 pub(crate) use self::cluster::config::settings as cluster_settings;
+pub(crate) use self::cluster::read;
 pub(crate) use self::etcd::used_version as external_etcd_version;
 use crate::host::{Host, HostError, Result};
 pub use crate::work::Work;

@@ -87,12 +87,14 @@ pub struct Unit {
     /// Paths are relative to the unit's folder. `{dir}` in arguments and in files stands for that
     /// folder.
     pub files: Vec<(String, Secret)>,
+    /// A command line that systemd runs when the unit ends in any way, with `{dir}` as in `files`.
+    pub afterwards: Option<String>,
 }
 
 impl Unit {
     /// Returns a unit without files.
     pub fn new(profile: Profile, command: Command) -> Self {
-        Self { profile, command, files: Vec::new() }
+        Self { profile, command, files: Vec::new(), afterwards: None }
     }
 
     /// Adds files that exist while the unit runs.
@@ -110,6 +112,8 @@ pub enum Profile {
     Packages,
     /// `kubeadm reset`, which unmounts volumes of the machine.
     Reset,
+    /// The fault of a drill, which changes services, cgroups and the firewall of the machine.
+    Fault,
     /// Programs that call a service or fetch a file: ctr, kubectl, curl.
     Client,
 }

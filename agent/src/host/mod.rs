@@ -16,7 +16,7 @@ use quorate_proto::{Machine, Secret, Sha256};
 pub use self::command::{Command, Output, Profile, Unit};
 pub use self::error::{HostError, Result};
 pub use self::services::{
-    ApiAnswer, ApiMethod, ApiRequest, ApiServer, Dns, Etcd, KubeApi, MemberChange, TlsServer,
+    ApiAnswer, ApiMethod, ApiRequest, ApiServer, Dns, Etcd, KubeApi, MemberChange, Tcp, TlsServer,
     UnixLine,
 };
 use crate::progress::Progress;
@@ -27,10 +27,23 @@ pub const SELINUX: &str = "/sys/fs/selinux/enforce";
 /// All operations on a machine that goals use.
 #[async_trait]
 pub trait Host:
-    Files + Commands + Units + Clock + KubeApi + Etcd + Dns + TlsServer + UnixLine
+    Files + Commands + Units + Clock + KubeApi + Etcd + Dns + Tcp + TlsServer + UnixLine
 {
     /// Returns the facts of the machine.
     async fn machine(&self) -> Result<Machine>;
+}
+
+/// Returns the result of `work`; `None` if it takes longer than `limit`.
+pub async fn within<T>(
+    clock: &dyn Clock,
+    limit: Duration,
+    work: impl Future<Output = T> + Send,
+) -> Option<T> {
+    tokio::select! {
+        biased;
+        result = work => Some(result),
+        () = clock.pause(limit) => None,
+    }
 }
 
 /// Reads and changes files of the machine.

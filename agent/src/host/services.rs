@@ -1,4 +1,4 @@
-//! Traits for the services that goals use: the Kubernetes API, etcd, DNS, and Unix sockets.
+//! Traits for the services that goals use: the Kubernetes API, etcd, DNS, TCP and Unix sockets.
 //! `clients` implements them for Linux.
 
 use std::fmt;
@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 
 use async_trait::async_trait;
 use quorate_proto::EtcdFacts;
+use quorate_proto::diagnosis::PortState;
 use serde_json::Value;
 
 use super::Result;
@@ -78,6 +79,15 @@ pub trait TlsServer: Send + Sync {
     async fn served_certificate(&self, server: SocketAddr) -> Option<String>;
 }
 
+/// Servers without TLS.
+#[async_trait]
+pub trait Tcp: Send + Sync {
+    /// Opens a connection, and closes it.
+    async fn port_state(&self, server: SocketAddr) -> PortState;
+    /// Returns the body of the response to a GET request, whatever its status.
+    async fn http_get(&self, server: SocketAddr, path: &str) -> Result<String>;
+}
+
 /// Unix sockets with a line protocol.
 #[async_trait]
 pub trait UnixLine: Send + Sync {
@@ -118,6 +128,9 @@ pub enum ApiServer {
     /// The cluster's endpoint, `HOST:PORT`. This also works before kubeadm has configured the node:
     /// the certificate must then be of the authority that the node has, if any.
     Endpoint(String),
+    /// An address and port, without credentials. That is enough for `/readyz`, and saves the
+    /// signature of the handshake.
+    Anonymous(String),
 }
 
 /// A response of the API, including errors such as 404.

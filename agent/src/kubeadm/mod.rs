@@ -1,10 +1,8 @@
-//! kubeadm: its configuration, its phases, its files, and its known failures. The goals determine
-//! the order of phases.
+//! kubeadm: its configuration, its phases and its files. The goals determine the order of phases.
 
 pub mod config;
 pub mod dialect;
 pub mod etcd_log;
-pub mod failures;
 pub mod journal;
 pub mod kubeconfig;
 pub mod manifest;

@@ -104,6 +104,11 @@ impl Trust {
         Access::new(Arc::clone(&self.policy), self.changed.subscribe())
     }
 
+    /// Returns when the node's certificate expires, in seconds since 1970.
+    pub fn expires_s(&self) -> Result<i64, TrustError> {
+        self.credentials.load().not_after()
+    }
+
     /// Returns the generation of the stored bundle.
     pub fn generation(&self) -> u64 {
         self.policy.load().bundle().generation

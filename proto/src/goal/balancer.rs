@@ -62,6 +62,14 @@ impl BalancerProgram {
             Self::Nginx => "nginx",
         }
     }
+
+    /// Returns the name of its service, without `.service`.
+    pub fn unit(self) -> &'static str {
+        match self {
+            Self::Haproxy(_) => "haproxy",
+            Self::Nginx => "nginx",
+        }
+    }
 }
 
 /// How HAProxy determines whether an API server is up.

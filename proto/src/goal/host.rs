@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::kubeadm::KubeNode;
 use crate::digest::Sha256;
+use crate::drill::Fault;
 use crate::id::NodeName;
 
 /// A goal of the machine.
@@ -25,6 +26,7 @@ pub enum HostGoal {
     Firewall(Firewall),
     ApiServerFiles(ApiServerFiles),
     Rebooted(Box<Reboot>),
+    FaultSurvived(Box<Injection>),
     /// Kubernetes and etcd are removed. Only on request of a person.
     Reset(Reset),
 }
@@ -183,6 +185,21 @@ pub struct Reboot {
     /// The service that runs before the reboot, such as an upgrade of the operating system.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub first: Option<Service>,
+}
+
+/// A fault was injected once, has ended, and the components of the node serve again.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Injection {
+    pub on: KubeNode,
+    /// Any but a reboot, which is a goal of its own.
+    pub fault: Fault,
+    /// Distinguishes it from earlier injections.
+    pub id: String,
+    /// When the node ends a lasting fault.
+    pub seconds: u16,
+    /// The port of the agent, which stays reachable.
+    pub agent_port: u16,
 }
 
 /// A unit is active, and enabled for the next boot.

@@ -23,8 +23,8 @@ pub use etcd::{
     EtcdRelease, EtcdSigning, EtcdSubject, MemberRemoval, RestorePlan,
 };
 pub use host::{
-    ApiServerFiles, ConfigFile, DebRepository, Firewall, HostGoal, Hosts, KernelModules, Package,
-    PackageSource, Packages, Reboot, Reset, RpmRepository, Service, Sysctls,
+    ApiServerFiles, ConfigFile, DebRepository, Firewall, HostGoal, Hosts, Injection, KernelModules,
+    Package, PackageSource, Packages, Reboot, Reset, RpmRepository, Service, Sysctls,
 };
 pub use kubeadm::{
     CaRotation, CaStage, Cluster, Endpoint, Entry, ExternalEtcd, ExtraArgs, KubeNode, KubeadmGoal,

@@ -51,6 +51,8 @@ pub enum Interruption {
     Network,
     /// Everything on the node.
     Machine,
+    /// The component that a drill selects.
+    Fault,
 }
 
 impl Interruption {
@@ -69,6 +71,7 @@ impl fmt::Display for Interruption {
             Self::KubeProxy => "restarts kube-proxy if its configuration changes",
             Self::Network => "restarts the network plugin if its manifest changes",
             Self::Machine => "reboots",
+            Self::Fault => "injects a fault",
             Self::Etcd => "restarts etcd if its settings change",
             Self::ControlPlane => {
                 "restarts the API server, controller manager and scheduler whose manifest changes"
@@ -252,6 +255,9 @@ table! {
             => text("rebooting", "the machine has rebooted")
                 .by_hand("uptime --since").within_s(2_700)
                 .interrupts(Interruption::Machine).before_disruptions();
+        FaultSurvived "fault-survived" named |injection| injection.fault.id(),
+            => text("drilling the fault {}", "the node has recovered from the fault {}")
+                .within_s(1_200).interrupts(Interruption::Fault);
         Reset "reset"
             => text("removing Kubernetes and etcd", "Kubernetes and etcd are removed")
                 .by_hand("ls /etc/kubernetes /var/lib/kubelet /var/lib/etcd").within_s(900)

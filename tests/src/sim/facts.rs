@@ -49,6 +49,7 @@ impl SimCluster {
                 certificates: Vec::new(),
                 backup: None,
                 restore: None,
+                drift: None,
                 ca_rotation: CaRotationFacts::default(),
             },
             etcd: self.etcd_facts(name),

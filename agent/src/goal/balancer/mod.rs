@@ -9,6 +9,8 @@ mod nginx;
 mod selinux;
 mod virtual_ip;
 
+use std::collections::BTreeMap;
+
 use async_trait::async_trait;
 use quorate_proto::Secret;
 use quorate_proto::goal::{BalancerGoal, BalancerProgram, HealthCheck, LoadBalancer};
@@ -48,6 +50,25 @@ pub(crate) async fn in_use(host: &dyn Host) -> Result<Vec<&'static str>> {
         }
     }
     Ok(found)
+}
+
+/// Returns whether a program answers that quorate has configured; `None` if there is none.
+pub(crate) async fn answers(host: &dyn Host) -> Option<bool> {
+    let mut answers = None;
+    for program in PROGRAMS {
+        let config = host.text(program.path()).await.unwrap_or_default();
+        if answers != Some(true) && config.is_some_and(|config| config.starts_with(WRITTEN)) {
+            answers = Some(program.description(host).await.is_ok());
+        }
+    }
+    answers
+}
+
+/// Returns the status of each API server at HAProxy, such as `UP`; nothing if it does not run.
+pub(crate) async fn backends(host: &dyn Host) -> BTreeMap<String, String> {
+    let servers = haproxy::read_servers(host).await.unwrap_or_default().into_iter();
+    // The last row has the sums.
+    servers.filter(|(name, _)| name != "BACKEND").map(|(name, it)| (name, it.status)).collect()
 }
 
 modules!(BalancerGoal {

@@ -20,7 +20,7 @@ mod node_removed;
 mod node_returned;
 mod node_scheduling;
 mod nodes_ready;
-pub(in crate::goal) mod read;
+pub(crate) mod read;
 mod removed_apis;
 mod rollout;
 mod secrets_encrypted;

@@ -16,7 +16,7 @@ use crate::host::{ApiMethod, ApiRequest, ApiServer, Host, HostError, Result};
 /// # Errors
 /// If the API server is unreachable or returns an unexpected status: the state of the goal is
 /// unknown then.
-pub(in crate::goal) async fn get(host: &dyn Host, path: &str) -> Result<Option<Value>> {
+pub(crate) async fn get(host: &dyn Host, path: &str) -> Result<Option<Value>> {
     send(host, ApiMethod::Get, path).await
 }
 
@@ -38,7 +38,7 @@ pub(in crate::goal) async fn node_at(
 }
 
 /// Reads the Node object of this machine with the kubelet's credentials, which workers have too.
-pub(in crate::goal) async fn own_node(host: &dyn Host, name: &NodeName) -> Result<Value> {
+pub(crate) async fn own_node(host: &dyn Host, name: &NodeName) -> Result<Value> {
     let path = format!("/api/v1/nodes/{name}");
     let request = ApiRequest { method: ApiMethod::Get, path, at: ApiServer::OfKubelet };
     host.api(&request).await.map(|answer| answer.body)
@@ -59,11 +59,11 @@ pub(super) async fn pods(host: &dyn Host, namespace: &str, selector: &str) -> Re
 }
 
 /// Returns the owner references of a pod.
-pub(super) fn owners(pod: &Value) -> impl Iterator<Item = &Value> {
+pub(crate) fn owners(pod: &Value) -> impl Iterator<Item = &Value> {
     pod.pointer("/metadata/ownerReferences").and_then(Value::as_array).into_iter().flatten()
 }
 
-pub(super) fn has_ended(pod: &Value) -> bool {
+pub(crate) fn has_ended(pod: &Value) -> bool {
     ["Failed", "Succeeded"].contains(&text(pod, "/status/phase"))
 }
 
@@ -113,23 +113,23 @@ async fn send_to(
 }
 
 /// Returns the text at a pointer; empty if there is none.
-pub(in crate::goal) fn text<'a>(value: &'a Value, pointer: &str) -> &'a str {
+pub(crate) fn text<'a>(value: &'a Value, pointer: &str) -> &'a str {
     value.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
 }
 
 /// Returns a condition, such as `Ready` of a Node or a Pod.
-pub(in crate::goal) fn condition<'a>(object: &'a Value, kind: &str) -> Option<&'a Value> {
+pub(crate) fn condition<'a>(object: &'a Value, kind: &str) -> Option<&'a Value> {
     let conditions = object.pointer("/status/conditions").and_then(Value::as_array)?;
     conditions.iter().find(|condition| text(condition, "/type") == kind)
 }
 
 /// Returns whether a pod is ready.
-pub(in crate::goal) fn is_ready(pod: &Value) -> bool {
+pub(crate) fn is_ready(pod: &Value) -> bool {
     condition(pod, "Ready").is_some_and(|ready| text(ready, "/status") == "True")
 }
 
 /// Returns a time of the Kubernetes API in seconds since 1970; `None` if the text is none.
-pub(in crate::goal) fn seconds(time: &str) -> Option<i64> {
+pub(crate) fn seconds(time: &str) -> Option<i64> {
     OffsetDateTime::parse(time, &Rfc3339).ok().map(OffsetDateTime::unix_timestamp)
 }
 

@@ -19,6 +19,7 @@ mod ca_rotation;
 mod dns_spread;
 mod encryption;
 mod endpoint;
+mod fault;
 mod guards;
 mod older_config;
 mod readiness;
@@ -44,6 +45,7 @@ pub(in crate::goal) fn ordered() -> Vec<Goal> {
     goals.extend(encryption::goals(1));
     goals.extend(serving::goals());
     goals.extend(ca_rotation::goals());
+    goals.push(fault::goal("1"));
     goals.push(reboot::goal());
     goals.push(reset::goal());
     goals.push(upgrade::apis_of("v1.36.4"));

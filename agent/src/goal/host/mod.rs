@@ -3,6 +3,7 @@
 mod api_server_files;
 mod apt;
 mod dnf;
+mod fault_survived;
 mod firewall;
 mod hosts;
 mod kernel_modules;
@@ -32,5 +33,6 @@ modules!(HostGoal {
     HostGoal::Firewall(goal) => firewall(goal),
     HostGoal::ApiServerFiles(goal) => api_server_files(goal),
     HostGoal::Rebooted(goal) => rebooted(goal),
+    HostGoal::FaultSurvived(goal) => fault_survived(goal),
     HostGoal::Reset(goal) => reset(goal),
 });

@@ -57,7 +57,11 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &Reboot) -> Re
 }
 
 /// Waits until the others serve, if the cluster needs them without this node.
-async fn wait_for_others(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<()> {
+pub(super) async fn wait_for_others(
+    host: &dyn Host,
+    work: &Work<'_>,
+    node: &KubeNode,
+) -> Result<()> {
     if node.is_control_plane() || runs_etcd(node) {
         others_serve::wait(host, work, node).await?;
     }
@@ -69,7 +73,7 @@ fn runs_etcd(node: &KubeNode) -> bool {
 }
 
 /// Returns which components of the node do not serve.
-async fn serving(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
+pub(super) async fn serving(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
     if runs_etcd(node) {
         let etcd = host.etcd(&node.cluster.etcd_client_urls()).await?;
         let own = etcd.members.iter().find(|member| member.is_of(&node.node, node.address));

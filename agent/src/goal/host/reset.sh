@@ -12,6 +12,8 @@ if command -v kubeadm >/dev/null; then
     --cri-socket=unix:///run/containerd/containerd.sock
 fi
 
+rm -f /var/lib/quorate-executor/watched.json /var/lib/quorate-executor/drift.json
+
 # What kubeadm leaves behind.
 for link in cni0 flannel.1 flannel-v6.1 kube-ipvs0; do
   if [ -e "/sys/class/net/$link" ]; then ip link delete "$link"; fi

@@ -94,7 +94,8 @@ pub(super) fn api(state: &mut State, request: &ApiRequest) -> Result<ApiAnswer, 
     {
         return Err(HostError::Refused(format!("the server at {address} is not this cluster")));
     }
-    let is_anonymous = matches!(request.at, ApiServer::Endpoint(_)) && request.path == "/readyz";
+    let is_anonymous = matches!(request.at, ApiServer::Endpoint(_) | ApiServer::Anonymous(_))
+        && request.path == "/readyz";
     let credentials = if request.at == ApiServer::OfKubelet { KUBELET_PEM } else { ADMIN_CONF };
     if !state.files.contains_key(credentials) && !is_anonymous {
         let attempt = format!("reading {credentials}");
@@ -103,7 +104,7 @@ pub(super) fn api(state: &mut State, request: &ApiRequest) -> Result<ApiAnswer, 
     let cluster = state.cluster.clone();
     let up = match &request.at {
         ApiServer::Own | ApiServer::OfKubelet => !cluster.shared().api_servers.is_empty(),
-        ApiServer::At(address) | ApiServer::Endpoint(address) => {
+        ApiServer::At(address) | ApiServer::Endpoint(address) | ApiServer::Anonymous(address) => {
             cluster.shared().api_servers.contains(address)
         }
     };

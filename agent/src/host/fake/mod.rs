@@ -22,12 +22,13 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use quorate_proto::diagnosis::PortState;
 use quorate_proto::{EtcdFacts, Machine, Secret, Sha256};
 
 use self::cluster::Cluster;
 use super::{
     ApiAnswer, ApiRequest, Clock, Command, Commands, Dns, Etcd, Files, Host, HostError, KubeApi,
-    MemberChange, Output, Process, TlsServer, Unit, Units, UnixLine,
+    MemberChange, Output, Process, Tcp, TlsServer, Unit, Units, UnixLine,
 };
 use crate::kubeadm::manifest::{self, StaticPod};
 use crate::kubeadm::{CA_KEY, KUBELET_FLAGS, kubelet_flags};
@@ -56,6 +57,8 @@ pub struct State {
     pub restic: restic::Restic,
     /// The certificates of TLS servers, PEM.
     pub served_certificates: BTreeMap<SocketAddr, String>,
+    /// The responses of servers without TLS, by their address and path.
+    pub pages: BTreeMap<(SocketAddr, String), String>,
     /// Addresses of network cards in the local network.
     pub neighbours: BTreeMap<IpAddr, String>,
     pub cluster: Cluster,
@@ -204,7 +207,15 @@ impl State {
             etcd if etcd.starts_with(etcd::PROGRAM) => {
                 etcd::version(self, etcd).ok_or_else(missing)
             }
+            "sh" if args.first().is_some_and(|script| script.ends_with("/fault.sh")) => {
+                self.change(args.join(" ")).map(|()| printed(""))
+            }
             "sh" => self.reset(),
+            "journalctl" if args.contains(&"--reverse") => {
+                let newest_first = self.systemd.journal.lines().rev();
+                Ok(printed(newest_first.collect::<Vec<_>>().join("\n")))
+            }
+            "tail" => Ok(printed(self.text(args.last().copied().unwrap_or_default()))),
             "restic" => restic::run(self, &args),
             "systemd-analyze" | "systemd-run" | "mkdir" | "cp" | "sync" => Ok(printed("")),
             program if program.ends_with("/etcdutl") => Ok(printed("")),
@@ -264,7 +275,7 @@ impl State {
         ended
     }
 
-    /// Models the script that resets a machine, the only one.
+    /// Models the script that resets a machine.
     fn reset(&mut self) -> Result<Output, HostError> {
         for folders in [["/etc/kubernetes/", "/var/lib/kubelet/"], ["/etc/etcd/", "/var/lib/etcd/"]]
         {
@@ -478,6 +489,19 @@ impl Etcd for FakeHost {
 impl Dns for FakeHost {
     async fn resolve(&self, name: &str, server: SocketAddr) -> Result<usize, HostError> {
         cluster::resolve(&mut self.state(), name, server)
+    }
+}
+
+#[async_trait]
+impl Tcp for FakeHost {
+    async fn port_state(&self, server: SocketAddr) -> PortState {
+        let listens = self.state().pages.keys().any(|(at, _)| *at == server);
+        if listens { PortState::Open } else { PortState::Refused }
+    }
+
+    async fn http_get(&self, server: SocketAddr, path: &str) -> Result<String, HostError> {
+        let page = self.state().pages.get(&(server, path.to_owned())).cloned();
+        page.ok_or_else(|| HostError::unreachable(path, "connection refused"))
     }
 }
 

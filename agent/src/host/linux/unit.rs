@@ -128,10 +128,14 @@ fn systemd_run(name: &str, unit: &Unit) -> Command {
         format!("--property=StandardOutput=append:{folder}/output"),
         format!("--property=StandardError=append:{folder}/output"),
         format!("--property=RuntimeMaxSec={}", unit.command.deadline.as_secs()),
-        format!("--property=ExecStopPost=/bin/rm -rf {folder}"),
         "--setenv=LANG=C.UTF-8".to_owned(),
         "--setenv=HOME=/root".to_owned(),
     ];
+    // With the dash, systemd also runs the next command if this one fails.
+    let afterwards =
+        unit.afterwards.iter().map(|line| format!("-{}", line.replace("{dir}", &folder)));
+    let at_end = afterwards.chain([format!("/bin/rm -rf {folder}")]);
+    args.extend(at_end.map(|line| format!("--property=ExecStopPost={line}")));
     args.extend(restrictions(unit.profile).map(|property| format!("--property={property}")));
     args.extend(unit.command.env.iter().map(|(name, value)| format!("--setenv={name}={value}")));
     if unit.command.stdin.is_some() {
@@ -155,7 +159,7 @@ fn restrictions(profile: Profile) -> impl Iterator<Item = &'static str> {
         Profile::Kubeadm => &["NoNewPrivileges=yes", "ProtectHome=yes", "PrivateTmp=yes"],
         // Maintainer scripts may use anything. dpkg gets time to complete its current step.
         Profile::Packages => &["KillMode=mixed", "TimeoutStopSec=120"],
-        Profile::Reset => &[],
+        Profile::Reset | Profile::Fault => &[],
         Profile::Client => &["NoNewPrivileges=yes", "ProtectHome=read-only"],
     };
     EVERY.iter().chain(more).copied()

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Mutex;
 
+use quorate_proto::diagnosis::PortState;
 use quorate_proto::goal::Kind;
 use quorate_proto::{EtcdFacts, Machine};
 use tokio::sync::Semaphore;
@@ -11,7 +12,7 @@ use tokio::sync::Semaphore;
 use super::*;
 use crate::host::{
     ApiAnswer, ApiRequest, Clock, Command, Commands, Dns, Etcd, Files, KubeApi, MemberChange,
-    Output, Process, TlsServer, Unit, Units, UnixLine,
+    Output, Process, Tcp, TlsServer, Unit, Units, UnixLine,
 };
 
 /// A machine of files, and of units that end when the test says so.
@@ -183,6 +184,17 @@ impl Etcd for TestHost {
 impl Dns for TestHost {
     async fn resolve(&self, _name: &str, _server: SocketAddr) -> Result<usize, HostError> {
         Ok(0)
+    }
+}
+
+#[async_trait]
+impl Tcp for TestHost {
+    async fn port_state(&self, _: SocketAddr) -> PortState {
+        PortState::Refused
+    }
+
+    async fn http_get(&self, _: SocketAddr, path: &str) -> Result<String, HostError> {
+        Err(HostError::unreachable(path, "connection refused"))
     }
 }
 

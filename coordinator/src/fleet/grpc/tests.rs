@@ -22,6 +22,7 @@ struct Agent;
 #[tonic::async_trait]
 impl Node for Agent {
     type EnsureStream = UnboundedReceiverStream<Result<node::Event, Status>>;
+    type MeasureStream = futures_util::stream::Empty<Result<Document, Status>>;
     type AuditStream = UnboundedReceiverStream<Result<node::AuditReply, Status>>;
 
     async fn audit(
@@ -86,6 +87,28 @@ impl Node for Agent {
         _: Request<node::SignedCommand>,
     ) -> Result<Response<node::KubeconfigReply>, Status> {
         Ok(Response::new((&Secret::new("the kubeconfig".to_owned())).into()))
+    }
+
+    async fn examine(&self, _: Request<Document>) -> Result<Response<Document>, Status> {
+        Err(Status::unimplemented(""))
+    }
+
+    async fn objects(
+        &self,
+        _: Request<node::ObjectsRequest>,
+    ) -> Result<Response<Document>, Status> {
+        Err(Status::unimplemented(""))
+    }
+
+    async fn measure(&self, _: Request<Document>) -> Result<Response<Self::MeasureStream>, Status> {
+        Err(Status::unimplemented(""))
+    }
+
+    async fn watch(
+        &self,
+        _: Request<node::SignedCommand>,
+    ) -> Result<Response<node::WatchReply>, Status> {
+        Err(Status::unimplemented(""))
     }
 
     async fn served(

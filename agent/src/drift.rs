@@ -1,0 +1,146 @@
+//! `quorate-agent check-drift`: checks the goals that were last applied to the node, and records
+//! the result. Changes nothing else.
+//!
+//! It is a process of its own, which has a low priority and returns its memory afterwards.
+
+use std::time::Duration;
+
+use quorate_proto::{DriftRecord, Finding, Goal, Redactor};
+
+use crate::goal;
+use crate::host::{Command, Host, Result, within};
+use crate::ledger::{Ledger, LedgerError};
+
+const WATCHED: &str = "/var/lib/quorate-executor/watched.json";
+const RECORD: &str = "/var/lib/quorate-executor/drift.json";
+/// A check that takes longer has no result, which is not drift.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
+/// Most characters of a line in the record.
+const LINE: usize = 300;
+
+/// Returns the result of the last check; `None` if there was none.
+pub async fn record(host: &dyn Host) -> Result<Option<DriftRecord>> {
+    Ok(host.read(RECORD).await?.and_then(|text| serde_json::from_slice(&text).ok()))
+}
+
+async fn set_record(host: &dyn Host, drifted: Vec<String>) -> Result<DriftRecord> {
+    let record = DriftRecord { at_s: host.clock_s().await, drifted };
+    // Plain data always serialises.
+    host.write(RECORD, &serde_json::to_vec(&record).unwrap_or_default(), 0o600).await?;
+    Ok(record)
+}
+
+/// Stores the goals to check from now on, which a run has just found satisfied.
+pub async fn watch(host: &dyn Host, goals: &[Goal]) -> Result<()> {
+    let text = serde_json::to_vec(goals).unwrap_or_default();
+    if host.read(WATCHED).await?.is_none_or(|former| former != text) {
+        host.write(WATCHED, &text, 0o600).await?;
+    }
+    if record(host).await?.is_some_and(|record| !record.drifted.is_empty()) {
+        set_record(host, Vec::new()).await?;
+    }
+    Ok(())
+}
+
+/// Starts a check in a unit of its own, unless there are no goals.
+///
+/// # Errors
+/// Also if the former check is still running.
+pub async fn start(host: &dyn Host) -> Result<()> {
+    if host.read(WATCHED).await?.is_none() {
+        return Ok(());
+    }
+    let args = [
+        "--quiet",
+        "--collect",
+        "--unit=quorate-drift",
+        "--description=quorate: check for drift",
+        "--nice=19",
+        "--property=CPUWeight=10",
+        "--property=IOSchedulingClass=idle",
+        "--property=RuntimeMaxSec=600",
+        "--property=ProtectSystem=yes",
+        "--property=NoNewPrivileges=yes",
+        "--property=LimitCORE=0",
+        "quorate-agent",
+        "check-drift",
+    ];
+    host.output_of(&Command::new("systemd-run", &args)).await.map(drop)
+}
+
+/// Checks the goals one at a time. Returns `None` if there are none, or a run changes the node.
+pub async fn check(
+    host: &dyn Host,
+    state_folder: &str,
+) -> Result<Option<DriftRecord>, LedgerError> {
+    let watched = host.read(WATCHED).await?.unwrap_or_default();
+    // Another version of the agent may have stored them.
+    let Ok(goals) = serde_json::from_slice::<Vec<Goal>>(&watched) else { return Ok(None) };
+    let before = Ledger::load(host, state_folder).await?;
+    if before.content.under_way.is_some() {
+        return Ok(None);
+    }
+    let mut drifted = Vec::new();
+    for goal in &goals {
+        let found = match within(host, CHECK_TIMEOUT, goal::of(goal).check(host)).await {
+            Some(Ok(Finding::Drifted(drifts))) => {
+                let each = drifts.iter().map(|drift| format!("{}: {}", drift.what, drift.found));
+                each.collect::<Vec<_>>().join("; ")
+            }
+            Some(Ok(Finding::Refused { why })) => why,
+            Some(Ok(Finding::Satisfied | Finding::Unknown { .. }) | Err(_)) | None => continue,
+        };
+        let line = Redactor::default().text(&format!("{}: {found}", goal.id()));
+        drifted.push(line.chars().take(LINE).collect());
+    }
+    if Ledger::load(host, state_folder).await? != before {
+        return Ok(None);
+    }
+    Ok(Some(set_record(host, drifted).await?))
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_proto::goal::HostGoal;
+    use quorate_proto::{OperationId, Term};
+
+    use super::*;
+    use crate::host::fake::FakeHost;
+    use crate::ledger::{Begun, Content};
+
+    const STATE: &str = "/state";
+    /// A new machine has swap.
+    const GOALS: [Goal; 1] = [Goal::Host(HostGoal::SwapOff)];
+
+    #[tokio::test]
+    async fn drift_is_recorded_until_the_next_run() {
+        let host = FakeHost::bare();
+        assert_eq!(check(&host, STATE).await.unwrap(), None);
+        watch(&host, &GOALS).await.unwrap();
+        let before = host.changes();
+        check(&host, STATE).await.unwrap();
+        assert_eq!(host.history()[before..], [format!("writing {RECORD}")]);
+        assert_eq!(record(&host).await.unwrap().unwrap().drifted.len(), 1);
+        watch(&host, &GOALS).await.unwrap();
+        assert_eq!(record(&host).await.unwrap().unwrap().drifted, [""; 0]);
+    }
+
+    #[tokio::test]
+    async fn same_goals_are_not_written_again() {
+        let host = FakeHost::bare();
+        watch(&host, &GOALS).await.unwrap();
+        watch(&host, &GOALS).await.unwrap();
+        assert_eq!(host.changes(), 1);
+    }
+
+    #[tokio::test]
+    async fn nothing_is_checked_during_an_operation() {
+        let host = FakeHost::bare();
+        watch(&host, &GOALS).await.unwrap();
+        let (operation, [goal]) = (OperationId("1".to_owned()), GOALS);
+        let under_way = Some(Begun { operation, term: Term::default(), goal, since_ms: 0 });
+        let mut ledger = Ledger::load(&host, STATE).await.unwrap();
+        ledger.put(&host, Content { under_way, ..Content::default() }).await.unwrap();
+        assert_eq!(check(&host, STATE).await.unwrap(), None);
+    }
+}

@@ -1,0 +1,83 @@
+//! Reads the ends of the logs of services and system pods.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_proto::Redactor;
+use quorate_proto::diagnosis::PodLog;
+use quorate_proto::redact::Lines;
+
+use crate::host::{Command, Host, Result};
+use crate::kubeadm::manifest::COMPONENTS;
+
+const PODS: &str = "/var/log/pods";
+/// Most lines of a log. A panic of Go, or the usage of etcd, follows the line with the cause.
+const LINES: usize = 200;
+/// Most characters of a line.
+const LINE: usize = 1_000;
+/// Most containers whose log is read.
+const CONTAINERS: usize = 16;
+/// A damaged journal, or a disk that hangs, must not delay the other evidence.
+const DEADLINE: Duration = Duration::from_secs(3);
+
+/// Returns the journal of a service since its last start.
+pub(super) async fn of_service(host: &dyn Host, unit: &str) -> Result<Vec<String>> {
+    // Newest first, because only the beginning of a huge output is kept.
+    let args = ["--unit", unit, "--lines", &LINES.to_string(), "--reverse", "--output=short-iso"];
+    let command = Command::new("journalctl", &[&args[..], &["--quiet", "--no-pager"]].concat());
+    let output = host.output_of(&command.within(DEADLINE)).await?;
+    let mut entries: Vec<Vec<&str>> = Vec::new();
+    for line in output.lines() {
+        match entries.last_mut() {
+            // The further lines of an entry are indented.
+            Some(entry) if line.starts_with(' ') => entry.push(line),
+            Some(_) | None => entries.push(vec![line]),
+        }
+    }
+    let mut lines = cleaned(&entries.into_iter().rev().flatten().collect::<Vec<_>>());
+    // For a service that reports its readiness, "Started" follows the lines of its start.
+    let last = |verb: &str| lines.iter().rposition(|line| line.contains(verb));
+    let start = last(" systemd[1]: Starting ").or_else(|| last(" systemd[1]: Started "));
+    Ok(lines.split_off(start.unwrap_or_default()))
+}
+
+/// Returns the newest log of each container in namespaces that begin with `kube-`.
+pub(super) async fn of_pods(host: &dyn Host) -> Result<Vec<PodLog>> {
+    let mut newest: BTreeMap<(bool, String, String), (u64, String)> = BTreeMap::new();
+    for folder in host.list(PODS).await?.iter().filter(|folder| folder.starts_with("kube-")) {
+        // The folder is NAMESPACE_NAME_UID, and a static pod has one for each of its versions.
+        let pod = folder.split('_').take(2).collect::<Vec<_>>().join("/");
+        for container in host.list(&format!("{PODS}/{folder}")).await? {
+            let folder = format!("{PODS}/{folder}/{container}");
+            let number = |file: &String| file.strip_suffix(".log")?.parse::<u32>().ok();
+            let Some(last) = host.list(&folder).await?.iter().filter_map(number).max() else {
+                continue;
+            };
+            let path = format!("{folder}/{last}.log");
+            let log = (host.written_ms(&path).await?, path);
+            let is_other = !COMPONENTS.contains(&container.as_str());
+            let known = newest.entry((is_other, pod.clone(), container)).or_default();
+            *known = log.max(known.clone());
+        }
+    }
+    let mut logs = Vec::new();
+    for ((_, pod, container), (_, path)) in newest.into_iter().take(CONTAINERS) {
+        let command = Command::new("tail", &["--bytes=65536", "--", &path]).within(DEADLINE);
+        // The kubelet may have removed it meanwhile.
+        let end = host.run(&command).await?.stdout;
+        logs.push(PodLog { pod, container, log: cleaned(&end.lines().collect::<Vec<_>>()) });
+    }
+    Ok(logs)
+}
+
+/// Returns the last lines, cut, and without secrets and control sequences.
+fn cleaned(lines: &[&str]) -> Vec<String> {
+    // The redactor would not recognise a key whose first line is cut off.
+    let marker = lines.iter().position(|line| line.contains("PRIVATE KEY-----"));
+    let is_end = |at: &usize| lines.get(*at).is_some_and(|line| !line.contains("-----BEGIN "));
+    let cut_key = marker.filter(is_end).map_or(0, |at| at + 1);
+    let mut redactor = Lines::new(Redactor::default());
+    let shown = |line: &&str| redactor.line(line).chars().take(LINE).collect();
+    let mut lines: Vec<String> = lines.iter().skip(cut_key).map(shown).collect();
+    lines.split_off(lines.len().saturating_sub(LINES))
+}

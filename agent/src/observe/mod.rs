@@ -1,0 +1,16 @@
+//! Observes the node and its cluster, for diagnoses, drills and metrics. Changes nothing.
+
+mod etcd;
+mod evidence;
+mod logs;
+mod measure;
+mod metrics;
+mod objects;
+mod servers;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use self::evidence::examine;
+pub(crate) use self::measure::measure;
+pub(crate) use self::metrics::Collector;
+pub(crate) use self::objects::objects;

@@ -1,0 +1,124 @@
+//! Observes a fake machine.
+
+use quorate_proto::diagnosis::{Probes, Resources};
+use serde_json::json;
+
+use super::*;
+use crate::host::Clock as _;
+use crate::host::fake::FakeHost;
+use crate::kubeadm::{ETCD_CONFIG, sample};
+
+const METRICS: &str = r#"# TYPE etcd_server_has_leader gauge
+etcd_server_has_leader 1
+etcd_server_has_leader_twice 7
+etcd_server_version{server_version="3.6.8"} 1
+etcd_mvcc_db_total_size_in_bytes 2.097152e+06
+etcd_disk_wal_fsync_duration_seconds_bucket{le="0.016"} 90
+etcd_disk_wal_fsync_duration_seconds_bucket{le="0.032"} 100
+etcd_disk_wal_fsync_duration_seconds_bucket{le="+Inf"} 100
+etcd_disk_wal_fsync_duration_seconds_sum 1.5
+etcd_network_peer_round_trip_time_seconds_bucket{To="a",le="0.1"} 1
+etcd_network_peer_round_trip_time_seconds_bucket{To="a",le="+Inf"} 2
+etcd_network_peer_round_trip_time_seconds_sum{To="a"} 1
+etcd_network_peer_round_trip_time_seconds_bucket{To="b",le="0.1"} 3
+etcd_network_peer_round_trip_time_seconds_bucket{To="b",le="+Inf"} 3
+etcd_network_peer_round_trip_time_seconds_sum{To="b"} 0.25
+"#;
+const LOG: &str = "/var/log/pods/kube-system_coredns-1_a1/coredns/0.log";
+
+/// Returns a member of an external etcd that has reached its quota.
+fn full_member() -> FakeHost {
+    let host = FakeHost::bare();
+    let server = "127.0.0.1:2381".parse().unwrap();
+    let health = r#"{"health":"false","reason":"ALARM NOSPACE"}"#;
+    host.state().put(ETCD_CONFIG, "listen-metrics-urls: http://127.0.0.1:2381\n");
+    for (path, page) in [("/metrics", METRICS), ("/health?serializable=true", health)] {
+        host.state().pages.insert((server, path.to_owned()), page.to_owned());
+    }
+    host
+}
+
+async fn scrape(collector: &Collector, host: &FakeHost) -> String {
+    collector.collect(host, &sample::name("etcd-1"), None).await.unwrap().text()
+}
+
+#[tokio::test]
+async fn metrics_of_etcd_are_exported() {
+    let text = scrape(&Collector::default(), &full_member()).await;
+    let series = text.lines().filter(|line| !line.starts_with('#'));
+    insta::assert_snapshot!(series.collect::<Vec<_>>().join("\n"));
+}
+
+#[tokio::test]
+async fn files_are_read_again_after_a_minute() {
+    let (collector, host) = (Collector::default(), full_member());
+    let first = scrape(&collector, &host).await;
+    host.state().files.remove(ETCD_CONFIG);
+    assert_eq!(scrape(&collector, &host).await, first);
+    host.pause(std::time::Duration::from_mins(1)).await;
+    assert_eq!(scrape(&collector, &host).await, "");
+}
+
+/// The fake machine has no `df`.
+#[tokio::test]
+async fn missing_part_leaves_the_other_evidence() {
+    let evidence = examine(&full_member(), &Probes::default()).await;
+    assert_ne!(evidence.missing, [""; 0]);
+    let etcd = evidence.etcd.unwrap();
+    assert_eq!((etcd.alarm.as_deref(), etcd.database_bytes), (Some("NOSPACE"), 2 << 20));
+    assert_eq!((etcd.fsync_now_ms, etcd.fsync_p99_ms), (None, Some(16)));
+}
+
+#[tokio::test]
+async fn logs_have_no_secrets_and_no_long_lines() {
+    let host = FakeHost::bare();
+    let key = "-----BEGIN PRIVATE KEY-----\nCANARY\n-----END PRIVATE KEY-----";
+    let (cut_key, long) = ("CANARY\n-----END PRIVATE KEY-----", "x".repeat(1 << 20));
+    let log = format!("{cut_key}\n{key}\nhttps://me:CANARY@host\n\u{1b}[2J{long}\nlast\n");
+    host.state().put(LOG, &log);
+    let lines = logs::of_pods(&host).await.unwrap().remove(0).log;
+    assert_eq!(lines.last().unwrap(), "last");
+    for line in lines {
+        assert!(
+            line.len() <= 1_000 && !line.contains("CANARY") && !line.contains('\u{1b}'),
+            "{line}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn journal_begins_with_the_last_start() {
+    let host = FakeHost::bare();
+    let start = "2026-12-26T10:00:00+0000 cp-1 systemd[1]: Started kubelet.service.";
+    host.state().systemd.journal = format!("{start}\nformer\n{start}\nnew\n");
+    assert_eq!(logs::of_service(&host, "kubelet").await.unwrap(), [start, "new"]);
+}
+
+#[test]
+fn requests_of_a_pod_are_those_of_the_scheduler() {
+    let needs = |cpu: &str, memory: &str| json!({"requests": {"cpu": cpu, "memory": memory}});
+    let pod = json!({"spec": {
+        "initContainers": [
+            {"resources": needs("2", "1e3")},
+            {"resources": needs("50m", "1M"), "restartPolicy": "Always"},
+        ],
+        "containers": [{"resources": needs("250m", "1Gi")}, {}],
+    }});
+    let expected = Resources { millicores: 2_000, memory_bytes: (1 << 30) + 1_000_000, pods: 1 };
+    assert_eq!(objects::pod(&pod).unwrap().requests, expected);
+}
+
+#[test]
+fn node_has_its_pressures_and_taints() {
+    let condition = |kind: &str, status: &str| json!({"type": kind, "status": status});
+    let node = objects::node(&json!({
+        "spec": {"taints": [{"key": "a", "effect": "NoSchedule"}, {"key": "b", "effect": "PreferNoSchedule"}]},
+        "status": {"conditions": [
+            condition("DiskPressure", "True"),
+            condition("MemoryPressure", "False"),
+            condition("Ready", "True"),
+        ]},
+    }));
+    assert_eq!(node.not_ready, None);
+    assert_eq!([node.pressures, node.taints], [["DiskPressure"], ["a"]]);
+}

@@ -1,0 +1,407 @@
+//! The table of causes, with one row for each.
+
+use super::Severity::{self, Critical, Error, Warning};
+use crate::table::table;
+
+/// What is known about a cause.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Signature {
+    /// The cause as a sentence. Braces stand for its subject, such as a service.
+    pub text: &'static str,
+    /// The remedy, with braces as in `text`. `NODE` stands for the name of the node.
+    pub remedy: &'static str,
+    pub severity: Severity,
+    /// Texts that must all be in the output of a failed step, on any lines.
+    pub(super) output: &'static [&'static str],
+    /// Texts of which one must be in the log of a component that fails.
+    pub(super) log: &'static [&'static str],
+}
+
+const fn row(text: &'static str, remedy: &'static str) -> Signature {
+    Signature { text, remedy, severity: Error, output: &[], log: &[] }
+}
+
+impl Signature {
+    const fn in_output(self, output: &'static [&'static str]) -> Self {
+        Self { output, ..self }
+    }
+
+    const fn in_log(self, log: &'static [&'static str]) -> Self {
+        Self { log, ..self }
+    }
+
+    const fn severity(self, severity: Severity) -> Self {
+        Self { severity, ..self }
+    }
+}
+
+// The first match counts, so specific rows precede general ones.
+table! {
+    /// The cause of a failed step, or of a finding of `quorate doctor`.
+    Cause: Signature;
+
+    DiskFull "disk-full"
+        => row("a disk of the node is full",
+            "free some space (`df -h` and `df -i` show where: usually in /var/lib/etcd, \
+             /var/lib/containerd or /var/log), then run the same command again")
+            .in_output(&["o space left on device"])
+            .in_log(&["o space left on device"]);
+    // The status after SIGKILL.
+    Killed "killed"
+        => row("it was killed by a person or for lack of memory",
+            "check `journalctl -k -g 'out of memory'` on the node, then run the same command \
+             again, which continues from here")
+            .in_output(&["ended with status 137"]);
+    BalancerNotRouting "balancer-not-routing"
+        => row("the load balancer does not yet route to the first API server",
+            "check that `curl -k https://ENDPOINT/livez` returns ok, then run `quorate apply` \
+             again, which continues from here")
+            .in_output(&["could not bootstrap the admin user", "context deadline exceeded"]);
+    NoBackend "no-backend"
+        => row("the endpoint accepts connections but no API server is behind it",
+            "check the load balancer's backends with `quorate verify`, then run `quorate apply` \
+             again")
+            .in_output(&["/livez", "EOF"]);
+    SwapOn "swap-on"
+        => row("swap is on",
+            "run `swapoff -a`, remove swap from /etc/fstab and disable zram, then run `quorate \
+             apply` again")
+            .in_output(&["running with swap on is not supported"])
+            .in_log(&["running with swap on is not supported"]);
+    InotifyLimits "inotify-limits"
+        => row("the limits of inotify are too low",
+            "raise fs.inotify.max_user_instances and fs.inotify.max_user_watches in a file of \
+             /etc/sysctl.d, run `sysctl --system`, then `quorate apply` again")
+            .in_output(&["too many open files"])
+            .in_log(&["too many open files"]);
+    KubeletNotRunning "kubelet-not-running"
+        => row("the kubelet does not run",
+            "read `journalctl -u kubelet`: swap, another cgroup driver than containerd's, an \
+             unknown flag or a stopped containerd are the usual causes")
+            .in_output(&["127.0.0.1:10248/healthz"]);
+    CriDisabled "cri-disabled"
+        => row("containerd runs without its CRI plugin, or is too old",
+            "check that disabled_plugins in /etc/containerd/config.toml does not contain cri, \
+             then run `quorate apply` again")
+            .in_output(&["unknown service runtime.v1.RuntimeService"])
+            .in_log(&["unknown service runtime.v1."]);
+    ConntrackMissing "conntrack-missing"
+        => row("the package conntrack is missing",
+            "install conntrack on the node and run `quorate apply` again")
+            .in_output(&["[ERROR FileExisting-conntrack]"]);
+    NoForwarding "no-forwarding"
+        => row("the node does not forward IPv4",
+            "a file in /etc/sysctl.d that sorts after k8s.conf may set net.ipv4.ip_forward to 0: \
+             correct it, then run `quorate apply` again")
+            .in_output(&["[ERROR FileContent--proc-sys-net-ipv4-ip_forward]"]);
+    ImagePull "image-pull"
+        => row("an image cannot be pulled",
+            "check that the node reaches the registry, or name image archives in spec.images")
+            .in_output(&["[ERROR ImagePull]"])
+            .in_log(&["ImagePullBackOff", "ErrImagePull", "ErrImageNeverPull"]);
+    KernelUnsupported "kernel-unsupported"
+        => row("the kernel or its cgroups are not as the kubelet needs them",
+            "read the lines above; to ignore the difference, add SystemVerification to \
+             spec.kubeadm.ignorePreflightErrors")
+            .in_output(&["[ERROR SystemVerification]"]);
+    TooFewCpus "too-few-cpus"
+        => row("a control plane needs two processors",
+            "add processors, or add NumCPU to spec.kubeadm.ignorePreflightErrors")
+            .in_output(&["[ERROR NumCPU]"]);
+    TooLittleMemory "too-little-memory"
+        => row("a control plane needs 1700 MB of memory",
+            "add memory, or add Mem to spec.kubeadm.ignorePreflightErrors")
+            .in_output(&["[ERROR Mem]"]);
+    PortInUse "port-in-use"
+        => row("another process listens on a port that Kubernetes needs",
+            "find it with `ss -ltnp` and stop it, then run `quorate apply` again")
+            .in_output(&["[ERROR Port-"])
+            .in_log(&["ddress already in use"]);
+    FormerEtcdData "former-etcd-data"
+        => row("/var/lib/etcd holds data of an earlier member",
+            "if you do not need it, empty the folder yourself: quorate never deletes etcd's data")
+            .in_output(&["[ERROR DirAvailable--var-lib-etcd]"]);
+    FormerFiles "former-files"
+        => row("the node holds files of an earlier cluster",
+            "if you do not need them, run `kubeadm reset` on the node, then `quorate apply` again")
+            .in_output(&["[ERROR FileAvailable--"]);
+    SharedCertificatesGone "shared-certificates-gone"
+        => row("the shared certificates are no longer in the cluster",
+            "run `quorate apply` again, which uploads them")
+            .in_output(&["Secret \"kubeadm-certs\" was not found"]);
+    SharedCertificatesKey "shared-certificates-key"
+        => row("the shared certificates were encrypted with another key",
+            "run `quorate apply` again, which uploads them")
+            .in_output(&["error decrypting"]);
+    CertificateNotValid "certificate-not-valid"
+        => row("the nodes' clocks differ, or a certificate has expired",
+            "compare `date` on the nodes and check that they synchronise their clocks; then run \
+             `quorate certs status`")
+            .in_output(&["certificate has expired or is not yet valid"])
+            .in_log(&["certificate has expired or is not yet valid"]);
+    NameNotInCertificate "name-not-in-certificate"
+        => row("an API server's certificate lacks a name that clients use",
+            "add the name to certSANs, delete /etc/kubernetes/pki/apiserver.crt and .key on that \
+             node, and run `quorate apply` again")
+            .in_output(&["x509: certificate is valid for"])
+            .in_log(&["x509: certificate is valid for"]);
+    UnknownAuthority "unknown-authority"
+        => row("the node has files of another cluster, or another cluster answers",
+            "compare /etc/kubernetes/pki/ca.crt on the nodes; if that of this node is of a former \
+             cluster, run `kubeadm reset` there")
+            .in_output(&["x509: certificate signed by unknown authority"])
+            .in_log(&["x509: certificate signed by unknown authority"]);
+    NodeNameTaken "node-name-taken"
+        => row("a node of this name is Ready in the cluster already",
+            "if it is this machine, run `quorate apply` again in a minute; if not, one of the two \
+             needs another name")
+            .in_output(&["a Node with name", "already exists in the cluster"]);
+    LearnerBehind "learner-behind"
+        => row("the new etcd member does not catch up",
+            "check that ports 2379 and 2380 are open in both directions between the control \
+             planes, and read the new member's log with `crictl logs`; then run `quorate apply` \
+             again")
+            .in_output(&["can only promote a learner member which is in sync with leader"]);
+    LearnerMarkLeft "learner-mark-left"
+        => row("etcd 3.5 left a member marked as learner, and 3.6 does not start with it",
+            "upgrade all members to etcd 3.5.26 or newer before you upgrade to 3.6")
+            .in_output(&["membership: too many learner members"])
+            .in_log(&["membership: too many learner members"]);
+    LearnerLeft "learner-left"
+        => row("an earlier join left a learner in etcd",
+            "finish that node's join with `quorate apply`; if its machine has failed, remove it \
+             from cluster.yaml and run `quorate node remove NAME`")
+            .in_output(&["too many learner members in cluster"]);
+    PromotedTwice "promoted-twice"
+        => row("kubeadm promoted the member twice, and the first time was successful",
+            "run `quorate apply` again, which continues from here")
+            .in_output(&["member already promoted"]);
+    LearnerCalled "learner-called"
+        => row("kubeadm called the new etcd member before it could answer",
+            "run `quorate apply` again, which continues from here")
+            .in_output(&["rpc not supported for learner"]);
+    MemberNotAnswering "member-not-answering"
+        => row("a member of etcd is listed but does not answer",
+            "start it; if its machine has failed, remove it from cluster.yaml and run `quorate \
+             node remove NAME`")
+            .in_output(&["etcd cluster is not healthy"]);
+    MemberNotHealthy "member-not-healthy"
+        => row("etcd refuses to change while a member is not healthy",
+            "start all members and wait ten seconds, then run `quorate apply` again")
+            .in_output(&["etcdserver: unhealthy cluster"]);
+    MemberNotStarted "member-not-started"
+        => row("etcd refuses to change while a member has not started",
+            "start all members and wait ten seconds, then run `quorate apply` again")
+            .in_output(&["not enough started members"]);
+    UnknownFeatureGate "unknown-feature-gate"
+        => row("the configuration names a feature gate that this version does not have",
+            "remove it from the kubelet's configuration or the extra arguments in cluster.yaml")
+            .in_output(&["unknown feature gate"])
+            .in_log(&["unknown feature gate", "unrecognized feature gate"]);
+    CniNotInitialised "cni-not-initialised"
+        => row("no pod network is installed yet, or /opt/cni/bin lacks its plugins",
+            "check that kubernetes-cni is installed, then run `quorate apply` again")
+            .in_output(&["cni plugin not initialized"])
+            .in_log(&["cni plugin not initialized"]);
+    SeveralBudgets "several-budgets"
+        => row("Kubernetes never evicts a pod that two PodDisruptionBudgets select",
+            "change one of their selectors, then run the same command again")
+            .in_output(&["more than one PodDisruptionBudget"]);
+    BudgetExhausted "budget-exhausted"
+        => row("a PodDisruptionBudget does not let a pod leave the node",
+            "`kubectl get pdb -A` shows which one allows no disruption: start more replicas or \
+             repair those that are not ready, then run the same command again")
+            .in_output(&["would violate the pod's disruption budget"]);
+    PodsWithoutController "pods-without-controller"
+        => row("the node has pods that nothing would start again elsewhere",
+            "delete the named pods if they are not needed, then run the same command again")
+            .in_output(&["that declare no controller"]);
+    UnknownFlag "unknown-flag"
+        => row("{} does not know one of its arguments",
+            "remove it from spec.kubeadm.extraArgs or from the file on the node, then run \
+             `quorate apply`")
+            .in_log(&["unknown flag: ", "flag provided but not defined"]);
+    ConfigInvalid "config-invalid"
+        => row("{} rejects its configuration",
+            "correct the file that the message names, or run `quorate apply`, which writes its \
+             own files again")
+            .in_log(&[
+                "failed to load kubelet config file",
+                "failed to load TOML",
+                "found in configuration file",
+                "nginx.conf test failed",
+                "Error during parsing",
+            ]);
+    EtcdDamaged "etcd-damaged"
+        => row("the data of an etcd member are damaged",
+            "remove the member and let it join again: see the runbook etcd-damaged.md")
+            .in_log(&[
+                "failed to open database",
+                "failed to recover v3 backend",
+                "crc mismatch",
+                "go.etcd.io/bbolt.",
+                "Was the raft log corrupted",
+            ]);
+    MemberRemoved "member-removed"
+        => row("the member of the node was removed from etcd",
+            "remove the node from cluster.yaml, run `quorate node remove NODE --reset`, add it \
+             again and run `quorate apply`")
+            .in_log(&["has been permanently removed from the cluster"]);
+    MachineDown "machine-down"
+        => row("the machine is off, or not connected to the network",
+            "check its power and its network; if it is permanently lost, remove it from \
+             cluster.yaml and run `quorate node remove NODE`");
+    AgentDown "agent-down"
+        => row("the machine is running, but its agent does not answer",
+            "run `systemctl restart quorate-executor.socket quorate-agent` on the node, and check \
+             that port 7443 is open");
+    AgentRejects "agent-rejects"
+        => row("the agent rejects calls, or is not trusted",
+            "read `journalctl -u quorate-agent -u quorate-executor` on the node, and run `quorate \
+             trust status`");
+    ClockWrong "clock-wrong"
+        => row("the clock differs from those of the other nodes",
+            "run `timedatectl status` on the node, and let it synchronise its clock");
+    SameMachineId "same-machine-id"
+        => row("several nodes have the same machine ID",
+            "run `rm /etc/machine-id; systemd-machine-id-setup` on all of them but one")
+            .severity(Warning);
+    PortBlocked "port-blocked"
+        => row("connections to port {} are blocked",
+            "open the port between the nodes: `iptables-save` and `nft list ruleset` on the node \
+             show its rules");
+    MtuDiffers "mtu-differs"
+        => row("the MTU of {} differs from that of the other nodes",
+            "run `ip link set {} mtu NUMBER` on the node, and correct its network configuration")
+            .severity(Warning);
+    CertificateExpired "certificate-expired"
+        => row("a certificate has expired",
+            "run `quorate certs renew`");
+    ForeignAuthority "foreign-authority"
+        => row("the node has the certificate authority of another cluster",
+            "copy /etc/kubernetes/pki/ca.crt from a control plane; if the node belongs to another \
+             cluster, remove it from cluster.yaml");
+    ServiceStopped "service-stopped"
+        => row("the service {} was stopped",
+            "run `systemctl start {}` on the node, or `quorate apply`");
+    ComponentFails "component-fails"
+        => row("{} does not keep running",
+            "read its log on the node, with `journalctl -u {}` or in /var/log/pods");
+    ManifestMissing "manifest-missing"
+        => row("the static pod {} has no manifest",
+            "run `quorate apply`");
+    ManifestInvalid "manifest-invalid"
+        => row("the manifest of the static pod {} is invalid",
+            "move /etc/kubernetes/manifests/{}.yaml away on the node, then run `quorate apply`");
+    ManifestRepeated "manifest-repeated"
+        => row("several manifests define the static pod {}",
+            "move the copies out of /etc/kubernetes/manifests on the node: the kubelet reads \
+             every file there");
+    EtcdFull "etcd-full"
+        => row("etcd has reached its quota, and accepts no writes",
+            "compact and defragment it: see the runbook etcd-full.md")
+            .severity(Critical);
+    EtcdCorrupt "etcd-corrupt"
+        => row("the members of etcd have different data, and it accepts no writes",
+            "find the member that differs: see the runbook etcd-damaged.md")
+            .severity(Critical);
+    EtcdDiskSlow "etcd-disk-slow"
+        => row("the disk of etcd is slow",
+            "find what else uses the disk of /var/lib/etcd with `iostat -x 1` on the node, or \
+             give etcd an SSD of its own");
+    MemberUnhealthy "member-unhealthy"
+        => row("an etcd member is not healthy",
+            "read its log on the node: `quorate doctor --bundle FILE` collects it");
+    MemberUnknown "member-unknown"
+        => row("etcd has the member {}, which is not in cluster.yaml",
+            "add the node to cluster.yaml, or run `quorate node remove {}`");
+    QuorumLost "quorum-lost"
+        => row("etcd has no leader, and accepts no writes",
+            "start its members; if most are permanently lost, see the runbook quorum-lost.md")
+            .severity(Critical);
+    ApiServerNotReady "api-server-not-ready"
+        => row("the API server is not ready",
+            "read its log in /var/log/pods on the node; `pkill -KILL kube-apiserver` there \
+             restarts one that hangs");
+    BackendDisabled "backend-disabled"
+        => row("the load balancer sends no connections to {}",
+            "run `systemctl reload haproxy` on the node, which enables all backends")
+            .severity(Warning);
+    BackendDown "backend-down"
+        => row("the health check of the load balancer fails for the API server",
+            "run `curl --insecure https://NODE:6443/readyz` on the load balancer");
+    VirtualIpMissing "virtual-ip-missing"
+        => row("no load balancer has the virtual IP address",
+            "read `journalctl -u keepalived` on the load balancers")
+            .severity(Critical);
+    VirtualIpSplit "virtual-ip-split"
+        => row("several load balancers have the virtual IP address",
+            "allow IP protocol 112 (VRRP) between them");
+    EndpointDown "endpoint-down"
+        => row("the endpoint leads to no API server",
+            "see the runbook endpoint-lost.md")
+            .severity(Critical);
+    EndpointUnreachable "endpoint-unreachable"
+        => row("the node does not reach an API server at the endpoint",
+            "check /etc/hosts, the routes and the firewall of the node with `curl --insecure \
+             https://{}/readyz`");
+    NodeNotReady "node-not-ready"
+        => row("the node is not Ready",
+            "run `kubectl describe node NODE`, and read `journalctl -u kubelet` on the node");
+    NodeUnderPressure "node-under-pressure"
+        => row("the kubelet evicts pods because of {}",
+            "run `kubectl describe node NODE`, and free what it lacks");
+    NodeDeleted "node-deleted"
+        => row("the node has joined, but Kubernetes does not have it",
+            "run `systemctl restart kubelet` on the node, then `quorate apply`");
+    NodeCordoned "node-cordoned"
+        => row("the node accepts no pods",
+            "run `quorate node uncordon NODE` when the work on it is complete")
+            .severity(Warning);
+    NodeUnknown "node-unknown"
+        => row("the cluster has the node {}, which is not in cluster.yaml",
+            "add the node to cluster.yaml, or run `quorate node remove {}`")
+            .severity(Warning);
+    NodeNotJoined "node-not-joined"
+        => row("the node has not joined the cluster",
+            "run `quorate apply`")
+            .severity(Warning);
+    CniMissing "cni-missing"
+        => row("the node has no configuration of a network plugin",
+            "delete the pod of the plugin on this node with `kubectl delete pod`: its successor \
+             writes the file again");
+    CniForeign "cni-foreign"
+        => row("containerd uses the network configuration {}",
+            "move it out of /etc/cni/net.d on the node, then restart the pods that were started \
+             with it");
+    SystemPodFails "system-pod-fails"
+        => row("the pod {} does not start",
+            "run `kubectl describe pod` and `kubectl logs --previous` for it");
+    PodNetworkBlocked "pod-network-blocked"
+        => row("packets do not pass between the pods of this node and those of others",
+            "open the port of the network plugin between the nodes, for flannel UDP 8472, and \
+             read the log of its pod");
+    ServicesUnreachable "services-unreachable"
+        => row("the node reaches pods, but not their Service",
+            "read the log of kube-proxy on this node; `kubectl delete pod` restarts it");
+    DnsWithoutPods "dns-without-pods"
+        => row("the cluster has no pod of CoreDNS",
+            "run `kubectl -n kube-system scale deployment coredns --replicas=2`")
+            .severity(Critical);
+    DnsDown "dns-down"
+        => row("no pod of CoreDNS is ready",
+            "run `kubectl -n kube-system describe pods -l k8s-app=kube-dns`")
+            .severity(Critical);
+    BackupFails "backup-fails"
+        => row("the last backup does not protect the cluster",
+            "read `journalctl -u quorate-backup` on the node, then run `quorate backup now`")
+            .severity(Warning);
+    SettingsDiffer "settings-differ"
+        => row("a goal of cluster.yaml is not satisfied: {}",
+            "run `quorate plan` to see the necessary changes, then `quorate apply`")
+            .severity(Warning);
+    PlanBlocked "plan-blocked"
+        => row("quorate cannot plan changes of the cluster",
+            "follow the hint in the evidence, then run `quorate plan`")
+            .severity(Warning);
+}

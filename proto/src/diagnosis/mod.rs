@@ -1,0 +1,103 @@
+//! Known causes of failures with their remedies, best practices, and the evidence for both that
+//! agents collect.
+
+mod causes;
+mod evidence;
+mod objects;
+mod practices;
+
+pub use causes::{Cause, Signature};
+pub use evidence::{
+    Component, Disk, DnsAnswer, DnsProbes, EtcdEvidence, Evidence, Link, ManifestFile, PodLog,
+    PortState, Probes, Readiness, RunState,
+};
+pub use objects::{Budget, NodeObject, Objects, PodObject, Resources};
+pub use practices::{Practice, Recommendation};
+use serde::Serialize;
+
+/// How much a cause harms a cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Severity {
+    /// Everything works at the moment.
+    Warning,
+    /// A component does not work.
+    Error,
+    /// The API or the DNS of the cluster does not work.
+    Critical,
+}
+
+impl Cause {
+    /// Returns the cause that the output of a failed step shows.
+    pub fn in_output<'a>(lines: impl IntoIterator<Item = &'a str>) -> Option<Self> {
+        let lines: Vec<&str> = lines.into_iter().collect();
+        let contains = |fragment: &&str| lines.iter().any(|line| line.contains(fragment));
+        Self::ALL.iter().copied().find(|cause| {
+            let fragments = cause.row().output;
+            !fragments.is_empty() && fragments.iter().all(contains)
+        })
+    }
+
+    /// Returns the cause that a line in the log of a failing component shows.
+    pub fn in_log(line: &str) -> Option<Self> {
+        let matches = |cause: &Self| cause.row().log.iter().any(|text| line.contains(text));
+        Self::ALL.iter().copied().find(matches)
+    }
+
+    /// Returns the cause and its remedy in one line, for a cause without a subject.
+    pub fn advice(self) -> String {
+        let Signature { text, remedy, .. } = self.row();
+        format!("{text}: {remedy}")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn of_steps() -> impl Iterator<Item = Cause> {
+        Cause::ALL.iter().copied().filter(|cause| !cause.row().output.is_empty())
+    }
+
+    #[test]
+    fn known_failures_have_cause_and_remedy() {
+        let texts = of_steps()
+            .map(|cause| format!("{}\n  {}\n", cause.row().output.join(" ... "), cause.advice()));
+        insta::assert_snapshot!(texts.collect::<String>());
+    }
+
+    #[test]
+    fn all_fragments_are_required() {
+        let first =
+            "error execution phase upload-config/kubeadm: could not bootstrap the admin user";
+        assert_eq!(Cause::in_output([first]), None, "the other half is missing");
+        let both = [first, "client rate limiter: context deadline exceeded"];
+        assert_eq!(Cause::in_output(both), Some(Cause::BalancerNotRouting));
+    }
+
+    #[test]
+    fn specific_entry_precedes_general_one() {
+        let general = "Get \"http://127.0.0.1:10248/healthz\": connection refused";
+        let specific = "failed to run Kubelet: running with swap on is not supported";
+        assert_eq!(Cause::in_output([general]), Some(Cause::KubeletNotRunning));
+        assert_eq!(Cause::in_output([general, specific]), Some(Cause::SwapOn));
+    }
+
+    #[test]
+    fn every_entry_is_reachable() {
+        for cause in of_steps() {
+            assert_eq!(Cause::in_output(cause.row().output.iter().copied()), Some(cause));
+        }
+        for &cause in Cause::ALL {
+            for text in cause.row().log {
+                assert_eq!(Cause::in_log(text), Some(cause));
+            }
+        }
+    }
+
+    #[test]
+    fn unknown_failure_has_no_cause() {
+        assert_eq!(Cause::in_output(["some other failure"]), None);
+        assert_eq!(Cause::in_log("some other failure"), None);
+    }
+}

@@ -1,0 +1,79 @@
+//! The table of best practices, with one row for each.
+
+use crate::table::table;
+
+/// What is known about a best practice.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Recommendation {
+    /// What is true of a cluster that follows it.
+    pub text: &'static str,
+    pub remedy: &'static str,
+    /// The URL of a document about it.
+    pub source: &'static str,
+}
+
+const fn row(text: &'static str, remedy: &'static str, source: &'static str) -> Recommendation {
+    Recommendation { text, remedy, source }
+}
+
+table! {
+    /// A best practice that `quorate doctor` checks.
+    Practice: Recommendation;
+
+    EtcdOdd "etcd-odd"
+        => row("etcd has an odd number of members, at least three",
+            "add a member to cluster.yaml, and run `quorate apply`",
+            "https://etcd.io/docs/v3.6/faq/");
+    EtcdExternal "etcd-external"
+        => row("etcd has nodes of its own in a cluster of more than 100 nodes",
+            "create the next cluster with `etcd: {external: ...}`",
+            "https://kubernetes.io/docs/setup/best-practices/cluster-large/");
+    Zones "zones"
+        => row("the cluster survives the loss of a zone",
+            "spread the nodes over three zones, and set `zone` of each in cluster.yaml",
+            "https://kubernetes.io/docs/setup/best-practices/multiple-zones/");
+    WorkerCapacity "worker-capacity"
+        => row("the pods of each worker fit on the others",
+            "add a worker, or lower the requests of the pods",
+            "https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/");
+    ControlPlaneCapacity "control-plane-capacity"
+        => row("pods request at most 60 % of a control plane, so that two can carry the load of \
+                three",
+            "give the control planes more processors or memory, or move pods to workers",
+            "https://kubernetes.io/docs/setup/best-practices/cluster-large/");
+    NetworkPaths "network-paths"
+        => row("control planes, etcd and load balancers have two paths to the network",
+            "bond two interfaces, and connect them to different switches; quorate cannot see \
+             switches",
+            "https://docs.kernel.org/networking/bonding.html");
+    DnsSpread "dns-spread"
+        => row("CoreDNS runs on several nodes",
+            "run `kubectl -n kube-system scale deployment coredns --replicas=2`, then `quorate \
+             apply`",
+            "https://kubernetes.io/docs/setup/production-environment/tools/kubeadm/high-availability/");
+    DisruptionBudgets "disruption-budgets"
+        => row("no PodDisruptionBudget blocks a drain",
+            "start more replicas, or change the budget with `kubectl edit pdb`",
+            "https://kubernetes.io/docs/tasks/run-application/configure-pdb/");
+    Backups "backups"
+        => row("a backup is newer than a day, and one has passed a drill",
+            "run `quorate backup now` and `quorate backup drill`",
+            "https://kubernetes.io/docs/tasks/administer-cluster/configure-upgrade-etcd/");
+    Certificates "certificates"
+        => row("no certificate expires within 30 days",
+            "run `quorate certs renew`, and enable quorate-renew.timer",
+            "https://kubernetes.io/docs/tasks/administer-cluster/kubeadm/kubeadm-certs/");
+    Disks "disks"
+        => row("disks and the quota of etcd have 15 % left, and etcd writes within 10 ms",
+            "free space, and give etcd an SSD of its own",
+            "https://etcd.io/docs/v3.6/op-guide/hardware/");
+    PodLimits "pod-limits"
+        => row("nodes run less than 90 % of the pods that they may",
+            "add a worker",
+            "https://kubernetes.io/docs/setup/best-practices/cluster-large/");
+    Balancers "balancers"
+        => row("the endpoint survives the loss of a machine",
+            "use two load balancers and `virtualIP`, or `nodeLocal`: see `quorate endpoint change \
+             --help`",
+            "https://kubernetes.io/docs/setup/production-environment/tools/kubeadm/ha-topology/");
+}
