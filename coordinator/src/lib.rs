@@ -2,10 +2,13 @@
 //! agents.
 
 pub mod cli;
+pub mod doctor;
+pub mod drill;
 pub mod driver;
 pub mod engine;
 mod fetch;
 pub mod fleet;
+mod metrics;
 pub mod plan;
 pub mod procedure;
 pub mod random;

@@ -19,6 +19,7 @@ use uuid::Uuid;
 
 use crate::driver::{
     Assessment, DriveError, LockError, LockHolder, Request, RunLock, apply, assess, now_ms,
+    watch_for_drift,
 };
 use crate::fleet::{Channels, Fleet, FleetError, GrpcFleet, Pushed, TrustCalls};
 use crate::plan::{Blocked, Plan};
@@ -91,6 +92,8 @@ pub(crate) enum Notice<'a> {
     Renewed(&'a [(NodeName, Result<Renewed, RenewError>)]),
     /// The plan at the start of a run.
     Planned(&'a ClusterSpec, &'a Plan),
+    /// Why nodes did not store the goals that they check for drift.
+    NotWatched(&'a [FleetError]),
 }
 
 impl Paths {
@@ -231,7 +234,11 @@ impl Session {
             backup_password,
             interrupts,
         };
-        Ok(apply(&request, first, &mut store, view).await?)
+        let outcome = apply(&request, first, &mut store, view).await?;
+        if outcome == Outcome::Satisfied && request.procedure.applies_specification() {
+            notify(Notice::NotWatched(&watch_for_drift(&request.fleet, &request.spec).await));
+        }
+        Ok(outcome)
     }
 
     /// Sends the newest trust bundle to reachable nodes, and renews certificates that are past a
@@ -255,7 +262,7 @@ impl Session {
 }
 
 /// Creates a run, and takes the lock of the state folder.
-fn lock(state: &Path) -> Result<(RunId, RunLock), LockError> {
+pub(crate) fn lock(state: &Path) -> Result<(RunId, RunLock), LockError> {
     let run = RunId(Uuid::now_v7().to_string());
     let holder = LockHolder { pid: std::process::id(), run: run.clone(), since_ms: now_ms() };
     Ok((run, RunLock::take(state, &holder)?))

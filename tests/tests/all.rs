@@ -12,6 +12,8 @@ mod bad_days;
 mod ca_rotation;
 mod certs;
 mod dependencies;
+mod doctor;
+mod drill;
 mod edits;
 mod endpoint;
 mod enrol;

@@ -8,12 +8,15 @@ mod backup;
 mod certs;
 mod claim;
 mod cordon;
+mod doctor;
+mod drill;
 mod endpoint;
 mod error;
 mod fetch;
 mod init;
 mod kubeconfig;
 mod maintain;
+mod metrics;
 mod node;
 mod nodes;
 mod operator;
@@ -63,6 +66,11 @@ enum Command {
     Upgrade(upgrade::UpgradeArgs),
     Verify(verify::VerifyArgs),
     Status(status::StatusArgs),
+    Doctor(doctor::DoctorArgs),
+    Drill(drill::DrillArgs),
+    /// Prepare the monitoring of a cluster with Prometheus
+    #[command(subcommand)]
+    Metrics(metrics::MetricsCommand),
     Runs(runs::RunsArgs),
     /// Show and verify the audit logs of the nodes
     ///
@@ -111,6 +119,9 @@ impl Cli {
             Command::Upgrade(args) => Box::pin(args.run()).await,
             Command::Verify(args) => args.run().await,
             Command::Status(args) => args.run().await,
+            Command::Doctor(args) => args.run().await,
+            Command::Drill(args) => Box::pin(args.run()).await,
+            Command::Metrics(args) => args.run(),
             Command::Runs(args) => args.run(),
             Command::Audit(args) => args.run().await,
             Command::Kubeconfig(args) => args.run().await,

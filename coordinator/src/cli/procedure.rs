@@ -6,6 +6,7 @@ use super::{CliError, ClusterArgs, Exit};
 use crate::plan::Plan;
 use crate::procedure::Procedure;
 use crate::session::{Notice, Session};
+use crate::spec::plural;
 use crate::ui::plan_text::{self, Detail};
 use crate::ui::{self, Output, trust_text};
 
@@ -68,6 +69,14 @@ pub(super) async fn carry_out(
             ui::print_error(&trust_text::pushed(generation, nodes));
         }
         Notice::Renewed(nodes) => ui::print_error(&trust_text::renewed(nodes)),
+        Notice::NotWatched(failed) => {
+            if let Some(first) = failed.first() {
+                let (nodes, why) = (plural(failed.len(), "node"), first.why());
+                ui::print_error(&format!(
+                    "warning: {nodes} will not notice drift: {first}: {why}\n"
+                ));
+            }
+        }
         Notice::Planned(spec, plan) => {
             let has_news = !plan.is_complete() || !plan.warnings.is_empty();
             if args.output != Output::Json && has_news {

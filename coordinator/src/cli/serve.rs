@@ -5,12 +5,19 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use quorate_proto::{ENROL_PORT, NodeName};
-use quorate_trust::listen;
+use futures_util::{FutureExt as _, TryFutureExt as _};
+use quorate_proto::metrics::Readings;
+use quorate_proto::{ENROL_PORT, NodeName, in_one_line};
+use quorate_trust::{listen, serve_scrapes};
 
-use super::{CliError, Exit};
+use super::{CliError, Exit, load};
+use crate::driver::{RunLock, now_ms, survey};
+use crate::plan::Observed;
+use crate::run::PastRun;
+use crate::session::{Paths, Session};
 use crate::site::{Clock, EnrolEvent, Site, SiteError, serve_enrolment};
-use crate::ui;
+use crate::spec::Loaded;
+use crate::{metrics, ui};
 
 const ANYWHERE: SocketAddr = SocketAddr::new(IpAddr::V6(Ipv6Addr::UNSPECIFIED), ENROL_PORT);
 
@@ -26,12 +33,21 @@ pub(super) struct ServeArgs {
     /// Use the state folder at this path
     #[arg(long, value_name = "DIR", default_value = super::STATE, env = "QUORATE_STATE")]
     state: PathBuf,
+    /// Serve metrics about runs and nodes at this address, without TLS, such as 127.0.0.1:7446
+    #[arg(long, value_name = "ADDRESS:PORT")]
+    metrics_listen: Option<SocketAddr>,
+    /// Report in the metrics which nodes of this specification are reachable
+    #[arg(short, long, value_name = "FILE", requires = "metrics_listen")]
+    file: Option<PathBuf>,
 }
 
 impl ServeArgs {
     pub(super) async fn run(&self) -> Result<Exit, CliError> {
         // The log has the reasons of rejected claims, which claimants do not receive.
         ui::log_warnings();
+        if let Some(address) = self.metrics_listen {
+            self.serve_metrics(address)?;
+        }
         let stop = async {
             if tokio::signal::ctrl_c().await.is_err() {
                 // Without signal handling the service runs until it is killed.
@@ -41,6 +57,21 @@ impl ServeArgs {
         let notify = |line: &str| ui::print(&format!("{line}\n"));
         self.serve(Arc::new(SystemTime::now), stop, notify).await?;
         Ok(Exit::Success)
+    }
+
+    fn serve_metrics(&self, address: SocketAddr) -> Result<(), CliError> {
+        let spec = self.file.as_deref().map(load).transpose()?;
+        let failed = |source| SiteError::Listen { address: address.to_string(), source };
+        let listener = listen(address).map_err(failed)?;
+        let paths = Paths { state: self.state.clone(), credentials: None };
+        let collect = move || {
+            let readings = scrape(spec.clone(), paths.clone()).inspect_err(|error| {
+                tracing::warn!("cannot collect metrics: {}", in_one_line(error));
+            });
+            readings.map(|readings| readings.unwrap_or_default().text()).boxed()
+        };
+        tokio::spawn(serve_scrapes(listener, None, Box::new(collect)));
+        Ok(())
     }
 
     /// Serves until `stop`, or until the named nodes have enrolled. `notify` gets a line for each
@@ -70,6 +101,23 @@ impl ServeArgs {
     }
 }
 
+/// Opens the state folder for each scrape, because the credentials of a session expire.
+async fn scrape(loaded: Option<Loaded>, paths: Paths) -> Result<Readings, SiteError> {
+    let mut observed = Observed::default();
+    if let Some(loaded) = loaded {
+        let Session { fleet, loaded, .. } = Session::open(loaded, paths.clone())?;
+        observed = survey(&fleet, &loaded.spec, None).await.observed;
+    }
+    let (store, holder) = (paths.history()?, RunLock::holder(&paths.state).unwrap_or_default());
+    let mut runs = Vec::new();
+    for stored in store.runs().map_err(SiteError::Store)? {
+        let events = store.milestones(&stored.id).map_err(SiteError::Store)?;
+        let running = holder.as_ref().filter(|it| it.run == stored.id).map(|it| it.pid);
+        runs.push(PastRun::of(stored, &events, running));
+    }
+    Ok(metrics::readings(&runs, &observed, now_ms()))
+}
+
 #[cfg(test)]
 mod tests {
     use std::cell::RefCell;
@@ -82,7 +130,13 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let state = folder.path().join("state");
         let listen = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-        let args = ServeArgs { listen, until_enrolled: Vec::new(), state: state.clone() };
+        let args = ServeArgs {
+            listen,
+            until_enrolled: Vec::new(),
+            state: state.clone(),
+            metrics_listen: None,
+            file: None,
+        };
         let now = SystemTime::now();
         let clock: Clock = Arc::new(move || now);
         let output = RefCell::new(String::new());

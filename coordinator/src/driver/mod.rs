@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use lock::{LockError, LockHolder, RunLock};
-pub use observe::{assess, check, now_ms, survey};
+pub use observe::{assess, check, now_ms, survey, watch_for_drift};
 use quorate_proto::{OperationId, RunId, Secret, Term};
 pub use settled::{SETTLING, settled};
 use tokio::sync::watch;

@@ -95,6 +95,17 @@ pub async fn check(
     Ok(checks)
 }
 
+/// Sends each node its goals of the specification, which it checks for drift from now on. Returns
+/// the calls that failed.
+pub async fn watch_for_drift(fleet: &Arc<dyn Fleet>, spec: &ClusterSpec) -> Vec<FleetError> {
+    let observed = survey(fleet, spec, None).await.observed;
+    let desired = Procedure::BringUp.desired_steps(spec, &observed).unwrap_or_default();
+    let calls = desired.lasting().into_iter().map(async |(node, steps)| {
+        fleet.watch(&node, steps.into_iter().map(|step| step.goal).collect()).await.err()
+    });
+    join_all(calls).await.into_iter().flatten().collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

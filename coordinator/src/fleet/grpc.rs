@@ -10,6 +10,9 @@ use std::time::{Duration, SystemTime};
 
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
+use quorate_proto::diagnosis::{Evidence, Objects, Probes};
+use quorate_proto::drill::{Measurement, Sample};
+use quorate_proto::wire::node::Document;
 use quorate_proto::wire::node::node_client::NodeClient;
 use quorate_proto::wire::{Command, MESSAGE_BYTES, OperationRequest, Statement, WireError, node};
 use quorate_proto::{
@@ -31,6 +34,8 @@ const DESCRIBE: Duration = Duration::from_secs(5);
 /// A check of all goals sends a dozen requests to the Kubernetes API, some in parallel, each
 /// limited to 5 s by the agent.
 const CHECK: Duration = Duration::from_secs(30);
+/// The probes of a node take up to 6 s, if servers hang.
+const EXAMINE: Duration = Duration::from_secs(9);
 /// Limits of an audit log. A line has a few kilobytes at most, and there are some thousands per
 /// year.
 const AUDIT_LINE: usize = 64 << 10;
@@ -166,6 +171,38 @@ impl Fleet for GrpcFleet {
         let mut client = self.client(node)?;
         let reply = within(node, DESCRIBE, client.served(node::ServedRequest {})).await?;
         reply.try_into().map_err(|error| wire(node, &error))
+    }
+
+    async fn examine(&self, node: &NodeName, probes: &Probes) -> Result<Evidence, FleetError> {
+        let reply = within(node, EXAMINE, self.client(node)?.examine(Document::of(probes))).await?;
+        reply.read().map_err(|error| wire(node, &error))
+    }
+
+    async fn objects(&self, node: &NodeName) -> Result<Objects, FleetError> {
+        let mut client = self.client(node)?;
+        let reply = within(node, DESCRIBE, client.objects(node::ObjectsRequest {})).await?;
+        reply.read().map_err(|error| wire(node, &error))
+    }
+
+    async fn measure(
+        &self,
+        node: &NodeName,
+        measurement: &Measurement,
+        samples: UnboundedSender<Sample>,
+    ) -> Result<(), FleetError> {
+        let mut client = self.client(node)?;
+        let mut stream = within(node, DESCRIBE, client.measure(Document::of(measurement))).await?;
+        while let Some(sample) = stream.message().await.map_err(|status| meaning(node, &status))? {
+            if samples.send(sample.read().map_err(|error| wire(node, &error))?).is_err() {
+                return Ok(());
+            }
+        }
+        Err(unreachable(node, "the measurement ended early"))
+    }
+
+    async fn watch(&self, node: &NodeName, goals: Vec<Goal>) -> Result<(), FleetError> {
+        let request = self.sign(node, Command::Watch(goals))?;
+        within(node, DESCRIBE, self.client(node)?.watch(request)).await.map(drop)
     }
 
     async fn audit(&self, node: &NodeName, lines: Sender<String>) -> Result<(), FleetError> {

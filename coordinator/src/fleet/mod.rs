@@ -10,6 +10,8 @@ use async_trait::async_trait;
 pub use channels::Channels;
 pub use grpc::GrpcFleet;
 pub use known::KnownKeys;
+use quorate_proto::diagnosis::{Evidence, Objects, Probes};
+use quorate_proto::drill::{Measurement, Sample};
 use quorate_proto::wire::OperationRequest;
 use quorate_proto::{
     ClusterSettings, Event, Facts, Finding, Goal, GoalId, NodeName, OperationId, RepositoryFile,
@@ -54,6 +56,27 @@ pub trait Fleet: Send + Sync {
     }
     /// Returns the certificates with which the servers of a node answer.
     async fn served(&self, node: &NodeName) -> Result<Vec<ServedCertificate>, FleetError> {
+        Err(unsupported(node))
+    }
+    /// Returns the evidence of a node for a diagnosis.
+    async fn examine(&self, node: &NodeName, _probes: &Probes) -> Result<Evidence, FleetError> {
+        Err(unsupported(node))
+    }
+    /// Returns the objects of the cluster for a diagnosis, from a control plane.
+    async fn objects(&self, node: &NodeName) -> Result<Objects, FleetError> {
+        Err(unsupported(node))
+    }
+    /// Forwards the samples of a control plane, until the receiver is dropped.
+    async fn measure(
+        &self,
+        node: &NodeName,
+        _measurement: &Measurement,
+        _samples: UnboundedSender<Sample>,
+    ) -> Result<(), FleetError> {
+        Err(unsupported(node))
+    }
+    /// Stores the goals that a node checks for drift.
+    async fn watch(&self, node: &NodeName, _goals: Vec<Goal>) -> Result<(), FleetError> {
         Err(unsupported(node))
     }
     /// Sends the lines of the audit log of a node, oldest first.

@@ -273,6 +273,15 @@ pub struct DesiredSteps {
 }
 
 impl DesiredSteps {
+    /// Returns the steps of each node that stay satisfied after a run, and do not only wait.
+    pub fn lasting(self) -> BTreeMap<NodeName, Vec<Step>> {
+        let mut of_nodes: BTreeMap<NodeName, Vec<Step>> = BTreeMap::new();
+        for step in self.steps.into_iter().filter(|it| !it.transient && !it.goal.is_awaited()) {
+            of_nodes.entry(step.id.node.clone()).or_default().push(step);
+        }
+        of_nodes
+    }
+
     /// Returns the steps that are not satisfied on reachable nodes. A missing bootstrap token is
     /// not a difference.
     pub fn differing<'a>(

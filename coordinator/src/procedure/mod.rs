@@ -12,6 +12,7 @@ mod drill;
 mod endpoint_change;
 mod etcd_certificate;
 mod etcd_snapshot;
+mod fault;
 mod hand_over;
 mod kubelets;
 mod maintain;
@@ -28,6 +29,7 @@ mod upgrade;
 pub use back_up::BackUp;
 pub use ca_rotation::AuthorityRotation;
 pub use drill::BackupDrill;
+pub use fault::{FaultDrill, Intolerable};
 pub use hand_over::HandOver;
 pub use maintain::Maintenance;
 use quorate_proto::Goal;
@@ -84,6 +86,8 @@ pub enum Procedure {
     Maintain(Maintenance),
     /// Drains a node for a person, or takes it back.
     HandOver(HandOver),
+    /// Injects a fault, and waits until its node has recovered.
+    Fault(FaultDrill),
 }
 
 /// The parts that differ between procedures.
@@ -131,6 +135,7 @@ impl Procedure {
             Self::AbortRestore(abort) => abort,
             Self::Maintain(maintenance) => maintenance,
             Self::HandOver(hand_over) => hand_over,
+            Self::Fault(drill) => drill,
         }
     }
 
@@ -142,6 +147,17 @@ impl Procedure {
     /// The least role of an operator who may run it.
     pub fn least_role(&self) -> Role {
         self.of().least_role()
+    }
+
+    /// Returns whether all nodes match the specification after a complete run.
+    pub fn applies_specification(&self) -> bool {
+        if let Self::Upgrade(Upgrade { nodes, skipped, .. }) = self {
+            return *nodes == UpgradedNodes::All && skipped.iter().flatten().next().is_none();
+        }
+        matches!(
+            self,
+            Self::BringUp | Self::ChangeEndpoint | Self::Replace(_) | Self::RotateAuthority(_)
+        )
     }
 
     /// Lists every step, including satisfied ones.

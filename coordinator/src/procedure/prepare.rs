@@ -50,7 +50,7 @@ pub(super) fn prepare(
     let firewall = firewall(builder, spec, node);
     let mut installed = vec![hosts, packages.clone()];
     installed.extend(firewall.clone());
-    if let Some(selinux) = selinux(spec).filter(|_| runs_balancer(spec, node)) {
+    if let Some(selinux) = selinux(spec).filter(|_| spec.runs_balancer(node)) {
         installed.push(builder.add(&node.name, selinux, std::slice::from_ref(&packages)));
     }
     let mut all = installed.clone();
@@ -76,11 +76,6 @@ pub(super) fn prepare(
         all.push(builder.add_in_group(disk, &node.name, installed, needed));
     }
     Prepared { installed, firewall, all }
-}
-
-/// Returns whether a load balancer runs on the node, for others or for itself.
-fn runs_balancer(spec: &ClusterSpec, node: &NodeSpec) -> bool {
-    node.roles.contains(&Role::LoadBalancer) || spec.has_own_balancer(node)
 }
 
 /// Nodes accept everything from each other and from pods, because the ports between them depend on
@@ -168,7 +163,7 @@ fn packages(spec: &ClusterSpec, node: &NodeSpec, has_joined: bool) -> Packages {
         packages.extend(["kubeadm", "kubectl"].map(pinned));
         packages.push(if has_joined { Package::held("kubelet") } else { pinned("kubelet") });
     }
-    let of_balancer = balancer_packages(spec).filter(|_| runs_balancer(spec, node));
+    let of_balancer = balancer_packages(spec).filter(|_| spec.runs_balancer(node));
     // They fetch and unpack the archive of etcd.
     let of_etcd = node.roles.contains(&Role::Etcd).then_some(["curl", "tar"]);
     for package in of_balancer.chain(of_etcd.into_iter().flatten()).map(Package::any) {

@@ -35,7 +35,7 @@ pub(super) fn write_private(path: &Path, content: &str) -> Result<(), SiteError>
 
 /// Replaces a file atomically. The new one is never readable by others, whatever the mode of the
 /// old one was.
-pub(crate) fn replace_private(path: &Path, content: &str) -> io::Result<()> {
+pub(crate) fn replace_private(path: &Path, content: impl AsRef<[u8]>) -> io::Result<()> {
     let mut name = path.as_os_str().to_owned();
     name.push(".new");
     let new = PathBuf::from(name);
@@ -45,9 +45,9 @@ pub(crate) fn replace_private(path: &Path, content: &str) -> io::Result<()> {
         Ok(()) | Err(_) => {}
     }
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&new)?;
-    file.write_all(content.as_bytes())?;
-    file.sync_all()?;
-    rename(&new, path)?;
+    let written = file.write_all(content.as_ref()).and_then(|()| file.sync_all());
+    // A part of the file would keep a full disk full.
+    written.and_then(|()| rename(&new, path)).inspect_err(|_| drop(remove_file(&new)))?;
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
     File::open(folder.unwrap_or_else(|| Path::new(".")))?.sync_all()
 }

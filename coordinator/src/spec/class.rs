@@ -29,7 +29,7 @@ const fn field(path: &'static str, class: Class, why: &'static str) -> Field {
 }
 
 /// Every field of cluster.yaml, as listed in docs/SPEC.md.
-pub const FIELDS: [Field; 50] = [
+pub const FIELDS: [Field; 51] = [
     field("apiVersion", Fixed, "identifies the file format"),
     field("kind", Fixed, "identifies the file format"),
     field("metadata.name", Fixed, "kubeconfigs and controllers contain it"),
@@ -108,6 +108,7 @@ pub const FIELDS: [Field; 50] = [
     field("spec.updates", Free, "applies to later changes"),
     field("spec.timeSync", Free, "an NTP client starts"),
     field("spec.firewall", Free, "rules are added"),
+    field("spec.doctor", Free, "only `quorate doctor` reads it"),
 ];
 
 /// Returns the entry of a field, or of the nearest field above it.

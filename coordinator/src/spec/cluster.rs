@@ -1,9 +1,10 @@
 //! The validated specification. Only `load` creates it, which guarantees unique names and addresses
 //! of nodes, at least one control plane, a supported version, and networks that do not overlap.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use quorate_proto::diagnosis::Practice;
 use quorate_proto::goal::{
     ApiServerFiles, Archive, Backups, BalancerProgram, Containerd, Endpoint, EtcdRelease, Manifest,
     NodeLabels, PackageSource, Subnets,
@@ -51,6 +52,8 @@ pub struct ClusterSpec {
     pub time_sync: bool,
     /// Whether quorate opens an active firewall for the cluster.
     pub firewall: bool,
+    /// The best practices that the cluster does not follow on purpose, each with the reason.
+    pub silenced: BTreeMap<Practice, String>,
 }
 
 /// The load balancer on the nodes with the role load-balancer, or on each node of Kubernetes.
@@ -211,9 +214,30 @@ impl ClusterSpec {
         self.load_balancer.as_ref()?.virtual_ip.as_ref()
     }
 
+    /// Returns the node without which no client reaches the endpoint, as far as the file shows.
+    pub fn single_way_to_endpoint(&self) -> Option<&NodeSpec> {
+        let mut balancers = self.with_role(Role::LoadBalancer);
+        let only = balancers.next().filter(|_| balancers.next().is_none());
+        let named = self.nodes.iter().find(|node| {
+            let host = &self.endpoint.host;
+            node.name.as_str() == host || host.parse() == Ok(node.address)
+        });
+        named.or(only).filter(|_| self.node_local().is_none())
+    }
+
     /// Returns the nodes that run etcd.
     pub fn etcd_members(&self) -> impl Iterator<Item = &NodeSpec> {
-        self.with_role(if self.external_etcd.is_some() { Role::Etcd } else { Role::ControlPlane })
+        self.with_role(self.etcd_role())
+    }
+
+    /// Returns the role of the nodes that run etcd.
+    pub fn etcd_role(&self) -> Role {
+        if self.external_etcd.is_some() { Role::Etcd } else { Role::ControlPlane }
+    }
+
+    /// Whether the node runs HAProxy or nginx, for the cluster or for itself.
+    pub fn runs_balancer(&self, node: &NodeSpec) -> bool {
+        node.roles.contains(&Role::LoadBalancer) || self.has_own_balancer(node)
     }
 
     /// Whether the node runs etcd.

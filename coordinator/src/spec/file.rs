@@ -11,6 +11,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use super::cluster::Role;
+use super::doctor::Doctor;
 
 /// The specification of a highly available Kubernetes cluster.
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -89,6 +90,8 @@ pub(super) struct Spec {
     /// Whether firewalld or ufw is opened for the cluster on nodes where it is active. Default:
     /// open; with leave, quorate does not change it.
     pub(super) firewall: Option<Firewall>,
+    #[serde(default)]
+    pub(super) doctor: Doctor,
 }
 
 /// On the control planes, or on nodes of its own.

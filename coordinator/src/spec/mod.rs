@@ -10,6 +10,7 @@ mod backup;
 pub mod class;
 mod cluster;
 mod companion;
+mod doctor;
 mod endpoint;
 mod etcd;
 mod file;
@@ -141,6 +142,7 @@ fn cluster(
     let worker_joins = report.or("spec.joins.workers", file.joins.workers, 50);
     let all: Vec<&NodeSpec> = nodes.iter().map(|(node, _)| node).collect();
     let max_unavailable = updates::max_unavailable(&file.updates, &all, report);
+    let silenced = doctor::silenced(&file.doctor, report);
     if file.time_sync.is_none() {
         report.default("spec.timeSync", "ntp");
     }
@@ -170,6 +172,7 @@ fn cluster(
         max_unavailable,
         time_sync: !matches!(file.time_sync, Some(file::TimeSync::None)),
         firewall: !matches!(file.firewall, Some(file::Firewall::Leave)),
+        silenced,
     })
 }
 

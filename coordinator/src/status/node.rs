@@ -140,6 +140,12 @@ impl NodeStatus {
         self.roles.contains(&role)
     }
 
+    /// Whether its last check of itself has found drift.
+    pub(super) fn has_drifted(&self) -> bool {
+        let record = self.facts.as_ref().and_then(|facts| facts.kubernetes.drift.as_ref());
+        record.is_some_and(|record| !record.drifted.is_empty())
+    }
+
     /// Whether its facts show a completed bring-up.
     pub(super) fn is_up(&self) -> bool {
         let is_final = matches!(

@@ -6,7 +6,9 @@
 pub mod audit_text;
 pub mod backup_text;
 pub mod certs_text;
+pub mod doctor_text;
 pub mod drift_text;
+pub mod drill_text;
 pub mod json;
 mod live;
 pub mod nodes_text;

@@ -1,8 +1,8 @@
 //! The output of `quorate status`: a summary, the nodes, the members of etcd, and what to do next.
 
-use quorate_proto::{Facts, NodeName};
+use quorate_proto::{DriftRecord, Facts, NodeName};
 
-use super::{backup_text, duration, indented, plural, table, utc};
+use super::{backup_text, duration, first_few, indented, plural, table, utc, utc_s};
 use crate::run::short;
 use crate::spec::Role;
 use crate::status::{
@@ -76,6 +76,10 @@ fn lines(node: &NodeStatus, machines: bool) -> Vec<String> {
     }
     if node.facts.as_ref().is_some_and(|facts| facts.machine.reboot_required) {
         lines.push("the machine needs a reboot, see `quorate node maintain`".to_owned());
+    }
+    let drift = node.facts.iter().filter_map(|facts| facts.kubernetes.drift.as_ref());
+    for DriftRecord { at_s, drifted } in drift.filter(|record| !record.drifted.is_empty()) {
+        lines.push(format!("DRIFT at {} UTC: {}", utc_s(*at_s), first_few(drifted, 2)));
     }
     if let Some(facts) = node.facts.as_ref().filter(|_| machines) {
         lines.push(machine(node, facts));

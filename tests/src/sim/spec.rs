@@ -1,6 +1,6 @@
 //! Specifications of any size, without a file.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::{IpNet, Ipv4Net};
@@ -57,6 +57,7 @@ pub fn sample(planes: u8, workers: u16) -> ClusterSpec {
         packages: PackageSettings { repository: None, kubernetes: "1.35.4-1.1".to_owned() },
         images: Vec::new(),
         backups: None,
+        silenced: BTreeMap::new(),
         text: String::new(),
         worker_joins: 2,
         max_unavailable: 1,

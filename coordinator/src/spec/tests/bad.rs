@@ -466,3 +466,9 @@ fn refused_file_always_has_a_hint() {
         .count();
     assert!(refused > 0);
 }
+
+#[test]
+fn silenced_practice_needs_its_id_and_a_reason() {
+    let text = with("  doctor: {silence: {zone: one room, backups: '', zones: one room}}\n");
+    insta::assert_snapshot!(parsed(&text).unwrap_err().render(false));
+}

@@ -1,0 +1,70 @@
+//! `quorate doctor`: finds the causes of failures, and checks best practices.
+
+use std::path::{Path, PathBuf};
+
+use quorate_trust::Role;
+
+use super::{CliError, ClusterArgs, Exit};
+use crate::doctor::bundle::{self, Entry};
+use crate::doctor::{Report, gather};
+use crate::driver::now_ms;
+use crate::site::replace_private;
+use crate::spec::plural;
+use crate::ui::{self, Output, doctor_text};
+
+/// Find the causes of failures, and check best practices
+///
+/// It reads logs and states of all nodes, and lets them probe each other. It changes nothing, and
+/// also works while the API or nodes are down, and before there is a cluster. The exit code is 1 if
+/// it finds a problem; best practices do not count.
+#[derive(Debug, clap::Args)]
+pub(super) struct DoctorArgs {
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    /// Also write the report, the logs and all other evidence to this .tar.gz file, without secrets
+    #[arg(long, value_name = "FILE")]
+    bundle: Option<PathBuf>,
+}
+
+impl DoctorArgs {
+    pub(super) async fn run(&self) -> Result<Exit, CliError> {
+        let session = self.cluster.open()?;
+        session.require_role(Role::Operator)?;
+        let spec = &session.loaded.spec;
+        if self.cluster.output != Output::Json {
+            ui::print_error(&format!("examining {}\n", plural(spec.nodes.len(), "node")));
+        }
+        let gathered = gather(&session.fleet, spec).await;
+        let report = Report::of(spec, &gathered, now_ms());
+        let text = doctor_text::text(&report);
+        if self.cluster.output == Output::Json {
+            ui::print(&ui::json::line(&report));
+        } else {
+            ui::print(&text);
+        }
+        if let Some(path) = &self.bundle {
+            write(path, &bundle::entries(spec, &gathered, &report, &text))?;
+        }
+        Ok(if report.findings.is_empty() { Exit::Success } else { Exit::Failed })
+    }
+}
+
+fn write(path: &Path, entries: &[Entry]) -> Result<(), CliError> {
+    let shown = path.display();
+    let failed = |why: String| {
+        let error = CliError::message(Exit::Failed, format!("cannot write {shown}")).because(why);
+        error.hint("select another file with --bundle")
+    };
+    if path.metadata().is_ok_and(|found| !found.is_file()) {
+        return Err(failed("it is not a regular file".to_owned()));
+    }
+    let written =
+        bundle::archive(entries, now_ms() / 1_000).and_then(|it| replace_private(path, it));
+    written.map_err(|error| failed(error.to_string()))?;
+    ui::print_error(&format!(
+        "wrote {} to {shown}, which contents.txt lists; they contain names and addresses, so read \
+         them before you pass them on\n",
+        plural(entries.len(), "file")
+    ));
+    Ok(())
+}

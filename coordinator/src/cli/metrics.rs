@@ -1,0 +1,93 @@
+//! `quorate metrics`: lists the agents for Prometheus.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use quorate_proto::METRICS_PORT;
+use serde_json::{Value, json};
+
+use super::{CliError, Exit, load};
+use crate::spec::{ClusterSpec, NodeSpec};
+use crate::ui;
+
+#[derive(Debug, clap::Subcommand)]
+pub(super) enum MetricsCommand {
+    Targets(TargetsArgs),
+}
+
+/// Print the agents of a cluster as targets for Prometheus
+///
+/// The alerting rules need the labels of these targets. Agents serve metrics only to their own
+/// machine, until metrics.listen in their /etc/quorate/agent.yaml has another address.
+#[derive(Debug, clap::Args)]
+pub(super) struct TargetsArgs {
+    /// Read the cluster specification from this file
+    #[arg(short, long, value_name = "FILE", default_value = "cluster.yaml")]
+    file: PathBuf,
+    /// Use this port of metrics.listen
+    #[arg(long, default_value_t = METRICS_PORT)]
+    port: u16,
+    /// Select what to print
+    #[arg(long, value_enum, default_value_t)]
+    format: Format,
+}
+
+#[derive(Debug, Clone, Copy, Default, clap::ValueEnum)]
+enum Format {
+    /// A file for `file_sd_configs`
+    #[default]
+    FileSd,
+    /// An object of the Prometheus Operator, for `kubectl apply`
+    ScrapeConfig,
+}
+
+impl MetricsCommand {
+    pub(super) fn run(&self) -> Result<Exit, CliError> {
+        let Self::Targets(TargetsArgs { file, port, format }) = self;
+        ui::print(&format!("{:#}\n", document(&load(file)?.spec, *port, *format)));
+        Ok(Exit::Success)
+    }
+}
+
+fn document(spec: &ClusterSpec, port: u16, format: Format) -> Value {
+    let target = |node: &NodeSpec| {
+        json!({
+            "targets": [SocketAddr::new(node.address, port)],
+            "labels": {
+                "job": "quorate",
+                "cluster": spec.name,
+                "node": node.name,
+                "role": node.main_role().as_str(),
+                "etcd": node.roles.contains(&spec.etcd_role()).to_string(),
+                "zone": node.zone().unwrap_or_default(),
+            },
+        })
+    };
+    let targets: Vec<Value> = spec.nodes.iter().map(target).collect();
+    match format {
+        Format::FileSd => targets.into(),
+        Format::ScrapeConfig => json!({
+            "apiVersion": "monitoring.coreos.com/v1alpha1",
+            "kind": "ScrapeConfig",
+            "metadata": {"name": format!("quorate-{}", spec.name)},
+            "spec": {"scrapeInterval": "15s", "staticConfigs": targets},
+        }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+    use crate::cli::SPEC;
+
+    #[test]
+    fn targets_have_the_labels_of_the_rules() {
+        let spec = crate::spec::parse(SPEC, "cluster.yaml", Path::new("")).unwrap().spec;
+        let [file, object] =
+            [Format::FileSd, Format::ScrapeConfig].map(|it| document(&spec, 7445, it));
+        assert_eq!(object["spec"]["staticConfigs"], file);
+        insta::assert_snapshot!(format!("{object:#}"));
+    }
+}

@@ -1,0 +1,98 @@
+//! Reduces symptoms to their causes.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_proto::NodeName;
+use quorate_proto::diagnosis::{Cause, Severity};
+use serde::Serialize;
+
+use super::symptom::{Confidence, Symptom};
+use crate::spec::{ClusterSpec, first_few};
+
+/// A cause that no other one explains, on all nodes that have it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Finding {
+    pub cause: Cause,
+    pub text: String,
+    /// That of its worst effect.
+    pub severity: Severity,
+    pub confidence: Confidence,
+    /// Empty if it is about the whole cluster.
+    pub nodes: Vec<NodeName>,
+    pub evidence: Vec<String>,
+    pub remedy: String,
+    /// Its effects, worst first.
+    pub explains: Vec<String>,
+}
+
+/// Returns the causes, worst first.
+pub(super) fn of(spec: &ClusterSpec, symptoms: &[Symptom]) -> Vec<Finding> {
+    let causes: Vec<Option<usize>> =
+        symptoms.iter().map(|it| cause_of(it, symptoms, spec)).collect();
+    let mut groups: BTreeMap<String, Group<'_>> = BTreeMap::new();
+    for (at, symptom) in symptoms.iter().enumerate() {
+        // A symptom explains only later parts or less certain symptoms, so this ends.
+        let chain = std::iter::successors(Some(at), |at| causes.get(*at).copied().flatten());
+        let Some(root) = chain.last().and_then(|root| symptoms.get(root)) else { continue };
+        let new = || Group { first: root, roots: Vec::new(), effects: Vec::new() };
+        let group = groups.entry(root.text()).or_insert_with(new);
+        if std::ptr::eq(root, symptom) { &mut group.roots } else { &mut group.effects }
+            .push(symptom);
+    }
+    let mut findings: Vec<_> =
+        groups.into_values().map(|it| (it.finding(), it.first.part)).collect();
+    findings.sort_by_key(|(it, part)| (Reverse(it.severity), Reverse(it.confidence), *part));
+    findings.into_iter().map(|(finding, _)| finding).collect()
+}
+
+/// Returns the position of the most likely cause of a symptom.
+fn cause_of(effect: &Symptom, symptoms: &[Symptom], spec: &ClusterSpec) -> Option<usize> {
+    let causes = symptoms.iter().enumerate().filter(|(_, it)| it.explains(effect, spec));
+    let is_local = |it: &Symptom| it.node.is_some() && it.node == effect.node;
+    let likeliest = causes.min_by_key(|(_, it)| {
+        let is_warning = it.cause.row().severity == Severity::Warning;
+        (!is_local(it), is_warning, Reverse(it.confidence), it.part)
+    });
+    likeliest.map(|(at, _)| at)
+}
+
+/// The same cause on several nodes, and its effects.
+struct Group<'a> {
+    first: &'a Symptom,
+    roots: Vec<&'a Symptom>,
+    effects: Vec<&'a Symptom>,
+}
+
+impl Group<'_> {
+    fn finding(&self) -> Finding {
+        let Self { first, roots, effects } = self;
+        let (row, text) = (first.cause.row(), first.text());
+        let nodes: BTreeSet<&NodeName> = roots.iter().filter_map(|it| it.node.as_ref()).collect();
+        let node = nodes.first().map_or("NODE", |node| node.as_str());
+        let line = |it: &&Symptom| match &it.node {
+            Some(node) => format!("{node}: {}", it.evidence),
+            None => it.evidence.clone(),
+        };
+        let mut of_effects: BTreeMap<_, Vec<String>> = BTreeMap::new();
+        for it in effects.iter().filter(|effect| effect.text() != text) {
+            let key = (Reverse(it.cause.row().severity), it.part, it.text());
+            of_effects.entry(key).or_default().extend(it.node.as_ref().map(ToString::to_string));
+        }
+        let explains = of_effects.into_iter().map(|((_, _, text), mut nodes)| {
+            nodes.sort();
+            nodes.dedup();
+            if nodes.is_empty() { text } else { format!("{text} ({})", first_few(&nodes, 3)) }
+        });
+        Finding {
+            cause: first.cause,
+            severity: effects.iter().map(|it| it.cause.row().severity).fold(row.severity, Ord::max),
+            confidence: roots.iter().map(|it| it.confidence).fold(first.confidence, Ord::max),
+            evidence: roots.iter().map(line).collect(),
+            remedy: row.remedy.replace("NODE", node).replace("{}", &first.subject),
+            nodes: nodes.into_iter().cloned().collect(),
+            explains: explains.collect(),
+            text,
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! Makes the calls of a diagnosis: the facts of all nodes first, then their evidence and their
+//! checks in parallel. Each has a time limit, so that nodes that hang cost only seconds.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use quorate_proto::diagnosis::{Evidence, Objects};
+use quorate_proto::{Finding, Goal, NodeName};
+use tokio::time::timeout;
+
+use super::{Gathered, exists, probes};
+use crate::driver::survey;
+use crate::fleet::Fleet;
+use crate::plan::{Observed, Step};
+use crate::procedure::Procedure;
+use crate::spec::ClusterSpec;
+
+/// The checks of a node take a second or two, and five more for each server that hangs.
+const CHECKS: Duration = Duration::from_secs(12);
+
+/// Calls all nodes. Changes nothing.
+pub async fn gather(fleet: &Arc<dyn Fleet>, spec: &ClusterSpec) -> Gathered {
+    let survey = survey(fleet, spec, None).await;
+    let observed = &survey.observed;
+    let (steps, blocked) = match Procedure::BringUp.desired_steps(spec, observed) {
+        // Without a cluster, all steps differ.
+        Ok(_) if !exists(observed) => Default::default(),
+        Ok(desired) => (desired.lasting(), Vec::new()),
+        Err(blocked) => (BTreeMap::new(), blocked.reasons()),
+    };
+    let (mut failed_calls, mut failed_checks) = (Vec::new(), Vec::new());
+    let ((objects, evidence), differences) = tokio::join!(
+        examine(&**fleet, spec, observed, &mut failed_calls),
+        check(&**fleet, steps, observed, &mut failed_checks),
+    );
+    failed_calls.extend(failed_checks);
+    Gathered { survey, evidence, objects, differences, blocked, failed_calls }
+}
+
+/// The objects come first, because the nodes probe the pods of CoreDNS.
+async fn examine(
+    fleet: &dyn Fleet,
+    spec: &ClusterSpec,
+    observed: &Observed,
+    failed: &mut Vec<String>,
+) -> (Option<Objects>, BTreeMap<NodeName, Evidence>) {
+    let mut objects = None;
+    if let Some(facts) = observed.all_facts().find(|facts| facts.nodes.is_some()) {
+        match fleet.objects(&facts.node).await {
+            Ok(found) => objects = Some(found),
+            Err(error) => failed.push(format!("{}: nodes and pods: {}", facts.node, error.why())),
+        }
+    }
+    let all = probes::of(spec, observed, objects.as_ref());
+    let calls = all.iter().map(async |(node, probes)| (*node, fleet.examine(node, probes).await));
+    let mut evidence = BTreeMap::new();
+    for (node, answer) in join_all(calls).await {
+        match answer {
+            Ok(found) => drop(evidence.insert(node.clone(), found)),
+            Err(error) => failed.push(format!("{node}: logs and probes: {}", error.why())),
+        }
+    }
+    (objects, evidence)
+}
+
+async fn check(
+    fleet: &dyn Fleet,
+    mut steps: BTreeMap<NodeName, Vec<Step>>,
+    observed: &Observed,
+    failed: &mut Vec<String>,
+) -> Vec<(Step, Finding)> {
+    steps.retain(|node, _| observed.facts(node).is_some());
+    let calls = steps.into_iter().map(async |(node, steps)| {
+        let goals: Vec<Goal> = steps.iter().map(|step| step.goal.clone()).collect();
+        let why = match timeout(CHECKS, fleet.check(&node, &goals)).await {
+            Ok(Ok(findings)) => return Ok(steps.into_iter().zip(findings)),
+            Ok(Err(error)) => error.why(),
+            Err(_elapsed) => format!("no answer within {} s", CHECKS.as_secs()),
+        };
+        Err(format!("{node}: settings: {why}"))
+    });
+    let mut differences = Vec::new();
+    for answer in join_all(calls).await {
+        match answer {
+            Ok(found) => differences.extend(found.filter(|(_, finding)| !finding.is_satisfied())),
+            Err(why) => failed.push(why),
+        }
+    }
+    differences
+}

@@ -1,0 +1,150 @@
+//! `quorate doctor`: from the evidence of all nodes to a few causes, and to the best practices that
+//! the cluster does not follow.
+//!
+//! `gather` makes the calls. All else is pure: `symptoms` lists everything that is wrong, and
+//! `findings` keeps what nothing else explains.
+
+pub mod bundle;
+mod capacity;
+mod findings;
+mod gather;
+mod practices;
+mod probes;
+mod symptom;
+mod symptoms;
+
+use std::collections::BTreeMap;
+
+pub use findings::Finding;
+pub use gather::gather;
+pub use practices::{PracticeResult, Verdict};
+pub use probes::dns_query;
+use quorate_proto::diagnosis::{Evidence, NodeObject, Objects};
+use quorate_proto::{Facts, NodeName};
+use serde::Serialize;
+pub use symptom::Confidence;
+
+use crate::plan::{Observed, Step};
+use crate::run::machine::Survey;
+use crate::spec::{ClusterSpec, NodeSpec, Role};
+
+/// The answers of all nodes.
+#[derive(Debug, Clone, Default)]
+pub struct Gathered {
+    pub survey: Survey,
+    pub evidence: BTreeMap<NodeName, Evidence>,
+    /// `None` if no API server answers.
+    pub objects: Option<Objects>,
+    /// The steps of `quorate apply` that are not satisfied, except those that only wait.
+    pub differences: Vec<(Step, quorate_proto::Finding)>,
+    /// Why `quorate apply` cannot list its steps.
+    pub blocked: Vec<String>,
+    /// Calls that failed, each with its node and the reason.
+    pub failed_calls: Vec<String>,
+}
+
+/// The output of `quorate doctor --output json`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Report {
+    pub cluster: String,
+    /// Whether a reachable node is part of a cluster.
+    pub exists: bool,
+    /// Worst first.
+    pub findings: Vec<Finding>,
+    pub practices: Vec<PracticeResult>,
+    /// The operations that are running, which may explain findings.
+    pub operations: Vec<String>,
+    /// What could not be examined, and why.
+    pub not_examined: Vec<String>,
+}
+
+impl Report {
+    /// Diagnoses a cluster. `now_ms` is the time in milliseconds since 1970.
+    pub fn of(spec: &ClusterSpec, gathered: &Gathered, now_ms: u64) -> Self {
+        let now_s = i64::try_from(now_ms / 1_000).unwrap_or(i64::MAX);
+        let cluster = Cluster { spec, gathered, observed: &gathered.survey.observed, now_s };
+        let operations = cluster.observed.all_facts().filter_map(|facts| {
+            Some(format!("{}: {}", facts.node, facts.under_way.as_ref()?.goal.doing()))
+        });
+        let missing = gathered.evidence.iter().flat_map(|(node, evidence)| {
+            evidence.missing.iter().map(move |why| format!("{node}: {why}"))
+        });
+        Self {
+            cluster: spec.name.clone(),
+            exists: cluster.exists(),
+            findings: findings::of(spec, &symptoms::of(cluster)),
+            practices: practices::of(cluster),
+            operations: operations.collect(),
+            not_examined: gathered.failed_calls.iter().cloned().chain(missing).collect(),
+        }
+    }
+}
+
+/// A cluster under examination.
+#[derive(Clone, Copy)]
+struct Cluster<'a> {
+    spec: &'a ClusterSpec,
+    gathered: &'a Gathered,
+    observed: &'a Observed,
+    /// Seconds since 1970.
+    now_s: i64,
+}
+
+impl<'a> Cluster<'a> {
+    fn exists(self) -> bool {
+        exists(self.observed)
+    }
+
+    /// Returns the reachable nodes with their facts.
+    fn reachable(self) -> impl Iterator<Item = (&'a NodeSpec, &'a Facts)> + Clone {
+        let with_facts = move |node: &'a NodeSpec| Some((node, self.observed.facts(&node.name)?));
+        self.spec.nodes.iter().filter_map(with_facts)
+    }
+
+    /// Returns the nodes that have returned evidence.
+    fn examined(self) -> impl Iterator<Item = (&'a NodeSpec, &'a Evidence)> + Clone {
+        let evidence = &self.gathered.evidence;
+        self.spec.nodes.iter().filter_map(move |node| Some((node, evidence.get(&node.name)?)))
+    }
+
+    /// Returns those of them whose components have to run.
+    fn joined(self) -> impl Iterator<Item = (&'a NodeSpec, &'a Evidence)> + Clone {
+        self.examined().filter(move |(node, _)| self.has_joined(node))
+    }
+
+    fn has_joined(self, node: &NodeSpec) -> bool {
+        let is_balancer = node.main_role() == Role::LoadBalancer && self.exists();
+        is_balancer || self.observed.facts(&node.name).is_some_and(has_cluster)
+    }
+
+    /// Returns the Node object of a node, if an API server has returned it.
+    fn object(self, node: &str) -> Option<&'a NodeObject> {
+        self.gathered.objects.as_ref()?.nodes.iter().find(|object| object.name == node)
+    }
+
+    /// Returns whether a run is changing the cluster.
+    fn is_changing(self) -> bool {
+        self.observed.all_facts().any(|facts| facts.under_way.is_some())
+    }
+}
+
+fn exists(observed: &Observed) -> bool {
+    observed.all_facts().any(has_cluster)
+}
+
+fn has_cluster(facts: &Facts) -> bool {
+    facts.kubernetes.kubelet_conf || facts.kubernetes.etcd_data
+}
+
+/// Returns the value that more than half of these have.
+fn majority<T: PartialEq + Clone>(values: impl Iterator<Item = T> + Clone) -> Option<T> {
+    // The vote of Boyer and Moore leaves the only value that can be it.
+    let vote = |(leading, lead): (Option<T>, usize), value: T| match leading {
+        Some(leading) if leading == value => (Some(leading), lead + 1),
+        Some(leading) if lead > 0 => (Some(leading), lead - 1),
+        Some(_) | None => (Some(value), 1),
+    };
+    let leading = values.clone().fold((None, 0), vote).0?;
+    let same = values.clone().filter(|value| *value == leading).count();
+    (same * 2 > values.count()).then_some(leading)
+}

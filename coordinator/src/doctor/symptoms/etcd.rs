@@ -1,0 +1,68 @@
+//! etcd: its members, alarms, disks and backups.
+
+use quorate_proto::EtcdFacts;
+use quorate_proto::diagnosis::{Cause, EtcdEvidence};
+
+use crate::doctor::Cluster;
+use crate::doctor::symptom::Confidence::{High, Low, Medium};
+use crate::doctor::symptom::{Part, Symptom};
+
+pub(super) fn add(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
+    let view = cluster.observed.etcd().map(|(_, etcd)| etcd);
+    if let Some(etcd) = view {
+        members(cluster, etcd, found);
+    }
+    if view.is_none_or(|etcd| etcd.leader.is_none()) {
+        let evidence = if view.is_some() { "no member reports one" } else { "no member answers" };
+        found.push(Symptom::new(Cause::QuorumLost, Part::Etcd, Low, evidence));
+    }
+    for (node, etcd) in cluster.examined().filter_map(|(node, it)| Some((node, it.etcd.as_ref()?)))
+    {
+        if let Some(alarm) = &etcd.alarm {
+            let (size, quota) = (etcd.database_bytes >> 20, etcd.quota_bytes >> 20);
+            let cause = if alarm == "NOSPACE" { Cause::EtcdFull } else { Cause::EtcdCorrupt };
+            let name = &node.name;
+            let evidence = format!("{name}: alarm {alarm}, with {size} of {quota} MiB");
+            found.push(Symptom::new(cause, Part::Etcd, High, evidence));
+        }
+        if let Some(ms) = etcd.fsync_now_ms.filter(|ms| *ms >= EtcdEvidence::SLOW_MS) {
+            let evidence = format!("a write takes {ms} ms now, and should take less than 10");
+            found.push(
+                Symptom::new(Cause::EtcdDiskSlow, Part::Etcd, Medium, evidence).on(&node.name),
+            );
+        }
+    }
+    for (node, facts) in cluster.reachable().filter(|_| cluster.spec.backups.is_some()) {
+        let problem = facts.kubernetes.backup.as_ref().and_then(|it| it.problem(cluster.now_s));
+        let symptom =
+            |why| Symptom::new(Cause::BackupFails, Part::Backups, Medium, format!("it {why}"));
+        found.extend(problem.map(|why| symptom(why).on(&node.name)));
+    }
+}
+
+fn members(cluster: Cluster<'_>, etcd: &EtcdFacts, found: &mut Vec<Symptom>) {
+    for member in &etcd.members {
+        let node = cluster.spec.etcd_members().find(|node| member.is_of(&node.name, node.address));
+        let what = format!("member {:x} at {}", member.id, member.peer_urls.join(" "));
+        let symptom = |cause, confidence| Symptom::new(cause, Part::Etcd, confidence, &what);
+        found.extend(match node {
+            _ if member.is_joining() && cluster.is_changing() => None,
+            // It has no effects, as it does not vote.
+            _ if member.is_joining() => {
+                Some(Symptom { part: Part::Agent, ..symptom(Cause::LearnerLeft, High) })
+            }
+            None => Some(symptom(Cause::MemberUnknown, High).about(member.label())),
+            Some(_) if member.healthy || etcd.leader.is_none() => None,
+            Some(node) => Some(symptom(Cause::MemberUnhealthy, Low).on(&node.name)),
+        });
+    }
+    let with_data = cluster.reachable().filter(|(_, facts)| facts.kubernetes.etcd_data);
+    for (node, _) in with_data.filter(|(node, _)| cluster.spec.has_member(&node.name)) {
+        if !etcd.members.iter().any(|member| member.is_of(&node.name, node.address)) {
+            let evidence = "it has data, but the other members do not list it";
+            found.push(
+                Symptom::new(Cause::MemberRemoved, Part::Etcd, High, evidence).on(&node.name),
+            );
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! Differences from cluster.yaml, as `quorate plan` would find them.
+
+use std::collections::BTreeSet;
+
+use quorate_proto::diagnosis::{Cause, RunState, Severity};
+use quorate_proto::goal::{Interruption, Material};
+use quorate_proto::{Drift, Finding, Goal};
+
+use crate::doctor::Cluster;
+use crate::doctor::symptom::Confidence::{High, Low, Medium};
+use crate::doctor::symptom::{Part, Symptom};
+use crate::plan::Step;
+use crate::spec::first_few;
+
+/// `found` has to have all other symptoms already.
+pub(super) fn add(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
+    let blocked =
+        |why: &String| Symptom::new(Cause::PlanBlocked, Part::Plan, Low, why.replace('\n', "; "));
+    found.extend(cluster.gathered.blocked.iter().map(blocked));
+    for (node, _) in
+        cluster.reachable().filter(|(it, _)| cluster.exists() && !cluster.has_joined(it))
+    {
+        let evidence = "it has no kubelet.conf, and no data of etcd";
+        found.push(Symptom::new(Cause::NodeNotJoined, Part::System, High, evidence).on(&node.name));
+    }
+    let failing = found.iter().filter(|it| it.cause.row().severity > Severity::Warning);
+    let failing: BTreeSet<_> = failing.map(|it| it.node.clone()).collect();
+    // Such a difference would only repeat that a component does not serve.
+    let is_news = |it: &Symptom| {
+        it.confidence > Low || !(failing.contains(&it.node) || failing.contains(&None))
+    };
+    for (step, finding) in &cluster.gathered.differences {
+        match finding {
+            Finding::Drifted(drifts) => {
+                found.extend(difference(cluster, step, drifts).filter(is_news))
+            }
+            Finding::Refused { why } => found.push(blocked(why).on(&step.id.node)),
+            Finding::Satisfied | Finding::Unknown { .. } => {}
+        }
+    }
+}
+
+fn difference(cluster: Cluster<'_>, step: &Step, drifts: &[Drift]) -> Option<Symptom> {
+    let node = cluster.spec.node(&step.id.node).filter(|node| cluster.has_joined(node))?;
+    let components =
+        cluster.gathered.evidence.get(&node.name).into_iter().flat_map(|it| &it.components);
+    // These have symptoms of their own, with their logs.
+    let down = components.filter(|it| it.state != RunState::Running);
+    let down: Vec<String> = down.map(|it| format!("service {}", it.name)).collect();
+    let others = drifts.iter().filter(|drift| !down.contains(&drift.what));
+    let lines: Vec<String> = others
+        .map(|Drift { what, found, wanted, .. }| format!("{what}: {found} (expected: {wanted})"))
+        .collect();
+    // The other differences of Kubernetes and etcd may only say that a component does not serve.
+    let is_setting = matches!(step.goal, Goal::Host(_)) || drifts.iter().any(|drift| drift.in_use);
+    let confidence = if is_setting { Medium } else { Low };
+    let symptom =
+        Symptom::new(Cause::SettingsDiffer, part(&step.goal), confidence, first_few(&lines, 3));
+    let node = Some(node.name.clone()).filter(|_| !matches!(step.goal, Goal::Cluster(_)));
+    (!lines.is_empty()).then(|| Symptom { node, ..symptom.about(step.goal.done()) })
+}
+
+fn part(goal: &Goal) -> Part {
+    let traits = goal.traits();
+    match goal {
+        Goal::Host(_) => Part::System,
+        Goal::Runtime(_) => Part::Containerd,
+        Goal::Balancer(_) => Part::Balancer,
+        Goal::Etcd(_) if traits.material == Material::BackupPassword => Part::Backups,
+        Goal::Etcd(_) => Part::Etcd,
+        Goal::Kubeadm(..) if traits.interrupts == Some(Interruption::Kubelet) => Part::Kubelet,
+        Goal::Kubeadm(..) if traits.interrupts == Some(Interruption::ControlPlane) => {
+            Part::ApiServer
+        }
+        Goal::Kubeadm(..) => Part::Controllers,
+        Goal::Cluster(_) => Part::Addons,
+    }
+}

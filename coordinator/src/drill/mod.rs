@@ -1,0 +1,171 @@
+//! The figures of a drill, from the samples of its measurements, and its reports.
+
+mod stopwatch;
+
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use quorate_proto::NodeName;
+use quorate_proto::drill::{Fault, Sample};
+use serde::{Deserialize, Serialize};
+pub use stopwatch::{Moments, Stopwatch};
+
+use crate::site::replace_private;
+
+/// The most columns of a chart.
+const COLUMNS: usize = 60;
+
+/// The content of a report in JSON.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DrillReport {
+    pub cluster: String,
+    pub kubernetes: String,
+    /// Milliseconds since 1970.
+    pub started_ms: u64,
+    /// The longest gap with which a fault passes.
+    pub most_gap_ms: u64,
+    pub faults: Vec<FaultResult>,
+    /// Faults that the cluster would not tolerate, each with the reason.
+    pub skipped: Vec<(Fault, String)>,
+}
+
+/// What a fault did to the cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FaultResult {
+    pub fault: Fault,
+    pub node: NodeName,
+    /// The control plane that sent the requests.
+    pub observer: NodeName,
+    /// How long the fault stayed; zero if it only happened.
+    pub seconds: u16,
+    pub endpoint: Series,
+    pub service: Series,
+    pub leader_changes: usize,
+    /// From the end of the fault until its node served again; `None` if it did not.
+    pub recovery_ms: Option<u64>,
+    /// What `quorate doctor` found afterwards.
+    pub problems: Vec<String>,
+}
+
+/// The requests of one kind during a fault.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Series {
+    pub requests: usize,
+    pub failed: usize,
+    /// The longest time without a successful answer. It is at least the interval of the requests.
+    pub longest_gap_ms: u64,
+    /// The share of failed requests in percent, for equal parts of the time.
+    pub chart: Vec<usize>,
+}
+
+impl Series {
+    /// Returns the figures of the requests whose time `took_ms` selects.
+    pub fn of(samples: &[Sample], took_ms: fn(&Sample) -> Option<u64>) -> Self {
+        let ends = samples.first().into_iter().chain(samples.last()).map(|sample| sample.at_ms);
+        let answers = samples.iter().filter_map(|sample| Some(sample.at_ms + took_ms(sample)?));
+        let mut moments: Vec<u64> = answers.chain(ends).collect();
+        moments.sort_unstable();
+        let gaps = moments.iter().zip(moments.iter().skip(1)).map(|(one, next)| next - one);
+        let failed = |part: &[Sample]| part.iter().filter(|it| took_ms(it).is_none()).count();
+        let parts = samples.chunks(samples.len().div_ceil(COLUMNS).max(1));
+        Self {
+            requests: samples.len(),
+            failed: failed(samples),
+            longest_gap_ms: gaps.max().unwrap_or_default(),
+            chart: parts.map(|part| (failed(part) * 100).div_ceil(part.len())).collect(),
+        }
+    }
+}
+
+/// Returns how often another member became the leader of etcd.
+pub fn leader_changes(samples: &[Sample]) -> usize {
+    let mut leaders: Vec<u64> = samples.iter().filter_map(|sample| sample.leader).collect();
+    leaders.dedup();
+    leaders.len().saturating_sub(1)
+}
+
+impl FaultResult {
+    /// Returns whether the cluster is healthy again.
+    pub fn has_recovered(&self) -> bool {
+        self.recovery_ms.is_some() && self.problems.is_empty()
+    }
+
+    /// Returns whether it has also kept serving.
+    pub fn has_passed(&self, most_gap_ms: u64) -> bool {
+        self.has_recovered()
+            && self.endpoint.longest_gap_ms.max(self.service.longest_gap_ms) <= most_gap_ms
+    }
+}
+
+impl DrillReport {
+    /// Returns the reports of a cluster in a folder, newest first. Other files are ignored.
+    pub fn all_in(folder: &Path, cluster: &str) -> Vec<Self> {
+        let paths = fs::read_dir(folder).into_iter().flatten().flatten().map(|file| file.path());
+        let paths = paths.filter(|path| path.extension().is_some_and(|it| it == "json"));
+        let read = |path| serde_json::from_slice::<Self>(&fs::read(path).ok()?).ok();
+        let mut all: Vec<Self> =
+            paths.filter_map(read).filter(|it| it.cluster == cluster).collect();
+        all.sort_by_key(|report| std::cmp::Reverse(report.started_ms));
+        all
+    }
+
+    /// Writes the report as JSON and with this text, and returns the path of the text.
+    pub fn write(&self, folder: &Path, markdown: &str) -> io::Result<PathBuf> {
+        let started =
+            jiff::Timestamp::UNIX_EPOCH + std::time::Duration::from_millis(self.started_ms);
+        let name = format!("{}-{}", self.cluster, started.strftime("%Y%m%dT%H%M%SZ"));
+        let [json, text] = ["json", "md"].map(|kind| folder.join(format!("{name}.{kind}")));
+        replace_private(&json, serde_json::to_string(self)? + "\n")?;
+        replace_private(&text, markdown)?;
+        Ok(text)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns one sample for each letter: `x` fails, and a digit also is the leader.
+    fn samples(letters: &str) -> Vec<Sample> {
+        let sample = |(at, letter): (u64, char)| Sample {
+            at_ms: at * 100,
+            endpoint_ms: (letter != 'x').then_some(10),
+            service_ms: None,
+            leader: letter.to_digit(10).map(u64::from),
+        };
+        (0..).zip(letters.chars()).map(sample).collect()
+    }
+
+    #[test]
+    fn gap_is_the_time_between_two_answers() {
+        let series = Series::of(&samples("..xxx.x."), |sample| sample.endpoint_ms);
+        assert_eq!((series.requests, series.failed, series.longest_gap_ms), (8, 4, 400));
+        assert_eq!(series.chart, [0, 0, 100, 100, 100, 0, 100, 0]);
+    }
+
+    #[test]
+    fn outage_until_the_end_is_a_gap() {
+        assert_eq!(Series::of(&samples("......"), |sample| sample.service_ms).longest_gap_ms, 500);
+    }
+
+    #[test]
+    fn election_of_the_same_leader_is_no_change() {
+        assert_eq!(leader_changes(&samples("1.1xx1.2.21")), 2);
+    }
+
+    #[test]
+    fn reports_are_read_newest_first() {
+        let folder = tempfile::tempdir().unwrap();
+        let report = |cluster: &str, started_ms| DrillReport {
+            cluster: cluster.to_owned(),
+            started_ms,
+            ..DrillReport::default()
+        };
+        let written = [report("a", 2_000), report("a", 1_000), report("b", 3_000)];
+        for report in &written {
+            report.write(folder.path(), "").unwrap();
+        }
+        fs::write(folder.path().join("other.json"), "{").unwrap();
+        assert_eq!(DrillReport::all_in(folder.path(), "a"), written[..2]);
+    }
+}

@@ -1,0 +1,69 @@
+//! Takes the times of a fault from the events of its run.
+
+use quorate_proto::{ActivityKind, Event};
+use tokio::sync::watch;
+
+use crate::run::{RunEvent, RunState, Stamped, View};
+
+/// Milliseconds since the run started.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Moments {
+    injected_ms: Option<u64>,
+    recovered_ms: Option<u64>,
+}
+
+impl Moments {
+    /// Returns whether the node has begun to inject the fault.
+    pub fn was_injected(self) -> bool {
+        self.injected_ms.is_some()
+    }
+
+    /// Returns the time from the end of a fault of this length until its node served again.
+    pub fn recovery_ms(self, seconds: u16) -> Option<u64> {
+        Some(self.recovered_ms?.saturating_sub(self.injected_ms? + u64::from(seconds) * 1_000))
+    }
+}
+
+/// Notes the moments, and passes all events on to another view.
+pub struct Stopwatch {
+    view: Option<Box<dyn View>>,
+    moments: watch::Sender<Moments>,
+}
+
+impl Stopwatch {
+    /// Returns the view, and the receiver of its moments.
+    pub fn around(view: Option<Box<dyn View>>) -> (Self, watch::Receiver<Moments>) {
+        let (moments, receiver) = watch::channel(Moments::default());
+        (Self { view, moments }, receiver)
+    }
+}
+
+impl View for Stopwatch {
+    fn show(&mut self, state: &RunState, stamped: &Stamped) {
+        if let RunEvent::Progress { event, .. } = &stamped.event {
+            let at_ms = Some(stamped.at_ms);
+            self.moments.send_modify(|moments| match event {
+                // All other activities of the step are waits.
+                Event::Activity(activity) if activity.kind == ActivityKind::Own => {
+                    moments.injected_ms = moments.injected_ms.or(at_ms);
+                }
+                Event::Ended { finding, .. } if finding.is_satisfied() => {
+                    moments.recovered_ms = at_ms;
+                }
+                Event::Started { .. }
+                | Event::Activity(_)
+                | Event::Output { .. }
+                | Event::Ended { .. } => {}
+            });
+        }
+        self.view.iter_mut().for_each(|view| view.show(state, stamped));
+    }
+
+    fn tick(&mut self, state: &RunState, at_ms: u64) {
+        self.view.iter_mut().for_each(|view| view.tick(state, at_ms));
+    }
+
+    fn close(&mut self) {
+        self.view.iter_mut().for_each(|view| view.close());
+    }
+}

@@ -1,0 +1,147 @@
+//! Injects one fault of a drill into the node where it harms most, and waits until that node serves
+//! again.
+
+use quorate_proto::drill::Fault;
+use quorate_proto::goal::{Entry, HostGoal, Injection, Reboot};
+use quorate_proto::{Goal, NodeName, Role as OperatorRole};
+
+use super::{Steps, Title};
+use crate::plan::{Blocked, ClusterState, Count, DesiredSteps, Observed, StepsBuilder};
+use crate::spec::{ClusterSpec, NodeSpec, Role};
+
+/// One injection of a fault.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FaultDrill {
+    pub fault: Fault,
+    pub node: NodeName,
+    /// The control plane that measures meanwhile.
+    pub observer: NodeName,
+    /// The boot ID of the node before the fault.
+    boot_id: String,
+    /// Distinguishes it from earlier injections.
+    id: String,
+    /// How long a lasting fault stays.
+    seconds: u16,
+}
+
+/// Why the cluster would not tolerate a fault.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Intolerable {
+    #[error("etcd would lose its quorum without the member on {0}")]
+    Quorum(NodeName),
+    #[error("the cluster has no other control plane than {0}")]
+    OnlyControlPlane(NodeName),
+    #[error("all clients reach the API through {0}")]
+    OnlyWay(NodeName),
+    #[error("no load balancer has a virtual IP address that could move")]
+    NoVirtualIp,
+    #[error("CoreDNS is not ready on two nodes")]
+    OnlyDns,
+    #[error("etcd has no leader")]
+    NoLeader,
+}
+
+impl FaultDrill {
+    /// Selects the node for a fault. `dns` are the nodes with a ready pod of CoreDNS.
+    ///
+    /// # Errors
+    /// If the cluster would not keep serving.
+    pub fn of(
+        fault: Fault,
+        spec: &ClusterSpec,
+        observed: &Observed,
+        dns: &[&str],
+        (id, seconds): (String, u16),
+    ) -> Result<Self, Intolerable> {
+        let (_, etcd) = observed.etcd().ok_or(Intolerable::NoLeader)?;
+        let leader = etcd.members.iter().find(|member| Some(member.id) == etcd.leader);
+        let leads = |node: &&NodeSpec| leader.is_some_and(|it| it.is_of(&node.name, node.address));
+        let leader = spec.etcd_members().find(leads).ok_or(Intolerable::NoLeader)?;
+        let planes = || spec.with_role(Role::ControlPlane);
+        let plane = planes().find(leads).or_else(|| planes().next()).unwrap_or(leader);
+        let runs_dns = |node: &&NodeSpec| dns.contains(&node.name.as_str());
+        let (node, stops_etcd, stops_api, stops_balancer) = match fault {
+            Fault::KubeletStopped | Fault::ApiServerKilled => (plane, false, true, false),
+            Fault::EtcdLeaderKilled | Fault::DiskSlow => (leader, true, leader == plane, false),
+            Fault::NetworkCut | Fault::Reboot => (plane, leader == plane, true, true),
+            Fault::BalancerStopped => {
+                let address = spec.virtual_ip().ok_or(Intolerable::NoVirtualIp)?.address;
+                let holder = observed.with_address(address).find_map(|name| spec.node(name));
+                (holder.ok_or(Intolerable::NoVirtualIp)?, false, false, true)
+            }
+            Fault::DnsPodKilled => {
+                let second = spec.nodes.iter().filter(runs_dns).nth(1);
+                (second.ok_or(Intolerable::OnlyDns)?, false, false, false)
+            }
+        };
+        let name = node.name.clone();
+        if stops_etcd && Count::of(etcd).tolerance() == 0 {
+            return Err(Intolerable::Quorum(name));
+        }
+        let other = planes().find(|other| other.name != name);
+        if stops_api && other.is_none() {
+            return Err(Intolerable::OnlyControlPlane(name));
+        }
+        let is_endpoint = stops_api && spec.load_balancer.is_none();
+        if (stops_balancer || is_endpoint) && spec.single_way_to_endpoint() == Some(node) {
+            return Err(Intolerable::OnlyWay(name));
+        }
+        let boot_id =
+            observed.facts(&name).map(|it| it.machine.boot_id.clone()).unwrap_or_default();
+        let observer = other.unwrap_or(plane).name.clone();
+        Ok(Self { fault, node: name, observer, boot_id, id, seconds })
+    }
+
+    /// Returns what it does, such as "stops the kubelet of cp-1 for 60 s".
+    pub fn text(&self) -> String {
+        let text = self.fault.row().text.replace("NODE", self.node.as_str());
+        if self.seconds() > 0 { format!("{text} for {} s", self.seconds()) } else { text }
+    }
+
+    /// Returns how long the fault stays; zero if it only happens.
+    pub fn seconds(&self) -> u16 {
+        if self.fault.row().lasts { self.seconds } else { 0 }
+    }
+}
+
+impl Steps for FaultDrill {
+    fn title(&self, _cluster: &str) -> Title {
+        let done = format!("{} has recovered from the fault {}", self.node, self.fault);
+        Title {
+            command: format!("quorate drill --fault {}", self.fault),
+            subject: Some(self.node.clone()),
+            purpose: Some(format!("to drill the fault {}", self.fault)),
+            idle: done.clone(),
+            done,
+            ..Title::default()
+        }
+    }
+
+    fn least_role(&self) -> OperatorRole {
+        OperatorRole::Operator
+    }
+
+    fn steps(&self, spec: &ClusterSpec, observed: &Observed) -> Result<DesiredSteps, Blocked> {
+        let Self { fault, node: name, boot_id, id, seconds, .. } = self.clone();
+        let state = ClusterState::of_existing(spec, observed)?;
+        let why = observed.why_unreachable(&name);
+        let Some(node) = spec.node(&name).filter(|_| why.is_none()) else {
+            return Err(Blocked::NotBack { node: name, why: why.unwrap_or_default().to_owned() });
+        };
+        let entry = match node.main_role() {
+            Role::ControlPlane => state.entry(&name),
+            Role::Worker => Entry::Worker,
+            Role::Etcd => state.entry_of_member(),
+            Role::LoadBalancer => Entry::LoadBalancer,
+        };
+        let mut builder = StepsBuilder::new(spec, &state);
+        let (on, agent_port) = (builder.kube(node, entry), node.agent_port);
+        let goal = if fault == Fault::Reboot {
+            HostGoal::Rebooted(Box::new(Reboot { on, boot_id, first: None }))
+        } else {
+            HostGoal::FaultSurvived(Box::new(Injection { on, fault, id, seconds, agent_port }))
+        };
+        builder.add(&name, Goal::Host(goal), &[]);
+        Ok(builder.finish())
+    }
+}

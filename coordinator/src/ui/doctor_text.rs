@@ -1,0 +1,92 @@
+//! The output of `quorate doctor`: the findings, worst first, then the best practices.
+
+use quorate_proto::diagnosis::Severity;
+use quorate_proto::plain;
+
+use super::{first_few, plural};
+use crate::doctor::{Confidence, Finding, PracticeResult, Report, Verdict};
+
+/// Most lines of one kind below a finding or a practice. JSON has all.
+const LINES: usize = 4;
+/// Most characters of such a line.
+const WIDTH: usize = 240;
+
+/// Returns the whole report; the last line is its result.
+pub fn text(report: &Report) -> String {
+    let mut text = findings(&report.findings);
+    let open = report.practices.iter().filter(|it| it.verdict == Verdict::NotFollowed);
+    // During an outage they would hide its cause.
+    if report.findings.iter().all(|finding| finding.severity == Severity::Warning) {
+        text.extend(open.map(practice));
+    }
+    text += &lines("running", &report.operations);
+    text += &lines("not examined", &report.not_examined);
+    let counts = [
+        (Verdict::Followed, "followed"),
+        (Verdict::NotFollowed, "not followed"),
+        (Verdict::Silenced, "silenced"),
+        (Verdict::Unknown, "not checked"),
+    ];
+    let counts = counts.into_iter().filter_map(|(verdict, words)| {
+        let count = report.practices.iter().filter(|it| it.verdict == verdict).count();
+        (count > 0).then(|| format!("{count} {words}"))
+    });
+    let counts = counts.collect::<Vec<_>>().join(", ");
+    let result = match report.findings.len() {
+        0 if report.exists => "no problem found".to_owned(),
+        0 => "no problem found, and no cluster yet: `quorate apply` creates it".to_owned(),
+        count => format!("{} found", plural(count, "problem")),
+    };
+    format!("{text}best practices: {counts}\ncluster {}: {result}\n", report.cluster)
+}
+
+/// Returns findings, each followed by an empty line.
+pub fn findings(findings: &[Finding]) -> String {
+    findings.iter().map(finding).collect()
+}
+
+fn finding(finding: &Finding) -> String {
+    let Finding { cause, text, nodes, evidence, remedy, explains, .. } = finding;
+    let severity = match finding.severity {
+        Severity::Warning => "warning",
+        Severity::Error => "error",
+        Severity::Critical => "CRITICAL",
+    };
+    let confidence = match finding.confidence {
+        Confidence::Low => "low",
+        Confidence::Medium => "medium",
+        Confidence::High => "high",
+    };
+    let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();
+    let nodes = if nodes.is_empty() { String::new() } else { first_few(&nodes, 4) + ": " };
+    format!(
+        "{severity}: {nodes}{} [{cause}, {confidence} confidence]\n{}{}  hint:     {}\n\n",
+        plain(text),
+        lines("  evidence", evidence),
+        lines("  explains", explains),
+        plain(remedy),
+    )
+}
+
+fn practice(result: &PracticeResult) -> String {
+    let PracticeResult { practice, text, evidence, remedy, source, .. } = result;
+    let evidence = lines("  evidence", evidence);
+    format!(
+        "not followed: {text} [{practice}]\n{evidence}  hint:     {remedy}\n  source:   {source}\n\n"
+    )
+}
+
+/// Returns the first few lines, below each other after a label.
+fn lines(label: &str, lines: &[String]) -> String {
+    let cut = |line: &String| {
+        let line = plain(line);
+        let end = if line.chars().count() > WIDTH { "..." } else { "" };
+        line.chars().take(WIDTH).chain(end.chars()).collect::<String>()
+    };
+    let more = lines.len().checked_sub(LINES).filter(|more| *more > 0);
+    let shown =
+        lines.iter().take(LINES).map(cut).chain(more.map(|more| format!("and {more} more")));
+    let labels = std::iter::once(format!("{label}:")).chain(std::iter::repeat(String::new()));
+    let width = label.len() + 1;
+    labels.zip(shown).map(|(label, line)| format!("{label:width$} {line}\n")).collect()
+}
