@@ -63,6 +63,30 @@ contents:
 - src: docs/EVENTS.md
   dst: /usr/share/doc/quorate/EVENTS.md
   file_info: {mode: 0644}
+- src: docs/DOCTOR.md
+  dst: /usr/share/doc/quorate/DOCTOR.md
+  file_info: {mode: 0644}
+- src: docs/DRILL.md
+  dst: /usr/share/doc/quorate/DRILL.md
+  file_info: {mode: 0644}
+- src: docs/MONITORING.md
+  dst: /usr/share/doc/quorate/MONITORING.md
+  file_info: {mode: 0644}
+- src: packaging/monitoring/prometheus.yml
+  dst: /usr/share/doc/quorate/examples/monitoring/prometheus.yml
+  file_info: {mode: 0644}
+- src: packaging/monitoring/quorate-rules.yml
+  dst: /usr/share/doc/quorate/examples/monitoring/quorate-rules.yml
+  file_info: {mode: 0644}
+- src: packaging/monitoring/alertmanager.yml
+  dst: /usr/share/doc/quorate/examples/monitoring/alertmanager.yml
+  file_info: {mode: 0644}
+- src: packaging/monitoring/grafana.json
+  dst: /usr/share/doc/quorate/examples/monitoring/grafana.json
+  file_info: {mode: 0644}
+- src: packaging/monitoring/prometheus-rule.yaml
+  dst: /usr/share/doc/quorate/examples/monitoring/prometheus-rule.yaml
+  file_info: {mode: 0644}
 - src: packaging/production.yaml
   dst: /usr/share/doc/quorate/examples/cluster.yaml
   file_info: {mode: 0644}

@@ -29,4 +29,6 @@ mod first_boot;
 #[cfg(test)]
 mod help;
 #[cfg(test)]
+mod monitoring;
+#[cfg(test)]
 mod tests;
