@@ -4,6 +4,7 @@
 # everything again.
 CARGO_FLAGS := --locked --workspace
 LAB := tests/lab/lab
+PROMETHEUS := $(abspath tests/lab/prometheus)
 BIN := target/debug
 RESTORES := $(foreach etcd,stacked external,$(foreach test,backup_replaces_later_changes survivor_is_enough \
 	backup_returns_on_new_machines restore_is_aborted,restore_matrix::$(etcd)_$(test))) \
@@ -12,7 +13,7 @@ RESTORES := $(foreach etcd,stacked external,$(foreach test,backup_replaces_later
 # The lab's nodes install the agent as people do, by apt.
 LAB_ENV = QUORATE_BIN=$(abspath $(BIN)) QUORATE_AGENT=$(abspath $(BIN)/quorate-agent.deb)
 
-.PHONY: help build test test-all fmt lint doc deny units unit lab lab-test crash-matrix topologies demo demo-down bench-bringup bench-failover bench-etcd bench-overhead bench-upgrade upgrade-chain restore-matrix bench-backup bench-apply bench-agent bench-storm bench-storm-lab bench-enrol bench-fleet sim fuzz packages packages-check agent-deb vm-test
+.PHONY: help build test test-all fmt lint doc deny units unit lab lab-test crash-matrix topologies doctor-matrix drill-matrix monitoring-test rules demo demo-down bench-bringup bench-failover bench-etcd bench-overhead bench-upgrade upgrade-chain restore-matrix bench-backup bench-apply bench-agent bench-storm bench-storm-lab bench-enrol bench-fleet sim fuzz packages packages-check agent-deb vm-test
 
 help: ## this list
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 18
@@ -30,7 +31,7 @@ agent-deb: build
 	packaging/build dev
 
 test: ## formatting, clippy, docs, all tests and the lab (real nodes, real kubeadm); ALL=1 for what takes turns
-	@tests/timed fmt lint doc units unit lab-test
+	@tests/timed fmt lint doc units rules unit lab-test
 
 test-all: export ALL := 1
 test-all: test crash-matrix ## all of that, and the whole crash matrix
@@ -52,6 +53,10 @@ deny: ## licences, sources and duplicate versions of all crates, with cargo-deny
 
 units: build ## what systemd says of the packages' units, and how much they leave open
 	@if command -v systemd-analyze >/dev/null; then packaging/check-units $(BIN)/quorate-agent $(BIN)/quorate; else echo "systemd-analyze is not installed: the units are not checked"; fi
+
+rules: ## the alerting rules and their tests, with Debian's promtool and amtool
+	cd packaging/monitoring && $(PROMETHEUS) promtool check config prometheus.yml && \
+		$(PROMETHEUS) promtool test rules quorate-rules.test.yml && $(PROMETHEUS) amtool check-config alertmanager.yml
 
 unit: ## the tests that need no root and no nodes
 	cargo test $(CARGO_FLAGS) --lib --bins --test all
@@ -91,6 +96,15 @@ crash-matrix: agent-deb ## everything is killed at every moment, on real nodes; 
 
 topologies: agent-deb ## clusters of different shapes and versions, each broken once; ONLY="v1.37.2 rpm::" for some (root, Debian, hours)
 	$(LAB_ENV) tests/lab/topologies $(ONLY)
+
+doctor-matrix: agent-deb ## `quorate doctor` has to name the causes of provoked failures; ONLY=kubelet,VRRP for some (root, Debian, half an hour)
+	$(LAB_ENV) tests/lab/matrix doctor::matrix
+
+drill-matrix: agent-deb ## each fault of `quorate drill`, also with a killed coordinator; ONLY=reboot for some (root, Debian, half an hour)
+	$(LAB_ENV) tests/lab/matrix drill::matrix
+
+monitoring-test: agent-deb ## Prometheus and Alertmanager watch a cluster during faults (root, Debian, three quarters of an hour)
+	$(LAB_ENV) tests/lab/matrix monitoring::
 
 vm-test: agent-deb ## a virtual machine's first boot: cloud-init, the .deb, enrolment, real kernel modules (root, Debian); WHOLE=1 to a cluster
 	$(LAB_ENV) tests/vm/first-boot $(if $(WHOLE),cluster)

@@ -61,6 +61,34 @@ impl Cluster {
         Some(cluster)
     }
 
+    /// Returns a cluster with a stacked etcd and HAProxy, which survives the loss of any machine.
+    pub(crate) fn redundant_stacked() -> Option<Self> {
+        Self::redundant(&["cp-1", "cp-2", "cp-3"], "etcd: stacked", "haproxy")
+    }
+
+    /// Returns the same with an external etcd and nginx.
+    pub(crate) fn redundant_external() -> Option<Self> {
+        let etcd = external_etcd(&lab()?);
+        Self::redundant(&["etcd-1", "etcd-2", "etcd-3", "cp-1", "cp-2"], &etcd, "nginx")
+    }
+
+    /// Uses the running cluster if it has this shape.
+    fn redundant(nodes: &[&str], etcd: &str, program: &str) -> Option<Self> {
+        let balancer = format!("loadBalancer: {{{program}: {{}}, virtualIP: {{}}}}\n");
+        let running = Self { lab: lab()? };
+        let spec = fs::read_to_string(running.spec()).unwrap_or_default();
+        let has_shape = [etcd, &balancer].iter().chain(nodes).all(|text| spec.contains(text));
+        if has_shape && running.quorate(&["verify"]).status.success() {
+            return Some(running);
+        }
+        let edits = [
+            ("etcd: stacked", etcd),
+            ("endpoint: {host: 10.77.0.10,", "endpoint: {host: 10.77.0.100,"),
+            ("loadBalancer: haproxy\n", &balancer),
+        ];
+        Self::of(&[&["lb-1", "lb-2"], nodes, &["worker-1"]].concat(), &[], &edits)
+    }
+
     fn reuse_if(is_good: impl Fn(&Self) -> bool) -> Option<Self> {
         let cluster = Self { lab: lab()? };
         if !cluster.spec().exists() || !is_good(&cluster) {
@@ -224,6 +252,23 @@ impl Cluster {
         assert!(output.status.success(), "kubectl {}: {}", args.join(" "), text(&output));
         String::from_utf8(output.stdout).unwrap()
     }
+}
+
+/// Repeats a look every second until it has a result; `None` if it has none within the limit.
+pub(crate) fn until<T>(limit: Duration, mut look: impl FnMut() -> Option<T>) -> Option<T> {
+    let began = Instant::now();
+    loop {
+        let found = look();
+        if found.is_some() || began.elapsed() > limit {
+            return found;
+        }
+        std::thread::sleep(Duration::from_secs(1));
+    }
+}
+
+/// Returns whether `ONLY`, a list with commas, is not set or has a part of this name.
+pub(crate) fn is_selected(name: &str) -> bool {
+    std::env::var("ONLY").ok().is_none_or(|only| only.split(',').any(|part| name.contains(part)))
 }
 
 /// Returns the first node of a heading such as `cp-[1-3], worker-1 (4 nodes)` or `all 6 nodes`.

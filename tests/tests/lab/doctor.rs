@@ -1,0 +1,170 @@
+//! `quorate doctor` names the cause of provoked failures first. `make doctor-matrix` tries all.
+
+use std::fs;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use quorate_tests::lab::text;
+use serde_json::Value;
+
+use crate::cluster::{Cluster, is_selected, until};
+use crate::failures::{Case, EXTERNAL, STACKED};
+
+/// An API server takes up to a minute to end, and only then its successor can fail.
+const NAMED_WITHIN: Duration = Duration::from_secs(90);
+/// The kubelet waits up to five minutes before it starts a container again.
+const HEALTHY_WITHIN: Duration = Duration::from_secs(360);
+/// Longest diagnosis of a healthy cluster, and of any other.
+const LIMITS: [Duration; 2] = [Duration::from_secs(10), Duration::from_secs(20)];
+/// Writes secrets, a huge line and a control sequence to the journal of a service.
+const PLANT: &str = r#"cgroup=$(find /sys/fs/cgroup -name haproxy.service)
+    for line in 'abcdef.canarycanary0123' 'https://user:canary@example.org' '--oidc-client-secret=canary' \
+        $'-----BEGIN PRIVATE KEY-----\ncanary\n-----END PRIVATE KEY-----' \
+        "$(head -c 1000000 /dev/zero | tr '\0' x)" $'\e[2J' planted; do
+        printf '%s\n' "$line"
+    done | (for it in $cgroup; do echo $BASHPID >"$it/cgroup.procs"; done; systemd-cat sh -c 'cat; journalctl --sync')"#;
+
+/// One run of `quorate doctor`.
+pub(crate) struct Diagnosis {
+    report: Value,
+    took: Duration,
+}
+
+impl Diagnosis {
+    pub(crate) fn of(cluster: &Cluster) -> Self {
+        let began = Instant::now();
+        let output =
+            cluster.lab.quorate(&cluster.spec(), &["doctor", "--output", "json"]).output().unwrap();
+        let report = serde_json::from_slice(&output.stdout);
+        assert!(report.is_ok(), "{}", text(&output));
+        Self { report: report.unwrap(), took: began.elapsed() }
+    }
+
+    fn list(&self, name: &str) -> &[Value] {
+        self.report.get(name).and_then(Value::as_array).unwrap()
+    }
+
+    fn causes(&self) -> Vec<&str> {
+        self.list("findings").iter().filter_map(|it| it.get("cause")?.as_str()).collect()
+    }
+
+    /// Returns whether the first finding has the cause, and no node without the failure.
+    fn names(&self, case: &Case) -> bool {
+        let first = self.list("findings").first();
+        let mut nodes = first.iter().filter_map(|it| it.get("nodes")?.as_array()).flatten();
+        // These scripts change the whole cluster.
+        let is_anywhere = case.name.contains("Core");
+        self.causes().first() == Some(&case.cause.id())
+            && (is_anywhere || nodes.all(|node| case.nodes.split(' ').any(|it| node == it)))
+    }
+
+    /// Returns whether there is no finding and no operation.
+    pub(crate) fn is_clean(&self) -> bool {
+        ["findings", "operations", "not_examined"].iter().all(|name| self.list(name).is_empty())
+    }
+}
+
+/// Waits until doctor finds nothing. `quorate apply` repairs only where CoreDNS runs.
+pub(crate) fn await_health(cluster: &Cluster) -> Option<Diagnosis> {
+    until(HEALTHY_WITHIN, || {
+        let diagnosis = Diagnosis::of(cluster);
+        let is_spread = |it: &Value| it.to_string().contains("CoreDNS is running on several nodes");
+        if matches!(diagnosis.list("findings"), [only] if is_spread(only)) {
+            cluster.quorate(&["apply"]);
+        }
+        diagnosis.is_clean().then_some(diagnosis)
+    })
+}
+
+/// Returns whether the case has passed, and its row of the table.
+fn play(cluster: &Cluster, case: &Case) -> (bool, String) {
+    println!("== {}", case.name);
+    case.provoke(cluster);
+    let (began, mut first, mut longest) = (Instant::now(), None, Duration::ZERO);
+    let named = until(NAMED_WITHIN, || {
+        let diagnosis = Diagnosis::of(cluster);
+        longest = longest.max(diagnosis.took);
+        first = first.take().or_else(|| diagnosis.causes().first().map(|&it| it.to_owned()));
+        diagnosis.names(case).then(|| (began.elapsed(), diagnosis.causes().len()))
+    });
+    // For the reader of the log.
+    cluster.quorate(&["doctor"]);
+    case.repair(cluster);
+    assert!(await_health(cluster).is_some(), "{}", text(&cluster.quorate(&["doctor"])));
+    let has_passed = named.is_some() && longest < LIMITS[1];
+    let named = named.map_or_else(
+        || "no | ".to_owned(),
+        |(after, count)| format!("{} s | {count}", after.as_secs()),
+    );
+    let before = first.filter(|first| first != case.cause.id()).unwrap_or_default();
+    let (name, cause, longest) = (case.name, case.cause, longest.as_secs_f64());
+    let row = format!("| {name} | `{cause}` | {named} | {before} | {longest:.1} s |");
+    println!("{row}, healthy after {} s", began.elapsed().as_secs());
+    (has_passed, row)
+}
+
+/// Plays the cases on a cluster, which has to be found healthy three times before.
+fn play_all(cluster: &Cluster, cases: &[Case]) -> Vec<(bool, String)> {
+    let healthy = [(); 3].map(|()| Diagnosis::of(cluster));
+    cluster.quorate(&["doctor"]);
+    let longest = healthy.iter().map(|it| it.took).max().unwrap();
+    let has_passed = healthy.iter().all(Diagnosis::is_clean) && longest < LIMITS[0];
+    let found: usize = healthy.iter().map(|it| it.causes().len()).sum();
+    let row = format!("| none | | | {found} | | {:.1} s |", longest.as_secs_f64());
+    let cases = cases.iter().filter(|case| is_selected(case.name));
+    std::iter::once((has_passed, row)).chain(cases.map(|case| play(cluster, case))).collect()
+}
+
+/// Prints a table, and checks that all its rows have passed.
+pub(crate) fn conclude(headings: &[&str], rows: &[(bool, String)]) {
+    println!("\n| {} |\n{}|", headings.join(" | "), "|---".repeat(headings.len()));
+    rows.iter().for_each(|(_, row)| println!("{row}"));
+    let failed = rows.iter().filter(|(has_passed, _)| !has_passed).count();
+    println!("\n{} passed, {failed} failed", rows.len() - failed);
+    assert_eq!(failed, 0);
+}
+
+const HEADINGS: [&str; 6] =
+    ["failure", "cause", "named first after", "findings", "named before", "longest run"];
+
+#[test]
+fn causes_of_five_failures_are_named() {
+    let Some(cluster) = Cluster::ready() else { return };
+    await_health(&cluster).unwrap();
+    for case in STACKED.iter().take(5) {
+        let (has_passed, row) = play(&cluster, case);
+        assert!(has_passed, "{row}");
+    }
+}
+
+#[test]
+fn bundle_has_no_secrets() {
+    let Some(cluster) = Cluster::ready() else { return };
+    cluster.in_node("lb-1", PLANT);
+    let bundle = cluster.lab.site.join("bundle.tar.gz");
+    cluster.quorate(&["doctor", "--bundle", bundle.to_str().unwrap()]);
+    let all =
+        Command::new("tar").args(["--extract", "--to-stdout", "--file"]).arg(&bundle).output();
+    let all = text(&all.unwrap());
+    assert!(all.contains("planted") && all.contains("nodes/cp-1/logs/etcd.log"));
+    let password = cluster.in_node("cp-2", "cat /etc/quorate/backup.key");
+    let key = cluster.in_node("cp-1", "sed -n 2p /etc/kubernetes/pki/ca.key");
+    for secret in ["canary", "\u{1b}", password.trim(), key.trim()] {
+        assert_eq!(all.lines().find(|line| line.contains(secret)), None);
+    }
+    fs::remove_file(bundle).unwrap();
+}
+
+#[test]
+#[ignore = "half an hour: make doctor-matrix"]
+fn matrix_of_stacked_etcd() {
+    let Some(cluster) = Cluster::redundant_stacked() else { return };
+    conclude(&HEADINGS, &play_all(&cluster, STACKED));
+}
+
+#[test]
+#[ignore = "ten minutes: make doctor-matrix"]
+fn matrix_of_external_etcd() {
+    let Some(cluster) = Cluster::redundant_external() else { return };
+    conclude(&HEADINGS, &play_all(&cluster, EXTERNAL));
+}
