@@ -5,12 +5,14 @@
 
 use std::time::Duration;
 
-use quorate_proto::{DriftRecord, Finding, Goal, Redactor};
+use quorate_proto::{Drift, DriftRecord, Finding, Goal, Redactor};
 
 use crate::goal;
 use crate::host::{Command, Host, Result, within};
 use crate::ledger::{Ledger, LedgerError};
 
+/// Locked by the process that checks.
+pub const LOCK: &str = "/var/lib/quorate-executor/drift.lock";
 const WATCHED: &str = "/var/lib/quorate-executor/watched.json";
 const RECORD: &str = "/var/lib/quorate-executor/drift.json";
 /// A check that takes longer has no result, which is not drift.
@@ -40,6 +42,23 @@ pub async fn watch(host: &dyn Host, goals: &[Goal]) -> Result<()> {
         set_record(host, Vec::new()).await?;
     }
     Ok(())
+}
+
+/// Replaces a watched goal by the one with the same ID that an operation applies. Its run may end
+/// before it has changed all nodes.
+pub async fn replace(host: &dyn Host, applied: &Goal) -> Result<()> {
+    let (mut goals, id) = (watched(host).await?, applied.id());
+    let Some(former) = goals.iter_mut().find(|it| it.id() == id && *it != applied) else {
+        return Ok(());
+    };
+    applied.clone_into(former);
+    host.write(WATCHED, &serde_json::to_vec(&goals).unwrap_or_default(), 0o600).await
+}
+
+/// Returns none if another version of the agent has stored unknown ones.
+async fn watched(host: &dyn Host) -> Result<Vec<Goal>> {
+    let text = host.text(WATCHED).await?.unwrap_or_default();
+    Ok(serde_json::from_str(&text).unwrap_or_default())
 }
 
 /// Starts a check in a unit of its own, unless there are no goals.
@@ -73,18 +92,17 @@ pub async fn check(
     host: &dyn Host,
     state_folder: &str,
 ) -> Result<Option<DriftRecord>, LedgerError> {
-    let watched = host.read(WATCHED).await?.unwrap_or_default();
-    // Another version of the agent may have stored them.
-    let Ok(goals) = serde_json::from_slice::<Vec<Goal>>(&watched) else { return Ok(None) };
+    let goals = watched(host).await?;
     let before = Ledger::load(host, state_folder).await?;
-    if before.content.under_way.is_some() {
+    if goals.is_empty() || before.content.under_way.is_some() {
         return Ok(None);
     }
     let mut drifted = Vec::new();
     for goal in &goals {
         let found = match within(host, CHECK_TIMEOUT, goal::of(goal).check(host)).await {
             Some(Ok(Finding::Drifted(drifts))) => {
-                let each = drifts.iter().map(|drift| format!("{}: {}", drift.what, drift.found));
+                let each = drifts.into_iter().map(Drift::without_secrets);
+                let each = each.map(|drift| format!("{}: {}", drift.what, drift.found));
                 each.collect::<Vec<_>>().join("; ")
             }
             Some(Ok(Finding::Refused { why })) => why,
@@ -101,7 +119,7 @@ pub async fn check(
 
 #[cfg(test)]
 mod tests {
-    use quorate_proto::goal::HostGoal;
+    use quorate_proto::goal::{HostGoal, Sysctls};
     use quorate_proto::{OperationId, Term};
 
     use super::*;
@@ -131,6 +149,20 @@ mod tests {
         watch(&host, &GOALS).await.unwrap();
         watch(&host, &GOALS).await.unwrap();
         assert_eq!(host.changes(), 1);
+    }
+
+    #[tokio::test]
+    async fn applied_goal_replaces_the_watched_one() {
+        let host = FakeHost::bare();
+        let forwarding = |value: &str| {
+            let values = [("net.ipv4.ip_forward".to_owned(), value.to_owned())].into();
+            Goal::Host(HostGoal::Sysctls(Sysctls { values }))
+        };
+        watch(&host, &[forwarding("0")]).await.unwrap();
+        for applied in GOALS.into_iter().chain([forwarding("1")]) {
+            replace(&host, &applied).await.unwrap();
+        }
+        assert_eq!(watched(&host).await.unwrap(), [forwarding("1")]);
     }
 
     #[tokio::test]

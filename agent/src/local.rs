@@ -131,8 +131,14 @@ impl Local {
             Command::Ensure(order) => {
                 let (operation, goal) = (&order.operation, order.goal.id());
                 tracing::info!(%operator, %address, %operation, %goal, "operation requested");
+                let applied = order.goal.clone();
                 match worker.ensure(&caller, *order).await {
-                    Ok(events) => events.map(|event| Ok(Reply::Event(event))).boxed(),
+                    Ok(events) => {
+                        if let Err(error) = drift::replace(&**worker.host(), &applied).await {
+                            tracing::warn!("cannot update the watched goals: {}", redacted(&error));
+                        }
+                        events.map(|event| Ok(Reply::Event(event))).boxed()
+                    }
                     Err(error) => one(rejected(error)),
                 }
             }

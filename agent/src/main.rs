@@ -60,8 +60,8 @@ enum CommandError {
     Trusted(#[from] TrustedError),
     #[error("cannot switch to the user of the agent")]
     User(#[from] UserError),
-    #[error("cannot lock {}", backup::LOCK)]
-    Lock(#[source] std::io::Error),
+    #[error("cannot lock {0}")]
+    Lock(&'static str, #[source] std::io::Error),
     #[error("cannot read standard input")]
     Stdin(#[source] std::io::Error),
     #[error("cannot start the runtime")]
@@ -92,7 +92,7 @@ impl CommandError {
             | Self::Drift(_)
             | Self::Trusted(_)
             | Self::User(_)
-            | Self::Lock(_)
+            | Self::Lock(..)
             | Self::Stdin(_)
             | Self::Runtime(_) => 1,
         }
@@ -174,7 +174,9 @@ async fn command(cli: &Cli) -> Result<(), CommandError> {
             with_plan(async |plan| backup::restore::run(&*host, plan).await).await
         }
         Command::CheckDrift => {
-            say(&match drift::check(&*host, &settings.state_folder).await? {
+            let _lock = lock(drift::LOCK)?;
+            let host = LinuxHost::new().beside_executor();
+            say(&match drift::check(&host, &settings.state_folder).await? {
                 None => {
                     "not checked: `quorate apply` has not completed, or is running\n".to_owned()
                 }
@@ -204,9 +206,14 @@ async fn with_plan(
 async fn exclusively(
     command: impl Future<Output = Result<(), HostError>>,
 ) -> Result<(), CommandError> {
-    let _lock = linux::lock(backup::LOCK).map_err(CommandError::Lock)?;
+    let _lock = lock(backup::LOCK)?;
     linux::sync_continuously(backup::FOLDER);
     Ok(command.await?)
+}
+
+/// Waits for a lock, which lasts until the result is dropped.
+fn lock(path: &'static str) -> Result<impl Sized, CommandError> {
+    linux::lock(path).map_err(|error| CommandError::Lock(path, error))
 }
 
 /// Enrols the node, and removes the file of the token.

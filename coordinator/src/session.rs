@@ -76,6 +76,8 @@ pub(crate) struct Session {
     operator: OperatorCredentials,
     /// `None` on a machine with credentials only.
     trust: Option<SiteTrust>,
+    /// Counts Ctrl-C for a command that handles it already.
+    interrupts: Option<watch::Receiver<u32>>,
 }
 
 /// The trust state of the site, which is sent to nodes before a run.
@@ -133,7 +135,12 @@ impl Session {
         let fleet = Arc::new(GrpcFleet::over(channels.clone(), paths.anchors()?));
         let store = site.as_deref().map(Site::store).transpose()?;
         let trust = site.map(|site| SiteTrust { site, calls: TrustCalls::over(channels) });
-        Ok(Self { loaded, store, fleet, paths, operator, trust })
+        Ok(Self { loaded, store, fleet, paths, operator, trust, interrupts: None })
+    }
+
+    /// Lets its run also stop for a Ctrl-C that this receiver has counted before.
+    pub(crate) fn interrupted_by(self, interrupts: watch::Receiver<u32>) -> Self {
+        Self { interrupts: Some(interrupts), ..self }
     }
 
     /// Returns the command that continues the newest run whose command begins like this; `None` if
@@ -220,10 +227,10 @@ impl Session {
         let first = self.assess(&procedure).await?;
         let site = self.trust.as_ref().map(|trust| &trust.site);
         let backup_password = site.map(|site| site.backup_password()).transpose()?;
-        let Self { loaded: Loaded { spec, sha256, .. }, fleet, .. } = self;
+        let Self { loaded: Loaded { spec, sha256, .. }, fleet, interrupts: counted, .. } = self;
         notify(Notice::Planned(&spec, &first.plan));
         let spec_sha256 = sha256.to_string();
-        let interrupts = interrupts();
+        let interrupts = counted.unwrap_or_else(interrupts);
         let request = Request {
             fleet,
             spec,

@@ -2,6 +2,7 @@
 # `for` has passed. `make rules` runs this with promtool.
 rule_files: [quorate-rules.yml]
 evaluation_interval: 1m
+group_eval_order: [quorate-records, quorate-etcd, quorate-api, quorate-nodes]
 tests:
 - name: EtcdQuorumLost
   interval: 1m
@@ -290,7 +291,7 @@ tests:
 - name: BackupStale
   interval: 1m
   input_series:
-  - {series: 'quorate_backup_verified_timestamp_seconds{job="quorate", cluster="a", node="cp-1"}', values: 0x9 -172800x200}
+  - {series: 'quorate_backup_due_timestamp_seconds{job="quorate", cluster="a", node="cp-1"}', values: 86400x9 -86400x200}
   promql_expr_test:
   - {eval_time: 9m, expr: 'count(ALERTS{alertname="BackupStale"})', exp_samples: []}
   - {eval_time: 14m, expr: 'count(ALERTS{alertname="BackupStale", alertstate="firing"})', exp_samples: []}
@@ -342,6 +343,16 @@ tests:
   - {eval_time: 9m, expr: 'count(ALERTS{alertname="OperationStuck"})', exp_samples: []}
   - {eval_time: 14m, expr: 'count(ALERTS{alertname="OperationStuck", alertstate="firing"})', exp_samples: []}
   - {eval_time: 15m, expr: 'count(ALERTS{alertname="OperationStuck", alertstate="firing"})', exp_samples: [{labels: '{}', value: 1}]}
+- name: AllAgentsDown
+  interval: 1m
+  input_series:
+  - {series: 'up{job="quorate", cluster="a", node="cp-1", role="control-plane", etcd="true"}', values: 1x9 0x200}
+  - {series: 'up{job="quorate", cluster="a", node="cp-2", role="control-plane", etcd="true"}', values: 1x9 0x200}
+  - {series: 'up{job="quorate", cluster="a", node="cp-3", role="control-plane", etcd="true"}', values: 1x9 0x200}
+  promql_expr_test:
+  - {eval_time: 9m, expr: 'count(ALERTS{alertname="AllAgentsDown"})', exp_samples: []}
+  - {eval_time: 11m, expr: 'count(ALERTS{alertname="AllAgentsDown", alertstate="firing"})', exp_samples: []}
+  - {eval_time: 12m, expr: 'count(ALERTS{alertname="AllAgentsDown", alertstate="firing"})', exp_samples: [{labels: '{}', value: 1}]}
 - name: NoTargets
   interval: 1m
   input_series:

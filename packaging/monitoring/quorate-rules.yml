@@ -25,7 +25,9 @@ groups:
 - name: quorate-etcd
   rules:
   - alert: EtcdQuorumLost
-    expr: cluster:quorate_etcd_members:count unless on (cluster) quorate_etcd_has_leader == 1
+    expr: |
+      cluster:quorate_etcd_members:count and on (cluster) up{job="quorate"} == 1
+        unless on (cluster) (quorate_etcd_has_leader == 1 or quorate_endpoint_ready == 1)
     for: 1m
     labels: {severity: critical}
     annotations:
@@ -38,7 +40,7 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: "etcd of {{ $labels.cluster }} tolerates no further failure"
-      description: "So many members are down that the loss of one more stops all writes."
+      description: "So many members, or their agents, are down that the loss of one more stops all writes."
       runbook_url: file:///usr/share/doc/quorate/runbooks/control-plane-lost.md
   - alert: EtcdMemberDown
     expr: up{job="quorate", etcd="true"} unless on (cluster, node) quorate_etcd_up == 1
@@ -202,7 +204,9 @@ groups:
       description: "The health check of that API server fails, or the backend is disabled."
       runbook_url: file:///usr/share/doc/quorate/runbooks/control-plane-lost.md
   - alert: VirtualIpHolders
-    expr: sum by (cluster) (quorate_virtual_ip_held) != 1
+    expr: |
+      sum by (cluster) (quorate_virtual_ip_held) > 1
+        or (sum by (cluster) (quorate_virtual_ip_held) == 0 unless on (cluster) quorate_endpoint_ready == 1)
     for: 30s
     labels: {severity: critical}
     annotations:
@@ -279,11 +283,13 @@ groups:
       description: "No run and no `quorate trust renew` has reached the node for two months."
       runbook_url: file:///usr/share/doc/quorate/MONITORING.md#alerts
   - alert: BackupStale
-    expr: time() - max by (cluster) (quorate_backup_verified_timestamp_seconds) > 26 * 3600
+    expr: |
+      time() - max by (cluster) (quorate_backup_due_timestamp_seconds) > 2 * 3600
+        or max by (cluster) (quorate_backup_verified_timestamp_seconds) == 0
     for: 5m
     labels: {severity: critical}
     annotations:
-      summary: "{{ $labels.cluster }} has no verified backup of the last 26 hours"
+      summary: "{{ $labels.cluster }} has no verified backup, or the next one is two hours late"
       description: "Backups fail, or their timer is disabled. `quorate backup now` shows why."
       runbook_url: file:///usr/share/doc/quorate/MONITORING.md#alerts
   - alert: BackupFailed
@@ -332,6 +338,14 @@ groups:
     annotations:
       summary: "An operation on {{ $labels.node }} is running for more than an hour"
       description: "It waits for something; `quorate status` shows for what."
+      runbook_url: file:///usr/share/doc/quorate/MONITORING.md#alerts
+  - alert: AllAgentsDown
+    expr: max by (cluster) (up{job="quorate"}) == 0
+    for: 2m
+    labels: {severity: critical}
+    annotations:
+      summary: "No agent of {{ $labels.cluster }} answers"
+      description: "All machines are down, or Prometheus does not reach them. No other rule can fire."
       runbook_url: file:///usr/share/doc/quorate/MONITORING.md#alerts
   - alert: NoTargets
     expr: absent(up{job="quorate"})

@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::redact::{HIDDEN, names_secret};
+
 /// Whether a goal is satisfied on a node. Only a check returns it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -22,6 +24,12 @@ impl Finding {
     pub fn from_drifts(drifts: impl IntoIterator<Item = Drift>) -> Self {
         let drifts: Vec<Drift> = drifts.into_iter().collect();
         if drifts.is_empty() { Self::Satisfied } else { Self::Drifted(drifts) }
+    }
+
+    /// Returns the finding with [`Drift::without_secrets`] for each difference.
+    pub fn without_secrets(&self) -> Self {
+        let Self::Drifted(drifts) = self else { return self.clone() };
+        Self::from_drifts(drifts.iter().cloned().map(Drift::without_secrets))
     }
 
     /// Returns whether a running component uses the current state, so that a change interrupts it.
@@ -55,6 +63,14 @@ impl Drift {
         wanted: impl Into<String>,
     ) -> Self {
         Self { what: what.into(), found: found.into(), wanted: wanted.into(), in_use: false }
+    }
+
+    /// Hides both values if the name of the part suggests a secret, for texts that are passed on.
+    pub fn without_secrets(self) -> Self {
+        if !names_secret(&self.what) {
+            return self;
+        }
+        Self { found: HIDDEN.to_owned(), wanted: HIDDEN.to_owned(), ..self }
     }
 
     /// Marks the current state as used by a running component.

@@ -6,12 +6,14 @@ use std::net::{IpAddr, SocketAddr};
 use insta::assert_snapshot;
 use quorate::doctor::{Gathered, Report, Verdict, bundle};
 use quorate::driver::Survey;
-use quorate::spec::{ClusterSpec, NodeSpec, Role};
+use quorate::procedure::Procedure;
+use quorate::spec::{ClusterSpec, NodeSpec, Role, VirtualIp};
 use quorate::ui::doctor_text;
 use quorate_proto::diagnosis::{
     Budget, Cause, Component, Disk, DnsAnswer, Evidence, Link, ManifestFile, NodeObject, Objects,
     PodObject, PortState, Practice, Readiness, RunState, Severity,
 };
+use quorate_proto::{Drift, Finding};
 use quorate_tests::sim::{Rules, SimCluster, name, observe, sample};
 
 use crate::plan::{each_view, facts_mut, running_cluster};
@@ -179,6 +181,26 @@ fn machine_that_peers_reach_is_not_down() {
 }
 
 #[test]
+fn stopped_agents_are_no_outage() {
+    let mut cluster = Examined::healthy();
+    let address = [10, 77, 0, 100].into();
+    let balancer = cluster.spec.load_balancer.as_mut().unwrap();
+    balancer.virtual_ip = Some(VirtualIp { address, interface: None, router_id: 1 });
+    for node in PLANES.into_iter().chain(["lb-1"]) {
+        cluster.lose(node, "Connection refused");
+    }
+    assert_eq!(cluster.findings(), ["agent-down cp-1 cp-2 cp-3 lb-1"]);
+}
+
+#[test]
+fn failed_call_is_not_a_healthy_node() {
+    let mut cluster = Examined::healthy();
+    assert!(cluster.report().is_healthy());
+    cluster.gathered.failed_calls.push("cp-1: no answer".to_owned());
+    assert!(!cluster.report().is_healthy());
+}
+
+#[test]
 fn failures_of_different_nodes_stay_apart() {
     let mut cluster = Examined::healthy();
     cluster.set("worker-1", "kubelet", RunState::Stopped, &[]);
@@ -325,6 +347,10 @@ fn bundle_hides_planted_secrets() {
     ];
     cluster.set("cp-1", "kubelet", RunState::Exited, &planted);
     cluster.spec.text = "extraArgs: {apiServer: {webhook-token: canary, v: '2'}}\n".to_owned();
+    let steps = Procedure::BringUp.desired_steps(&cluster.spec, &cluster.gathered.survey.observed);
+    let step = steps.unwrap().steps.into_iter().find(|step| step.id.node == name("cp-2")).unwrap();
+    let drift = Drift::new("--webhook-token in kube-apiserver.yaml", "old canary", "new canary");
+    cluster.gathered.differences.push((step, Finding::Drifted(vec![drift.in_use()])));
     let rotation =
         &mut facts_mut(&mut cluster.gathered.survey.observed, "cp-1").kubernetes.ca_rotation;
     rotation.sealed_key = Some("canary".to_owned());

@@ -4,10 +4,10 @@ use quorate::plan::{Blocked, Observed};
 use quorate::procedure::{FaultDrill, Intolerable, Procedure};
 use quorate::spec::ClusterSpec;
 use quorate_proto::drill::Fault;
-use quorate_proto::{Drift, Finding};
+use quorate_proto::{Drift, Finding, OperationId, Term, UnderWay};
 use quorate_tests::sim::{name, sample, with_external_etcd};
 
-use crate::plan::{each_view, judged, running, running_cluster};
+use crate::plan::{each_view, facts_mut, judged, running, running_cluster};
 
 fn drill(fault: Fault, spec: &ClusterSpec, observed: &Observed) -> Result<FaultDrill, Intolerable> {
     FaultDrill::of(fault, spec, observed, &["cp-1", "worker-1"], ("1".to_owned(), 60))
@@ -44,6 +44,17 @@ fn only_way_to_the_endpoint_is_not_cut() {
     let node = drill(Fault::Reboot, &world.spec, &observed).unwrap().node;
     world.spec.endpoint.host = node.to_string();
     assert_eq!(drill(Fault::Reboot, &world.spec, &observed), Err(Intolerable::OnlyWay(node)));
+}
+
+#[test]
+fn operation_of_another_run_blocks_a_fault() {
+    let (world, mut observed) = running_cluster(3, 1);
+    let drill = drill(Fault::Reboot, &world.spec, &observed).unwrap();
+    let (operation, term) = (OperationId("1".to_owned()), Term::default());
+    let under_way = UnderWay { operation, term, goal: "packages".into(), since_ms: 0 };
+    facts_mut(&mut observed, "worker-1").under_way = Some(under_way);
+    let steps = Procedure::Fault(drill).desired_steps(&world.spec, &observed);
+    assert!(matches!(steps, Err(Blocked::Refused(_))), "{steps:?}");
 }
 
 /// The cluster may change between the selection and the run.

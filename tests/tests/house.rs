@@ -210,7 +210,7 @@ const OF_SOME_GOALS: [(&str, &[Kind]); 16] = [
     ("coordinator/src/plan/membership/removal.rs", &[Kind::EtcdMember, Kind::EtcdMemberRemoved]),
     (
         "coordinator/src/plan/mod.rs",
-        &[Kind::EtcdMemberRemoved, Kind::NodeRemoved, Kind::NodeDrained],
+        &[Kind::EtcdMemberRemoved, Kind::NodeRemoved, Kind::NodeDrained, Kind::DnsSpread],
     ),
     ("coordinator/src/plan/pending.rs", &[Kind::BootstrapToken, Kind::RemovedApisUnused]),
     (

@@ -26,7 +26,10 @@ use tokio::time;
 pub use self::files::lock;
 use self::place::Place;
 pub use self::writeback::sync_continuously;
-use super::{Clock, Command, Commands, Files, Host, Output, Process, Result, SELINUX, Unit, Units};
+use super::{
+    Clock, Command, Commands, Files, Host, Output, Process, REMEMBERED_FILES, Result, SELINUX,
+    Unit, Units,
+};
 use crate::progress::Progress;
 
 /// The search path for programs, whatever the agent's own environment has.
@@ -38,6 +41,7 @@ pub struct LinuxHost {
     root: PathBuf,
     path: String,
     memory: memory::Memory,
+    remembered_files: &'static str,
     pub(crate) servers: servers::Servers,
     started: Instant,
     uptime_at_start: Duration,
@@ -49,6 +53,11 @@ impl LinuxHost {
         Self::under(PathBuf::from("/"), PATH.to_owned())
     }
 
+    /// Returns the machine for a process that checks goals beside the executor.
+    pub fn beside_executor(self) -> Self {
+        Self { remembered_files: "/run/quorate/drift/files", ..self }
+    }
+
     /// Returns a machine whose files are below `root` and whose programs are in `path`.
     fn under(root: PathBuf, path: String) -> Self {
         let uptime_at_start = machine::uptime(&root);
@@ -57,6 +66,7 @@ impl LinuxHost {
             root,
             path,
             memory: memory::Memory::default(),
+            remembered_files: REMEMBERED_FILES,
             servers: servers::Servers::default(),
             started,
             uptime_at_start,
@@ -182,6 +192,10 @@ impl Commands for LinuxHost {
         let output = self.run(command).await?;
         self.memory.insert(command, stamp, &output);
         Ok(output)
+    }
+
+    fn remembered_files(&self) -> &str {
+        self.remembered_files
     }
 
     async fn processes(&self, program: &str) -> Result<Vec<Process>> {

@@ -24,6 +24,9 @@ use crate::progress::Progress;
 /// A file that exists if SELinux is enabled, also in permissive mode.
 pub const SELINUX: &str = "/sys/fs/selinux/enforce";
 
+/// The folder of [`Commands::remembered_files`] in the executor.
+pub const REMEMBERED_FILES: &str = "/run/quorate/dry-run/files";
+
 /// All operations on a machine that goals use.
 #[async_trait]
 pub trait Host:
@@ -107,6 +110,11 @@ pub trait Commands: Send + Sync {
     /// The last successful output is cached in memory until one of them changes.
     async fn run_remembered(&self, command: &Command) -> Result<Output> {
         self.run(command).await
+    }
+    /// Returns the folder for files that belong to a cached output. Like the cache, it belongs to
+    /// one process.
+    fn remembered_files(&self) -> &str {
+        REMEMBERED_FILES
     }
     /// Returns all processes of a program.
     async fn processes(&self, program: &str) -> Result<Vec<Process>>;

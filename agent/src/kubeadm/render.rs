@@ -11,10 +11,6 @@ use super::manifest::{self, StaticPod};
 use super::{PKI, config};
 use crate::host::{Command, Host, Result};
 
-/// The folder for the files of the last dry run, which have no secrets. Each dry run replaces them,
-/// so that a front end cannot fill /run with checks of different configurations.
-const FOLDER: &str = "/run/quorate/dry-run/files";
-
 /// All phases of `kubeadm init` except those that write manifests and the kubelet's files.
 const SKIPPED: &str = "preflight,certs,kubeconfig,wait-control-plane,upload-config,upload-certs,\
                        mark-control-plane,bootstrap-token,kubelet-finalize,addon,show-join-command";
@@ -36,7 +32,7 @@ pub async fn kube_proxy(host: &dyn Host, node: &KubeNode) -> Result<Value> {
     let prints = Dialect::of(node.cluster.version).prints_addons;
     let option = if prints { "--print-manifest" } else { "--dry-run" };
     let args = ["init", "phase", "addon", "kube-proxy", option, "--config", "/dev/stdin"];
-    let command = kubeadm(&args, config::init(node, None));
+    let command = kubeadm(host, &args, config::init(node, None));
     let mut printed = host.run_remembered(&command).await?.success(&command)?;
     if !prints {
         // A dry run indents the objects by a tab, and prints other lines between them.
@@ -64,35 +60,37 @@ pub async fn pod(host: &dyn Host, node: &KubeNode, component: &str) -> Result<St
 /// If kubeadm is not installed, or rejects the configuration.
 pub async fn file(host: &dyn Host, node: &KubeNode, name: &str) -> Result<String> {
     let args = ["init", "--dry-run", "--config", "/dev/stdin", "--skip-phases", SKIPPED];
-    let command = kubeadm(&args, config::init_in(node, NO_CERTIFICATES));
+    let command = kubeadm(host, &args, config::init_in(node, NO_CERTIFICATES));
     let _one = ONE_AT_A_TIME.lock().await;
     let printed = host.run_remembered(&command).await?.success(&command)?;
-    let folder = folder(&printed);
+    let folder = folder(&printed, host.remembered_files());
     remove_others(host, folder).await?;
     let text = host.text(&format!("{folder}/{name}")).await?.unwrap_or_default();
     Ok(text.replace(NO_CERTIFICATES, PKI))
 }
 
-/// Returns a command that reads its configuration from standard input. A dry run writes to
-/// [`FOLDER`].
-fn kubeadm(args: &[&str], config: String) -> Command {
+/// Returns a command that reads its configuration from standard input. Each dry run replaces the
+/// files of the last one, so that a front end cannot fill /run with checks of different
+/// configurations. They have no secrets.
+fn kubeadm(host: &dyn Host, args: &[&str], config: String) -> Command {
     Command {
         stdin: Some(Secret::new(config)),
-        env: vec![("KUBEADM_INIT_DRYRUN_DIR".to_owned(), FOLDER.to_owned())],
+        env: vec![("KUBEADM_INIT_DRYRUN_DIR".to_owned(), host.remembered_files().to_owned())],
         ..Command::new("kubeadm", args)
     }
 }
 
 /// Returns the folder of the files, from the output of a dry run. Up to 1.31 each dry run creates a
-/// folder in [`FOLDER`].
-fn folder(printed: &str) -> &str {
+/// folder in the given one.
+fn folder<'a>(printed: &'a str, given: &'a str) -> &'a str {
     let mut paths = printed.split('"').filter_map(|text| text.strip_suffix("/config.yaml"));
-    paths.rfind(|path| path.starts_with(FOLDER)).unwrap_or(FOLDER)
+    paths.rfind(|path| path.starts_with(given)).unwrap_or(given)
 }
 
 /// Removes the folders of earlier dry runs.
 async fn remove_others(host: &dyn Host, folder: &str) -> Result<()> {
-    let Some((parent, own)) = folder.rsplit_once('/').filter(|_| folder != FOLDER) else {
+    let Some((parent, own)) = folder.rsplit_once('/').filter(|_| folder != host.remembered_files())
+    else {
         return Ok(());
     };
     for name in host.list(parent).await?.iter().filter(|name| *name != own) {
@@ -107,6 +105,7 @@ mod tests {
     use quorate_proto::goal::Entry;
 
     use super::*;
+    use crate::host::REMEMBERED_FILES as FOLDER;
     use crate::host::fake::FakeHost;
     use crate::kubeadm::sample;
 
@@ -128,8 +127,8 @@ mod tests {
             )
         };
         let older = format!("{FOLDER}/tmp/kubeadm-init-dryrun2717");
-        assert_eq!(folder(&line(&older)), older);
-        assert_eq!(folder(&line(FOLDER)), FOLDER);
-        assert_eq!(folder(""), FOLDER);
+        assert_eq!(folder(&line(&older), FOLDER), older);
+        assert_eq!(folder(&line(FOLDER), FOLDER), FOLDER);
+        assert_eq!(folder("", FOLDER), FOLDER);
     }
 }

@@ -21,7 +21,7 @@ use super::servers::{Servers, readiness};
 use crate::facts;
 use crate::failure::redacted;
 use crate::goal::{backends, read};
-use crate::host::{Command, Host, Result};
+use crate::host::{Command, Host, HostError, Result, within};
 use crate::kubeadm::MANIFESTS;
 use crate::kubeadm::manifest::{self, COMPONENTS};
 
@@ -39,7 +39,7 @@ const QUERIES: usize = 4;
 /// systemd, or a mount, may hang.
 const DEADLINE: Duration = Duration::from_secs(3);
 
-/// Examines the node. It takes a few seconds, in which one short program runs at a time.
+/// Examines the node. It takes a few seconds, and some twenty short programs.
 pub(crate) async fn examine(host: &dyn Host, probes: &Probes) -> Evidence {
     let (mut evidence, probed) =
         tokio::join!(of_machine(host).boxed(), probe(host, probes).boxed());
@@ -59,12 +59,20 @@ fn or_note<T: Default>(part: Result<T>, missing: &mut Vec<String>) -> T {
 async fn of_machine(host: &dyn Host) -> Evidence {
     let mut missing = Vec::new();
     let mut components = Vec::new();
-    for (name, state) in or_note(services(host).await, &mut missing) {
-        let log = or_note(logs::of_service(host, &name).await, &mut missing);
-        components.push(Component { name, state, log });
+    let states = or_note(services(host).await, &mut missing);
+    let mut journals = Vec::new();
+    for (name, _) in &states {
+        journals.push(logs::of_service(host, name));
     }
+    // Together, so that a disk that hangs costs its deadline only once.
+    let (journals, pod_logs) =
+        tokio::join!(join_all(journals), within(host, DEADLINE, logs::of_pods(host)));
+    for ((name, state), log) in states.into_iter().zip(journals) {
+        components.push(Component { name, state, log: or_note(log, &mut missing) });
+    }
+    let late = || Err(HostError::WaitTimeout("reading the logs of pods timed out".to_owned()));
+    let mut pod_logs = or_note(pod_logs.unwrap_or_else(late), &mut missing);
     let manifests = or_note(manifests(host).await, &mut missing);
-    let mut pod_logs = or_note(logs::of_pods(host).await, &mut missing);
     let is_defined = |name: &&str| manifests.iter().any(|it| it.pod.as_deref() == Some(name));
     for name in COMPONENTS.into_iter().filter(is_defined) {
         let runs = !or_note(host.processes(name).await, &mut missing).is_empty();

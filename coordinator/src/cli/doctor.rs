@@ -45,7 +45,7 @@ impl DoctorArgs {
         if let Some(path) = &self.bundle {
             write(path, &bundle::entries(spec, &gathered, &report, &text))?;
         }
-        Ok(if report.findings.is_empty() { Exit::Success } else { Exit::Failed })
+        Ok(if report.is_healthy() { Exit::Success } else { Exit::Failed })
     }
 }
 

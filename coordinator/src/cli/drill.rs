@@ -188,13 +188,19 @@ impl DrillArgs {
             let drill =
                 self.drill(fault, session, &gathered).map_err(|why| intolerable(fault, &why))?;
             ui::print_error(&format!("\n{fault}: {}\n", drill.text()));
-            let (outcome, moments, samples) = self.inject(session, &drill).await?;
+            let (outcome, moments, samples) = self.inject(session, &drill, presses.clone()).await?;
             if !moments.was_injected() || matches!(outcome, Outcome::Interrupted { .. }) {
                 return Ok(if outcome == Outcome::Satisfied {
                     Exit::Failed
                 } else {
                     Exit::of(&outcome)
                 });
+            }
+            if moments.was_cut_short(drill.seconds()) {
+                let message = format!("the fault {fault} was ended early on {}", drill.node);
+                return Err(
+                    CliError::message(Exit::Failed, message).hint("run the same command again")
+                );
             }
             let problems;
             (gathered, problems) = settled(session, &presses).await;
@@ -227,6 +233,7 @@ impl DrillArgs {
         &self,
         session: &Session,
         drill: &FaultDrill,
+        presses: watch::Receiver<u32>,
     ) -> Result<(Outcome, Moments, Vec<Sample>), CliError> {
         let spec = &session.loaded.spec;
         let (service, name) = dns_query(spec);
@@ -239,8 +246,8 @@ impl DrillArgs {
         let mut run = Box::pin(async {
             sleep(BEFORE).await;
             let procedure = Procedure::Fault(drill.clone());
-            let run =
-                self.cluster.open()?.carry_out(procedure, Instant::now(), Box::new(view), &|_| ());
+            let session = self.cluster.open()?.interrupted_by(presses);
+            let run = session.carry_out(procedure, Instant::now(), Box::new(view), &|_| ());
             let outcome = run.await?;
             // Requests that began during the fault are still under way.
             sleep(BEFORE).await;
@@ -316,9 +323,9 @@ async fn settled(session: &Session, presses: &watch::Receiver<u32>) -> (Gathered
     let mut shown = Vec::new();
     loop {
         let gathered = gather(&session.fleet, spec).await;
-        let findings = Report::of(spec, &gathered, now_ms()).findings.into_iter();
-        let problems: Vec<String> =
-            findings.map(|it| it.text).chain(gathered.failed_calls.iter().cloned()).collect();
+        let Report { findings, operations, .. } = Report::of(spec, &gathered, now_ms());
+        let problems = findings.into_iter().map(|finding| finding.text).chain(operations);
+        let problems: Vec<String> = problems.chain(gathered.failed_calls.clone()).collect();
         if problems.is_empty() || started.elapsed() > SETTLING || *presses.borrow() > 0 {
             return (gathered, problems);
         }

@@ -5,6 +5,7 @@ use std::io;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use quorate_proto::Redactor;
+use quorate_proto::redact::{HIDDEN, names_secret};
 use serde::Serialize;
 use tar::{Builder, Header};
 
@@ -12,10 +13,6 @@ use super::{Gathered, Report};
 use crate::spec::ClusterSpec;
 
 const FOLDER: &str = "quorate-bundle";
-/// The values of settings are hidden whose names contain one of these. Logs quote arguments, and
-/// cluster.yaml may have any.
-const SECRET_NAMES: [&str; 6] =
-    ["password", "passwd", "secret", "token", "credential", "authorization"];
 
 /// A file of a bundle.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,7 +24,7 @@ pub struct Entry {
 /// Returns the files of a bundle. The first one lists all others.
 pub fn entries(spec: &ClusterSpec, gathered: &Gathered, report: &Report, text: &str) -> Vec<Entry> {
     let differences: Vec<_> =
-        gathered.differences.iter().map(|(step, it)| (&step.id, it)).collect();
+        gathered.differences.iter().map(|(step, it)| (&step.id, it.without_secrets())).collect();
     let mut files = vec![
         ("report.txt".to_owned(), text.to_owned()),
         ("report.json".to_owned(), json(report)),
@@ -97,8 +94,7 @@ fn without_named_secrets(line: &str) -> String {
         shown.push_str(before);
         rest = after;
         let name = before.trim_end_matches([':', '=', '"', '\\']).rsplit(|it| !is_name(it)).next();
-        let name = name.unwrap_or_default().to_ascii_lowercase();
-        if !SECRET_NAMES.iter().any(|secret| name.contains(secret)) {
+        if !name.is_some_and(names_secret) {
             continue;
         }
         let value = rest.trim_start_matches([' ', '"', '\'', '\\']);
@@ -111,7 +107,7 @@ fn without_named_secrets(line: &str) -> String {
         };
         let (hidden, after) = value.split_at(value.find(ends).unwrap_or(value.len()));
         if !["", "null", "true", "false", "{", "["].contains(&hidden) {
-            shown.extend([opening, "(secret)"]);
+            shown.extend([opening, HIDDEN]);
             rest = after;
         }
     }

@@ -49,6 +49,8 @@ pub struct Report {
     pub cluster: String,
     /// Whether a reachable node is part of a cluster.
     pub exists: bool,
+    /// Whether each reachable node has answered all calls.
+    pub is_complete: bool,
     /// Worst first.
     pub findings: Vec<Finding>,
     pub practices: Vec<PracticeResult>,
@@ -72,11 +74,17 @@ impl Report {
         Self {
             cluster: spec.name.clone(),
             exists: cluster.exists(),
+            is_complete: gathered.failed_calls.is_empty(),
             findings: findings::of(spec, &symptoms::of(cluster)),
             practices: practices::of(cluster),
             operations: operations.collect(),
             not_examined: gathered.failed_calls.iter().cloned().chain(missing).collect(),
         }
+    }
+
+    /// Returns whether all nodes were examined, and have no problem.
+    pub fn is_healthy(&self) -> bool {
+        self.is_complete && self.findings.is_empty()
     }
 }
 
@@ -120,6 +128,12 @@ impl<'a> Cluster<'a> {
     /// Returns the Node object of a node, if an API server has returned it.
     fn object(self, node: &str) -> Option<&'a NodeObject> {
         self.gathered.objects.as_ref()?.nodes.iter().find(|object| object.name == node)
+    }
+
+    /// Returns whether a node reaches a ready API server at the endpoint. Then the endpoint and
+    /// etcd work, even if their agents do not answer.
+    fn is_serving(self) -> bool {
+        self.examined().any(|(_, it)| it.endpoint.as_ref().is_some_and(|it| it.problem.is_none()))
     }
 
     /// Returns whether a run is changing the cluster.

@@ -18,6 +18,13 @@ impl Moments {
         self.injected_ms.is_some()
     }
 
+    /// Returns whether the node has served again before a fault of this length could have ended.
+    pub fn was_cut_short(self, seconds: u16) -> bool {
+        // The first event may have been delayed.
+        let least_ms = u64::from(seconds.saturating_sub(1)) * 1_000;
+        self.injected_ms.zip(self.recovered_ms).is_some_and(|(from, to)| to < from + least_ms)
+    }
+
     /// Returns the time from the end of a fault of this length until its node served again.
     pub fn recovery_ms(self, seconds: u16) -> Option<u64> {
         Some(self.recovered_ms?.saturating_sub(self.injected_ms? + u64::from(seconds) * 1_000))
@@ -65,5 +72,17 @@ impl View for Stopwatch {
 
     fn close(&mut self) {
         self.view.iter_mut().for_each(|view| view.close());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn recovery_starts_at_the_end_of_the_fault() {
+        let moments = Moments { injected_ms: Some(1_000), recovered_ms: Some(23_000) };
+        assert_eq!((moments.recovery_ms(20), moments.was_cut_short(20)), (Some(2_000), false));
+        assert!(moments.was_cut_short(60));
     }
 }

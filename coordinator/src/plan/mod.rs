@@ -273,10 +273,13 @@ pub struct DesiredSteps {
 }
 
 impl DesiredSteps {
-    /// Returns the steps of each node that stay satisfied after a run, and do not only wait.
+    /// Returns the steps of each node that stay satisfied unless a person changes something. Waits
+    /// do not, and the scheduler may put the pods of CoreDNS on one node.
     pub fn lasting(self) -> BTreeMap<NodeName, Vec<Step>> {
         let mut of_nodes: BTreeMap<NodeName, Vec<Step>> = BTreeMap::new();
-        for step in self.steps.into_iter().filter(|it| !it.transient && !it.goal.is_awaited()) {
+        let passes =
+            |goal: &Goal| goal.is_awaited() || *goal == Goal::Cluster(ClusterGoal::DnsSpread);
+        for step in self.steps.into_iter().filter(|it| !it.transient && !passes(&it.goal)) {
             of_nodes.entry(step.id.node.clone()).or_default().push(step);
         }
         of_nodes

@@ -128,6 +128,15 @@ impl Steps for FaultDrill {
         let Some(node) = spec.node(&name).filter(|_| why.is_none()) else {
             return Err(Blocked::NotBack { node: name, why: why.unwrap_or_default().to_owned() });
         };
+        // The claim of this run would end that of another coordinator.
+        let mut others = observed.all_facts().filter(|facts| facts.node != name);
+        if let Some((node, it)) = others.find_map(|it| Some((&it.node, it.under_way.as_ref()?))) {
+            let why = format!(
+                "it is {}\nhint: wait until `quorate status` shows no operation",
+                it.goal.doing()
+            );
+            return Err(Blocked::Refused(vec![(node.clone(), why)]));
+        }
         let entry = match node.main_role() {
             Role::ControlPlane => state.entry(&name),
             Role::Worker => Entry::Worker,

@@ -33,6 +33,7 @@ pub fn text(report: &Report) -> String {
     });
     let counts = counts.collect::<Vec<_>>().join(", ");
     let result = match report.findings.len() {
+        0 if !report.is_complete => "no problem found, but not all was examined".to_owned(),
         0 if report.exists => "no problem found".to_owned(),
         0 => "no problem found, and no cluster yet: `quorate apply` creates it".to_owned(),
         count => format!("{} found", plural(count, "problem")),

@@ -19,7 +19,7 @@ use crate::plain::plain;
 use crate::secret::{JoinMaterial, Secret};
 
 /// Replaces a secret.
-const HIDDEN: &str = "(secret)";
+pub const HIDDEN: &str = "(secret)";
 /// Shortest value that is hidden: shorter ones are in too many texts that are not secret.
 const SHORTEST: usize = 8;
 /// Longest line in bytes. Longer ones are cut, because a program may print no line ends.
@@ -30,6 +30,13 @@ const LONGEST_SECRET: usize = 256;
 
 /// Part of the first line of a private key in base64, for each of the three alignments.
 static KEY_IN_BASE64: LazyLock<[String; 3]> = LazyLock::new(|| within_base64("PRIVATE KEY-----"));
+
+/// Returns whether the name of a setting suggests that its value is secret.
+pub fn names_secret(name: &str) -> bool {
+    let words = ["password", "passwd", "secret", "token", "credential", "authorization", "apikey"];
+    let name = name.to_ascii_lowercase().replace(['-', '_'], "");
+    words.iter().any(|word| name.contains(word))
+}
 
 /// Hides the secrets of a run. The default has none, and hides only texts with the shape of a
 /// secret.

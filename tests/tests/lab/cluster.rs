@@ -78,7 +78,7 @@ impl Cluster {
         let running = Self { lab: lab()? };
         let spec = fs::read_to_string(running.spec()).unwrap_or_default();
         let has_shape = [etcd, &balancer].iter().chain(nodes).all(|text| spec.contains(text));
-        if has_shape && running.quorate(&["verify"]).status.success() {
+        if has_shape && running.quorate(&["apply"]).status.success() {
             return Some(running);
         }
         let edits = [

@@ -64,16 +64,9 @@ impl Diagnosis {
     }
 }
 
-/// Waits until doctor finds nothing. `quorate apply` repairs only where CoreDNS runs.
+/// Waits until doctor finds nothing.
 pub(crate) fn await_health(cluster: &Cluster) -> Option<Diagnosis> {
-    until(HEALTHY_WITHIN, || {
-        let diagnosis = Diagnosis::of(cluster);
-        let is_spread = |it: &Value| it.to_string().contains("CoreDNS is running on several nodes");
-        if matches!(diagnosis.list("findings"), [only] if is_spread(only)) {
-            cluster.quorate(&["apply"]);
-        }
-        diagnosis.is_clean().then_some(diagnosis)
-    })
+    until(HEALTHY_WITHIN, || Some(Diagnosis::of(cluster)).filter(Diagnosis::is_clean))
 }
 
 /// Returns whether the case has passed, and its row of the table.

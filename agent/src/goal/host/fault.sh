@@ -118,7 +118,11 @@ etcd-leader-killed)
   process=$(etcd_process)
   end_process "$process"
   ;;
-network-cut) cut_network "$4" ;;
+network-cut)
+  cut_network "$4"
+  # ARP still passes, so it would draw clients to the virtual IP address on this node.
+  if systemctl is-active --quiet keepalived.service; then stop_service keepalived; fi
+  ;;
 balancer-stopped)
   if systemctl is-active --quiet haproxy.service; then stop_service haproxy; else stop_service nginx; fi
   ;;

@@ -9,7 +9,7 @@ use quorate_proto::drill::Fault;
 use quorate_proto::goal::Injection;
 use quorate_proto::{ActivityKind, Drift, Finding, Secret};
 
-use super::rebooted::{serving, wait_for_others};
+use super::rebooted::{ready, serving, wait_for_others};
 use crate::goal::{Work, wait};
 use crate::host::{Command, Host, Profile, Result, Unit};
 
@@ -29,6 +29,12 @@ pub(super) async fn check(host: &dyn Host, goal: &Injection) -> Result<Finding> 
     }
     if *fault == Fault::DnsPodKilled && host.processes("coredns").await?.is_empty() {
         return Ok(Finding::Drifted(vec![Drift::new("CoreDNS", "not running", "running")]));
+    }
+    if *fault == Fault::KubeletStopped {
+        // The node stays Ready for almost a minute without its kubelet.
+        let started_ms = host.processes("kubelet").await?.iter().map(|it| it.started_ms).max();
+        let age_ms = started_ms.map_or(0, |at_ms| host.uptime_ms().saturating_sub(at_ms));
+        return ready(host, on, age_ms, "the start of the kubelet").await;
     }
     serving(host, on).await
 }

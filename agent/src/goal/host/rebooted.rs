@@ -98,21 +98,28 @@ pub(super) async fn serving(host: &dyn Host, node: &KubeNode) -> Result<Finding>
     if !stopped.is_empty() {
         return Ok(Finding::Drifted(stopped));
     }
-    if node.entry.has_kubelet() { ready(host, node).await } else { Ok(Finding::Satisfied) }
+    if !node.entry.has_kubelet() {
+        return Ok(Finding::Satisfied);
+    }
+    ready(host, node, host.machine().await?.up_ms, "the boot").await
 }
 
-/// Checks that the kubelet has reported the node as Ready since the boot.
-async fn ready(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
-    let machine = host.machine().await?;
-    let booted_s = machine.clock_ms.saturating_sub(machine.up_ms) / 1_000;
+/// Checks that the kubelet has reported the node as Ready since an event of this age.
+pub(super) async fn ready(
+    host: &dyn Host,
+    node: &KubeNode,
+    age_ms: u64,
+    event: &str,
+) -> Result<Finding> {
+    let event_s = host.clock_ms().await.saturating_sub(age_ms) / 1_000;
     let is_new = |node: &Value| {
         let reported =
             read::condition(node, "Ready").map(|it| read::text(it, "/lastHeartbeatTime"));
         let reported_s = reported.and_then(read::seconds).and_then(|it| u64::try_from(it).ok());
-        reported_s.is_some_and(|reported_s| reported_s >= booted_s)
+        reported_s.is_some_and(|reported_s| reported_s >= event_s)
     };
     let found = match read::own_node(host, &node.node).await {
-        Ok(object) if !is_new(&object) => "not reported since the boot".to_owned(),
+        Ok(object) if !is_new(&object) => format!("not reported since {event}"),
         Ok(object) if read::is_ready(&object) => return Ok(Finding::Satisfied),
         Ok(_) => "not Ready".to_owned(),
         Err(HostError::Unreachable { service, source }) => {

@@ -177,6 +177,11 @@ echo run >> $ROOT/runs
         assert_eq!(ran.lines().count(), runs, "{domain}");
     }
     assert_eq!(place.host.list("/run/quorate/dry-run").await.unwrap(), ["files"]);
+
+    // The check for drift has other goals, and does not share the cache.
+    let drift = LinuxHost::under(place.host.root.clone(), place.host.path.clone());
+    render::file(&drift.beside_executor(), &node(other), "config.yaml").await.unwrap();
+    assert!(render::file(&place.host, &node(one), "config.yaml").await.unwrap().contains(one));
 }
 
 /// Replaces systemd-run: runs the program, then removes the unit's folder.

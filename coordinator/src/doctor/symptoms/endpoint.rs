@@ -51,7 +51,7 @@ fn backend(cluster: Cluster<'_>, balancer: &NodeName, name: &str, status: &str) 
 fn virtual_ip(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
     let status = VirtualIpStatus::of(cluster.spec, cluster.observed);
     let Some(VirtualIpStatus { address, nodes }) = status else { return };
-    if nodes.is_empty() {
+    if nodes.is_empty() && !cluster.is_serving() {
         let evidence = format!("no reachable node has {address}");
         found.push(Symptom::new(Cause::VirtualIpMissing, Part::Endpoint, Medium, evidence));
     } else if nodes.len() > 1 {

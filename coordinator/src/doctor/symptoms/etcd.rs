@@ -12,7 +12,7 @@ pub(super) fn add(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
     if let Some(etcd) = view {
         members(cluster, etcd, found);
     }
-    if view.is_none_or(|etcd| etcd.leader.is_none()) {
+    if view.is_none_or(|etcd| etcd.leader.is_none()) && !cluster.is_serving() {
         let evidence = if view.is_some() { "no member reports one" } else { "no member answers" };
         found.push(Symptom::new(Cause::QuorumLost, Part::Etcd, Low, evidence));
     }

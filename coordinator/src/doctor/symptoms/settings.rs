@@ -30,9 +30,9 @@ pub(super) fn add(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
         it.confidence > Low || !(failing.contains(&it.node) || failing.contains(&None))
     };
     for (step, finding) in &cluster.gathered.differences {
-        match finding {
+        match &finding.without_secrets() {
             Finding::Drifted(drifts) => {
-                found.extend(difference(cluster, step, drifts).filter(is_news))
+                found.extend(difference(cluster, step, drifts).filter(is_news));
             }
             Finding::Refused { why } => found.push(blocked(why).on(&step.id.node)),
             Finding::Satisfied | Finding::Unknown { .. } => {}
