@@ -1,10 +1,15 @@
 //! The faults of `quorate drill`, and the requests with which it measures their effect.
 
 use std::net::IpAddr;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use crate::table::table;
+
+/// How long a node has to serve after a fault to count as recovered. An API server may notice the
+/// loss of its etcd member only when that is back.
+pub const STEADY: Duration = Duration::from_secs(3);
 
 /// What is known about a fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

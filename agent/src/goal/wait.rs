@@ -11,6 +11,8 @@ use crate::host::{Host, HostError, Result};
 const MAX_IN_ERROR: usize = 10;
 /// Most differences in one line of progress.
 const MAX_IN_PROGRESS: usize = 2;
+/// After so many, the check that follows each step reports the state.
+const MAX_RELAPSES: usize = 5;
 /// Kubernetes takes longer for any change, and a check is much faster.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -57,10 +59,54 @@ where
     }
 }
 
+/// Like [`until`], and starts again unless the check is still satisfied after `steady`.
+pub(super) async fn until_steady<F>(
+    check: impl Fn() -> F + Send + Sync,
+    host: &dyn Host,
+    work: &Work<'_>,
+    what: &str,
+    (timeout, steady): (Duration, Duration),
+) -> Result<()>
+where
+    F: Future<Output = Result<Finding>> + Send,
+{
+    for _ in 0..MAX_RELAPSES {
+        until(&check, host, work, what, timeout).await?;
+        host.pause(steady).await;
+        if check().await.is_ok_and(|found| found.is_satisfied()) {
+            break;
+        }
+    }
+    Ok(())
+}
+
 /// Returns the first `most` differences, and the number of further ones.
 fn summary(drifts: &[Drift], most: usize) -> String {
     let each = drifts.iter().map(|drift| format!("{}: {}", drift.what, drift.found));
     let more = drifts.len().saturating_sub(most);
     let more = (more > 0).then(|| format!("and {more} more"));
     each.take(most).chain(more).collect::<Vec<_>>().join("; ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::host::Clock as _;
+    use crate::host::fake::FakeHost;
+    use crate::progress::Progress;
+
+    #[tokio::test]
+    async fn relapse_starts_the_wait_again() {
+        let host = FakeHost::bare();
+        let check = || async {
+            let has_relapsed = (1_000..5_000).contains(&host.uptime_ms());
+            let drifts = vec![Drift::new("the API server", "not ready", "ready")];
+            Ok(if has_relapsed { Finding::Drifted(drifts) } else { Finding::Satisfied })
+        };
+        let progress = Progress::new(tokio::sync::mpsc::unbounded_channel().0);
+        let work = Work { progress: &progress, material: None };
+        let times = (Duration::from_secs(60), Duration::from_secs(3));
+        until_steady(check, &host, &work, "it serves", times).await.unwrap();
+        assert_eq!(host.uptime_ms(), 8_000);
+    }
 }

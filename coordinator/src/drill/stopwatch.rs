@@ -1,5 +1,6 @@
 //! Takes the times of a fault from the events of its run.
 
+use quorate_proto::drill::STEADY;
 use quorate_proto::{ActivityKind, Event};
 use tokio::sync::watch;
 
@@ -48,14 +49,14 @@ impl Stopwatch {
 impl View for Stopwatch {
     fn show(&mut self, state: &RunState, stamped: &Stamped) {
         if let RunEvent::Progress { event, .. } = &stamped.event {
-            let at_ms = Some(stamped.at_ms);
             self.moments.send_modify(|moments| match event {
                 // All other activities of the step are waits.
                 Event::Activity(activity) if activity.kind == ActivityKind::Own => {
-                    moments.injected_ms = moments.injected_ms.or(at_ms);
+                    moments.injected_ms = moments.injected_ms.or(Some(stamped.at_ms));
                 }
                 Event::Ended { finding, .. } if finding.is_satisfied() => {
-                    moments.recovered_ms = at_ms;
+                    moments.recovered_ms =
+                        Some(stamped.at_ms.saturating_sub(STEADY.as_secs() * 1_000));
                 }
                 Event::Started { .. }
                 | Event::Activity(_)

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use quorate_proto::drill::Fault;
+use quorate_proto::drill::{Fault, STEADY};
 use quorate_proto::goal::Injection;
 use quorate_proto::{ActivityKind, Drift, Finding, Secret};
 
@@ -52,7 +52,7 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &Injection) ->
         }
     }
     let what = format!("{} serves after the fault", on.node);
-    wait::until(|| check(host, goal), host, work, &what, RECOVERY).await
+    wait::until_steady(|| check(host, goal), host, work, &what, (RECOVERY, STEADY)).await
 }
 
 async fn is_injected(host: &dyn Host, goal: &Injection) -> Result<bool> {
