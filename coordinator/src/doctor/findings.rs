@@ -84,12 +84,16 @@ impl Group<'_> {
             nodes.dedup();
             if nodes.is_empty() { text } else { format!("{text} ({})", first_few(&nodes, 3)) }
         });
+        // Without a quorum, a lost machine cannot be removed.
+        let has_cost_quorum = first.cause == Cause::MachineDown
+            && effects.iter().any(|it| it.cause == Cause::QuorumLost);
+        let remedy = if has_cost_quorum { Cause::QuorumLost.row().remedy } else { row.remedy };
         Finding {
             cause: first.cause,
             severity: effects.iter().map(|it| it.cause.row().severity).fold(row.severity, Ord::max),
             confidence: roots.iter().map(|it| it.confidence).fold(first.confidence, Ord::max),
             evidence: roots.iter().map(line).collect(),
-            remedy: row.remedy.replace("NODE", node).replace("{}", &first.subject),
+            remedy: remedy.replace("NODE", node).replace("{}", &first.subject),
             nodes: nodes.into_iter().cloned().collect(),
             explains: explains.collect(),
             text,

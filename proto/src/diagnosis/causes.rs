@@ -317,7 +317,8 @@ table! {
             "add the node to cluster.yaml, or run `quorate node remove {}`");
     QuorumLost "quorum-lost"
         => row("etcd has no leader, and accepts no writes",
-            "start its members; if most are permanently lost, see the runbook quorum-lost.md")
+            "start the members of etcd; if most are permanently lost, see the runbook \
+             quorum-lost.md")
             .severity(Critical);
     ApiServerNotReady "api-server-not-ready"
         => row("the API server is not ready",
