@@ -61,8 +61,11 @@ impl ServeArgs {
 
     fn serve_metrics(&self, address: SocketAddr) -> Result<(), CliError> {
         let spec = self.file.as_deref().map(load).transpose()?;
-        let failed = |source| SiteError::Listen { address: address.to_string(), source };
-        let listener = listen(address).map_err(failed)?;
+        let listener = listen(address).map_err(|error| {
+            CliError::message(Exit::Failed, format!("cannot listen on {address}"))
+                .because(error.to_string())
+                .hint("select another address with --metrics-listen")
+        })?;
         let paths = Paths { state: self.state.clone(), credentials: None };
         let collect = move || {
             let readings = scrape(spec.clone(), paths.clone()).inspect_err(|error| {

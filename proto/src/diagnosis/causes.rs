@@ -403,6 +403,6 @@ table! {
             .severity(Warning);
     PlanBlocked "plan-blocked"
         => row("quorate cannot plan changes of the cluster",
-            "follow the hint in the evidence, then run `quorate plan`")
+            "run `quorate plan`, which prints the whole reason and what to do")
             .severity(Warning);
 }
