@@ -103,7 +103,7 @@ doctor-matrix: agent-deb ## `quorate doctor` has to name the causes of provoked 
 drill-matrix: agent-deb ## each fault of `quorate drill`, also with a killed coordinator; ONLY=reboot for some (root, Debian, half an hour)
 	$(LAB_ENV) tests/lab/matrix drill::matrix
 
-monitoring-test: agent-deb ## Prometheus and Alertmanager watch a cluster during faults (root, Debian, three quarters of an hour)
+monitoring-test: agent-deb ## Prometheus and Alertmanager watch a cluster during faults; ONLY=none,alarm for some (root, Debian, three quarters of an hour)
 	$(LAB_ENV) tests/lab/matrix monitoring::
 
 vm-test: agent-deb ## a virtual machine's first boot: cloud-init, the .deb, enrolment, real kernel modules (root, Debian); WHOLE=1 to a cluster

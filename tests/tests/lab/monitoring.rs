@@ -11,7 +11,7 @@ use quorate_proto::diagnosis::Cause;
 use quorate_tests::lab::text;
 use serde_json::Value;
 
-use crate::cluster::{Cluster, until};
+use crate::cluster::{Cluster, is_selected, until};
 use crate::doctor::{await_health, conclude};
 use crate::failures::{Case, case};
 
@@ -156,6 +156,10 @@ fn drilled(
     cluster: &Cluster,
     (fault, duration, alerts): (&str, &str, &[&str]),
 ) -> Vec<(bool, String)> {
+    if !is_selected(fault) {
+        return Vec::new();
+    }
+    await_health(cluster).unwrap();
     let args = ["drill", "--yes", "--fault", fault, "--duration", duration];
     let mut drill = cluster.lab.quorate(&cluster.spec(), &args).spawn().unwrap();
     let rows = expect(&format!("`{fault}`"), alerts);
@@ -165,6 +169,10 @@ fn drilled(
 
 /// Provokes failures together, and waits for their alerts.
 fn provoked(cluster: &Cluster, name: &str, cases: &[Case], alerts: &[&str]) -> Vec<(bool, String)> {
+    if !is_selected(name) {
+        return Vec::new();
+    }
+    await_health(cluster).unwrap();
     cases.iter().for_each(|case| case.provoke(cluster));
     let rows = expect(name, alerts);
     cases.iter().for_each(|case| case.repair(cluster));
@@ -175,20 +183,19 @@ fn of_quorum(cluster: &Cluster) -> Vec<(bool, String)> {
     let cut = case("", Cause::PortBlocked, "cp-1 cp-2 cp-3", "block tcp dport 2380", "unblock");
     let alerts =
         ["EtcdQuorumLost", "EtcdNoLeader", "ApiEndpointUnreachable", "ApiServerNoRedundancy"];
-    let mut rows = provoked(cluster, "etcd's port is blocked", &[cut], &alerts);
+    provoked(cluster, "etcd's port is blocked", &[cut], &alerts)
+}
+
+fn of_alarm(cluster: &Cluster) -> Vec<(bool, String)> {
     let cases = ["etcd has the alarm NOSPACE", "VRRP is blocked"].map(Case::named);
-    rows.extend(provoked(
-        cluster,
-        "an alarm, and VRRP is blocked",
-        &cases,
-        &["EtcdAlarm", "VirtualIpHolders"],
-    ));
-    await_health(cluster).unwrap();
+    provoked(cluster, "an alarm, and VRRP is blocked", &cases, &["EtcdAlarm", "VirtualIpHolders"])
+}
+
+fn of_leader(cluster: &Cluster) -> Vec<(bool, String)> {
     let script = "for _ in 1 2 3 4; do etcdctl move-leader --endpoints=https://10.77.0.1{1,2,3}:2379 \
         $(etcdctl endpoint status --cluster | awk -F ', ' '!/true/ {print $2; exit}'); done";
     let moves = case("", Cause::QuorumLost, "cp-1", script, "true");
-    rows.extend(provoked(cluster, "the leader moves", &[moves], &["EtcdLeaderChanges"]));
-    rows
+    provoked(cluster, "the leader moves", &[moves], &["EtcdLeaderChanges"])
 }
 
 fn of_nodes(cluster: &Cluster) -> Vec<(bool, String)> {
@@ -234,6 +241,21 @@ fn empty_panels() -> Vec<String> {
     queries.filter(|query| series(query).is_empty()).collect()
 }
 
+fn of_health() -> Vec<(bool, String)> {
+    let early = until(QUIET, || Some(firing()).filter(|alerts| !alerts.is_empty()));
+    let mut rows = vec![(
+        early.is_none(),
+        format!("| any | none | | fired in ten minutes: {} |", early.iter().flatten().count()),
+    )];
+    let empty = empty_panels();
+    rows.push((
+        empty.is_empty(),
+        format!("| | none | | empty panels of the board: {} |", empty.len()),
+    ));
+    println!("fired: {early:?}; empty panels: {empty:?}");
+    rows
+}
+
 #[test]
 #[ignore = "three quarters of an hour: make monitoring-test"]
 fn alerts_fire_and_resolve() {
@@ -248,23 +270,14 @@ fn alerts_fire_and_resolve() {
     let scrape = cluster.lab.in_node("cp-1", &["curl", "-s", "http://127.0.0.1:7445/metrics"]);
     println!("{}", text(&scrape));
 
-    let early = until(QUIET, || Some(firing()).filter(|alerts| !alerts.is_empty()));
-    let mut rows = vec![(
-        early.is_none(),
-        format!("| any | none | | fired in ten minutes: {} |", early.iter().flatten().count()),
-    )];
-    let empty = empty_panels();
-    rows.push((
-        empty.is_empty(),
-        format!("| | none | | empty panels of the board: {} |", empty.len()),
-    ));
-    println!("fired: {early:?}; empty panels: {empty:?}");
-
+    let mut rows = if is_selected("none") { of_health() } else { Vec::new() };
     let [slow, balancer, cut, kubelet] = DRILLED;
     for fault in [slow, balancer, cut] {
         rows.extend(drilled(&cluster, fault));
     }
-    rows.extend(of_quorum(&cluster));
+    for faults in [of_quorum, of_alarm, of_leader] {
+        rows.extend(faults(&cluster));
+    }
     rows.extend(drilled(&cluster, kubelet));
     rows.extend(of_nodes(&cluster));
 
