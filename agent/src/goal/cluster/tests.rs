@@ -156,6 +156,15 @@ fn material(init_node: &FakeHost) -> JoinMaterial {
     JoinMaterial { ca_pem, ..sample::material() }
 }
 
+/// Adds cp-2 to etcd, as a member that is down.
+fn add_unhealthy_member(host: &FakeHost) {
+    let cluster = host.state().cluster.clone();
+    let mut other = cluster.shared().members[0].clone();
+    (other.id, other.name, other.healthy) = (2, "cp-2".to_owned(), false);
+    other.peer_urls = vec!["https://10.77.0.12:2380".to_owned()];
+    cluster.shared().members.push(other);
+}
+
 async fn apply(goal: &Goal, host: &FakeHost, material: &JoinMaterial) -> Result<(), HostError> {
     let (events, _) = mpsc::unbounded_channel();
     let progress = Progress::new(events);

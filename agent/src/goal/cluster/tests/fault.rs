@@ -27,11 +27,7 @@ async fn each_fault_is_injected_once() {
 #[tokio::test]
 async fn no_fault_is_injected_without_the_others() {
     let (host, material) = prepared(&init_goals()[..14], None).await;
-    let cluster = host.state().cluster.clone();
-    let mut other = cluster.shared().members[0].clone();
-    (other.id, other.name, other.healthy) = (2, "cp-2".to_owned(), false);
-    other.peer_urls = vec!["https://10.77.0.12:2380".to_owned()];
-    cluster.shared().members.push(other);
+    add_unhealthy_member(&host);
     let error = apply(&goal("1"), &host, &material).await.unwrap_err();
     assert!(matches!(error, HostError::WaitTimeout(_)), "{error}");
     assert_eq!(injections(&host), 0);
