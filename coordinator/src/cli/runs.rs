@@ -1,6 +1,6 @@
 //! `quorate runs`: lists past runs of this state folder, and shows one of them.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use super::{CliError, Exit};
 use crate::driver::{LockHolder, RunLock, now_ms};
@@ -61,11 +61,7 @@ impl RunsArgs {
     }
 
     fn list(&self, store: &Store, runs: &[StoredRun]) -> Result<Exit, CliError> {
-        let past = runs.iter().take(self.limit).map(|run| {
-            let events = store.milestones(&run.id)?;
-            Ok(PastRun::of(run.clone(), &events, self.running(run)?))
-        });
-        let past = past.collect::<Result<Vec<_>, CliError>>()?;
+        let past = past_runs(&self.state, store, runs.iter().take(self.limit))?;
         if self.output == Output::Json {
             ui::print(&ui::json::runs(&past, now_ms()));
         } else {
@@ -87,7 +83,7 @@ impl RunsArgs {
             ui::print(&runs_text::replay(&events, args.timings));
         }
         // Standard output has exactly the original output.
-        match PastRun::of(run.clone(), &events, self.running(run)?).fate {
+        match PastRun::of(run.clone(), &events, running(&self.state, run)?).fate {
             Fate::Ended => {}
             Fate::Running { pid } => {
                 ui::print_error(&format!("run {} is still active (process {pid})\n", run.id));
@@ -100,15 +96,27 @@ impl RunsArgs {
         }
         Ok(Exit::Success)
     }
+}
 
-    /// Returns the process of an active run.
-    fn running(&self, run: &StoredRun) -> Result<Option<u32>, CliError> {
-        if run.ended_ms.is_some() {
-            return Ok(None);
-        }
-        let holder = RunLock::holder(&self.state)?;
-        Ok(holder.filter(|LockHolder { run: held, .. }| *held == run.id).map(|holder| holder.pid))
+/// Returns the state of each run, from its milestones in the store.
+pub(super) fn past_runs<'a>(
+    state: &Path,
+    store: &Store,
+    runs: impl IntoIterator<Item = &'a StoredRun>,
+) -> Result<Vec<PastRun>, CliError> {
+    let past = |run: &StoredRun| {
+        Ok(PastRun::of(run.clone(), &store.milestones(&run.id)?, running(state, run)?))
+    };
+    runs.into_iter().map(past).collect()
+}
+
+/// Returns the process of an active run.
+fn running(state: &Path, run: &StoredRun) -> Result<Option<u32>, CliError> {
+    if run.ended_ms.is_some() {
+        return Ok(None);
     }
+    let holder = RunLock::holder(state)?;
+    Ok(holder.filter(|LockHolder { run: held, .. }| *held == run.id).map(|holder| holder.pid))
 }
 
 fn no_such(error: &NoSuchRun) -> CliError {
@@ -136,7 +144,7 @@ mod tests {
     use crate::cli::Cli;
     use crate::site::Site;
 
-    async fn run(folder: &std::path::Path, words: &[&str]) -> Result<Exit, CliError> {
+    async fn run(folder: &Path, words: &[&str]) -> Result<Exit, CliError> {
         let state = folder.to_str().unwrap();
         let line = ["quorate", "runs", "--state", state];
         Cli::try_parse_from(line.iter().chain(words)).unwrap().run().await

@@ -7,13 +7,13 @@ use std::time::SystemTime;
 
 use futures_util::{FutureExt as _, TryFutureExt as _};
 use quorate_proto::metrics::Readings;
-use quorate_proto::{ENROL_PORT, NodeName, in_one_line};
+use quorate_proto::{ENROL_PORT, NodeName};
 use quorate_trust::{listen, serve_scrapes};
 
+use super::runs::past_runs;
 use super::{CliError, Exit, load};
-use crate::driver::{RunLock, now_ms, survey};
+use crate::driver::{now_ms, survey};
 use crate::plan::Observed;
-use crate::run::PastRun;
 use crate::session::{Paths, Session};
 use crate::site::{Clock, EnrolEvent, Site, SiteError, serve_enrolment};
 use crate::spec::Loaded;
@@ -69,7 +69,7 @@ impl ServeArgs {
         let paths = Paths { state: self.state.clone(), credentials: None };
         let collect = move || {
             let readings = scrape(spec.clone(), paths.clone()).inspect_err(|error| {
-                tracing::warn!("cannot collect metrics: {}", in_one_line(error));
+                tracing::warn!("cannot collect metrics: {}", error.text().trim_end());
             });
             readings.map(|readings| readings.unwrap_or_default().text()).boxed()
         };
@@ -105,19 +105,14 @@ impl ServeArgs {
 }
 
 /// Opens the state folder for each scrape, because the credentials of a session expire.
-async fn scrape(loaded: Option<Loaded>, paths: Paths) -> Result<Readings, SiteError> {
+async fn scrape(loaded: Option<Loaded>, paths: Paths) -> Result<Readings, CliError> {
     let mut observed = Observed::default();
     if let Some(loaded) = loaded {
         let Session { fleet, loaded, .. } = Session::open(loaded, paths.clone())?;
         observed = survey(&fleet, &loaded.spec, None).await.observed;
     }
-    let (store, holder) = (paths.history()?, RunLock::holder(&paths.state).unwrap_or_default());
-    let mut runs = Vec::new();
-    for stored in store.runs().map_err(SiteError::Store)? {
-        let events = store.milestones(&stored.id).map_err(SiteError::Store)?;
-        let running = holder.as_ref().filter(|it| it.run == stored.id).map(|it| it.pid);
-        runs.push(PastRun::of(stored, &events, running));
-    }
+    let store = paths.history()?;
+    let runs = past_runs(&paths.state, &store, &store.runs()?)?;
     Ok(metrics::readings(&runs, &observed, now_ms()))
 }
 
