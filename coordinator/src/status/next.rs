@@ -49,7 +49,7 @@ pub(super) fn of(
         format!("run `quorate apply` {how}; unreachable nodes are skipped: {}", names(unreachable))
     } else if busy || !up {
         format!("run `quorate apply` {how}")
-    } else if nodes.iter().any(NodeStatus::has_drifted) {
+    } else if nodes.iter().any(|node| node.drift().is_some()) {
         "run `quorate plan` to see what undoes the drift".to_owned()
     } else {
         "nothing to do; run `quorate verify` to check every setting".to_owned()

@@ -3,7 +3,8 @@
 use std::net::IpAddr;
 
 use quorate_proto::{
-    Facts, GoalId, KubernetesFacts, NodeFacts, NodeName, OperationId, Term, UnderWay, Version,
+    DriftRecord, Facts, GoalId, KubernetesFacts, NodeFacts, NodeName, OperationId, Term, UnderWay,
+    Version,
 };
 use serde::Serialize;
 
@@ -140,10 +141,9 @@ impl NodeStatus {
         self.roles.contains(&role)
     }
 
-    /// Whether its last check of itself has found drift.
-    pub(super) fn has_drifted(&self) -> bool {
-        let record = self.facts.as_ref().and_then(|facts| facts.kubernetes.drift.as_ref());
-        record.is_some_and(|record| !record.drifted.is_empty())
+    /// Returns its last check of itself, if that has found drift.
+    pub fn drift(&self) -> Option<&DriftRecord> {
+        self.facts.as_ref()?.kubernetes.drift.as_ref().filter(|record| !record.drifted.is_empty())
     }
 
     /// Whether its facts show a completed bring-up.

@@ -77,8 +77,7 @@ fn lines(node: &NodeStatus, machines: bool) -> Vec<String> {
     if node.facts.as_ref().is_some_and(|facts| facts.machine.reboot_required) {
         lines.push("the machine needs a reboot, see `quorate node maintain`".to_owned());
     }
-    let drift = node.facts.iter().filter_map(|facts| facts.kubernetes.drift.as_ref());
-    for DriftRecord { at_s, drifted } in drift.filter(|record| !record.drifted.is_empty()) {
+    if let Some(DriftRecord { at_s, drifted }) = node.drift() {
         lines.push(format!("DRIFT at {} UTC: {}", utc_s(*at_s), first_few(drifted, 2)));
     }
     if let Some(facts) = node.facts.as_ref().filter(|_| machines) {
