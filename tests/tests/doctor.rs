@@ -254,6 +254,15 @@ fn blocked_port_is_blamed_on_one_node() {
 }
 
 #[test]
+fn loss_of_large_packets_is_no_blocked_port() {
+    let mut cluster = Examined::healthy();
+    let own = cluster.spec.node(&name("cp-2")).unwrap().address;
+    let others = cluster.node("cp-2").ports.iter_mut().filter(|(at, _)| at.ip() != own);
+    others.for_each(|(_, state)| *state = PortState::LosesLargePackets);
+    assert_eq!(cluster.findings(), ["path-mtu cp-2"]);
+}
+
+#[test]
 fn port_without_a_server_is_not_blocked() {
     let mut cluster = Examined::healthy();
     for node in PLANES {
@@ -338,6 +347,7 @@ fn bundle_hides_planted_secrets() {
         "token abcdef.canarycanary0123",
         "pulling https://me:canary@example.org/image",
         "kube-apiserver --oidc-client-secret=canary --v=2",
+        "webhook --token  canary --v 2",
         r#"{"msg":"login","password":"the canary","user":"me"}"#,
         "Authorization: Bearer canary",
         "-----BEGIN RSA PRIVATE KEY-----",

@@ -1,6 +1,7 @@
 //! Tests TCP ports, and reads from local servers without TLS.
 
-use std::io::ErrorKind;
+use std::future::ready;
+use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -15,17 +16,30 @@ use crate::host::{HostError, Result, Tcp};
 
 /// The kernel repeats a lost first packet after one second.
 const DEADLINE: Duration = Duration::from_secs(2);
+/// How long a server may take to reject what is no handshake.
+const REACTION: Duration = Duration::from_secs(1);
+/// Bytes that fill a packet, also a jumbo frame, and bytes that fit any packet.
+const LARGE: usize = 10_000;
+const SMALL: usize = 16;
 /// Bytes. The metrics of etcd have a tenth of this.
 const LARGEST_RESPONSE: u64 = 4 << 20;
 
 #[async_trait]
 impl Tcp for LinuxHost {
     async fn port_state(&self, server: SocketAddr) -> PortState {
-        match timeout(DEADLINE, TcpStream::connect(server)).await {
-            Ok(Ok(_)) => PortState::Open,
-            Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => PortState::Refused,
-            Ok(Err(_)) | Err(_) => PortState::Unreachable,
-        }
+        let stream = match timeout(DEADLINE, TcpStream::connect(server)).await {
+            Ok(Ok(stream)) => stream,
+            Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => {
+                return PortState::Refused;
+            }
+            Ok(Err(_)) | Err(_) => return PortState::Unreachable,
+        };
+        let again = || TcpStream::connect(server);
+        // A server that hangs fails the second test, and one that was only slow the third.
+        let loses_large = !reacts(ready(Ok(stream)), LARGE).await
+            && reacts(again(), SMALL).await
+            && !reacts(again(), LARGE).await;
+        if loses_large { PortState::LosesLargePackets } else { PortState::Open }
     }
 
     /// Uses HTTP/1.0, whose response has no chunks and ends with the connection.
@@ -36,7 +50,7 @@ impl Tcp for LinuxHost {
             stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).await?;
             let mut response = String::new();
             stream.take(LARGEST_RESPONSE).read_to_string(&mut response).await?;
-            Ok::<_, std::io::Error>(response)
+            Ok::<_, io::Error>(response)
         };
         let response = timeout(DEADLINE, ask).await;
         let response = response.map_err(|late| HostError::unreachable(&service, late))?;
@@ -46,18 +60,53 @@ impl Tcp for LinuxHost {
     }
 }
 
+/// Sends zeros, and returns whether anything happens in time. A TLS server closes the connection
+/// when the first packet arrives.
+async fn reacts(stream: impl Future<Output = io::Result<TcpStream>>, bytes: usize) -> bool {
+    let exchange = async {
+        let mut stream = stream.await?;
+        stream.write_all(&vec![0; bytes]).await?;
+        stream.read(&mut [0]).await
+    };
+    timeout(REACTION, exchange).await.is_ok()
+}
+
 #[cfg(test)]
 mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
 
+    /// Returns the state of a server that reacts only to at most this many bytes.
+    async fn state_of_server(most: usize) -> PortState {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (host, address) = (LinuxHost::new(), listener.local_addr().unwrap());
+        let serve = async {
+            let mut ignored = Vec::new();
+            loop {
+                let (mut stream, _) = listener.accept().await.unwrap();
+                if stream.read(&mut vec![0; LARGE]).await.unwrap() > most {
+                    ignored.push(stream);
+                }
+            }
+        };
+        tokio::select! {
+            state = host.port_state(address) => state,
+            never = serve => never,
+        }
+    }
+
     #[tokio::test]
     async fn closed_port_is_refused() {
-        let (host, listener) = (LinuxHost::new(), TcpListener::bind("127.0.0.1:0").await.unwrap());
-        let open = listener.local_addr().unwrap();
-        assert_eq!(host.port_state(open).await, PortState::Open);
         // No server can have this port.
-        assert_eq!(host.port_state(SocketAddr::new(open.ip(), 0)).await, PortState::Refused);
+        let closed = SocketAddr::from(([127, 0, 0, 1], 0));
+        assert_eq!(LinuxHost::new().port_state(closed).await, PortState::Refused);
+    }
+
+    #[tokio::test]
+    async fn loss_of_large_packets_differs_from_a_hung_server() {
+        let states =
+            tokio::join!(state_of_server(LARGE), state_of_server(SMALL), state_of_server(0));
+        assert_eq!(states, (PortState::Open, PortState::LosesLargePackets, PortState::Open));
     }
 }

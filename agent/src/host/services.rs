@@ -82,7 +82,7 @@ pub trait TlsServer: Send + Sync {
 /// Servers without TLS.
 #[async_trait]
 pub trait Tcp: Send + Sync {
-    /// Opens a connection, and closes it.
+    /// Tests whether connections, and large packets, reach a TLS server.
     async fn port_state(&self, server: SocketAddr) -> PortState;
     /// Returns the body of the response to a GET request, whatever its status.
     async fn http_get(&self, server: SocketAddr, path: &str) -> Result<String>;

@@ -82,7 +82,23 @@ fn json(value: &impl Serialize) -> String {
 /// Hides secrets by their shape, and by the name before them.
 fn redacted(text: &str) -> String {
     let text = Redactor::default().text(text);
-    text.split('\n').map(without_named_secrets).collect::<Vec<_>>().join("\n")
+    let lines = text.split('\n').map(|line| without_named_secrets(&without_secret_arguments(line)));
+    lines.collect::<Vec<_>>().join("\n")
+}
+
+/// Hides the value in `--client-secret VALUE`.
+fn without_secret_arguments(line: &str) -> String {
+    let mut is_value = false;
+    let words = line.split(' ').map(|word| {
+        let is_hidden = is_value && !word.is_empty() && !word.starts_with("--");
+        if !word.is_empty() {
+            is_value = word.starts_with("--") && !word.contains('=') && names_secret(word);
+        }
+        // In JSON the end of the string has to stay.
+        let end = word.strip_prefix(word.trim_end_matches(['"', '\\', ','])).unwrap_or_default();
+        if is_hidden { format!("{HIDDEN}{end}") } else { word.to_owned() }
+    });
+    words.collect::<Vec<_>>().join(" ")
 }
 
 /// Hides the values in `--client-secret=VALUE`, `password: "VALUE"` and the like.

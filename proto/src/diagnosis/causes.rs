@@ -232,6 +232,15 @@ table! {
                 "nginx.conf test failed",
                 "Error during parsing",
             ]);
+    CredentialsMissing "credentials-missing"
+        => row("{} lacks a certificate, a key or a kubeconfig",
+            "run `quorate plan` to see what creates the file again, then `quorate apply`")
+            .in_log(&[".crt: no such file", ".key: no such file", "kubelet.conf: no such file"]);
+    DnsLoop "dns-loop"
+        => row("CoreDNS forwards queries to itself",
+            "name a resolver outside of the node in the Corefile or in the kubelet's resolvConf, \
+             then delete the pods of CoreDNS")
+            .in_log(&["plugin/loop: Loop"]);
     EtcdDamaged "etcd-damaged"
         => row("the data of an etcd member are damaged",
             "remove the member and let it join again: see the runbook etcd-damaged.md")
@@ -270,6 +279,10 @@ table! {
         => row("connections to port {} are blocked",
             "open the port between the nodes: `iptables-save` and `nft list ruleset` on the node \
              show its rules");
+    PathMtu "path-mtu"
+        => row("large packets are lost between this node and others",
+            "find the largest size that passes with `ping -M do -s SIZE` between them, and correct \
+             the MTU of the switch or tunnel, or lower that of the nodes");
     MtuDiffers "mtu-differs"
         => row("the MTU of {} differs from that of the other nodes",
             "run `ip link set {} mtu NUMBER` on the node, and correct its network configuration")

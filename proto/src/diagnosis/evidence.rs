@@ -155,6 +155,8 @@ pub struct Link {
 #[serde(rename_all = "kebab-case")]
 pub enum PortState {
     Open,
+    /// The server reacts to small packets, but not to those of the interface's MTU.
+    LosesLargePackets,
     /// The machine answers, but rejects the connection.
     Refused,
     /// There is no route, or no answer.

@@ -227,6 +227,9 @@ pub(crate) const STACKED: &[Case] = &[
     case("the MTU of a node is smaller", Cause::MtuDiffers, "worker-1",
         "ip link set host0 mtu 1400",
         "ip link set host0 mtu 1500"),
+    case("a switch drops large packets", Cause::PathMtu, "cp-3",
+        "block ip saddr != 10.77.0.1 meta length gt 1400",
+        "unblock"),
     case("the rules of kube-proxy are gone", Cause::ServicesUnreachable, "worker-1",
         "pkill -STOP kube-proxy; nft delete table ip kube-proxy",
         "pkill -KILL kube-proxy"),
@@ -245,6 +248,9 @@ pub(crate) const STACKED: &[Case] = &[
     case("the Corefile is broken", Cause::ConfigInvalid, "cp-1",
         "corefile 's/ errors/ nonsense/'",
         "corefile 's/ nonsense/ errors/'"),
+    case("CoreDNS forwards to itself", Cause::DnsLoop, "cp-1",
+        "corefile 's, /etc/resolv.conf, 127.0.0.1,'",
+        "corefile 's, 127.0.0.1, /etc/resolv.conf,'"),
     case("a node is cordoned", Cause::NodeCordoned, "cp-1",
         "kubectl cordon cp-1",
         "kubectl uncordon cp-1"),
@@ -255,6 +261,10 @@ pub(crate) const STACKED: &[Case] = &[
         "keep /etc/kubernetes/pki/ca.crt; cp \
          /usr/share/ca-certificates/mozilla/ISRG_Root_X1.crt /etc/kubernetes/pki/ca.crt",
         "put_back /etc/kubernetes/pki/ca.crt"),
+    case("the key of an API server is deleted", Cause::CredentialsMissing, "cp-1",
+        "keep /etc/kubernetes/pki/apiserver.key; rm /etc/kubernetes/pki/apiserver.key; pkill \
+         -KILL kube-apiserver",
+        "put_back /etc/kubernetes/pki/apiserver.key"),
     case("a backup fails", Cause::BackupFails, "cp-2",
         "mv /var/backups/quorate /var/backups/kept; touch /var/backups/quorate; back_up || \
          true",

@@ -8,7 +8,7 @@ use crate::doctor::symptom::{Part, Symptom};
 use crate::spec::{ClusterSpec, NodeSpec, Role};
 
 /// Causes that end a component at its start. Others may be old lines, or effects.
-const FATAL: [Cause; 10] = [
+const FATAL: [Cause; 11] = [
     Cause::UnknownFlag,
     Cause::UnknownFeatureGate,
     Cause::ConfigInvalid,
@@ -16,6 +16,7 @@ const FATAL: [Cause; 10] = [
     Cause::PortInUse,
     Cause::SwapOn,
     Cause::InotifyLimits,
+    Cause::DnsLoop,
     Cause::EtcdDamaged,
     Cause::MemberRemoved,
     Cause::LearnerMarkLeft,

@@ -1,6 +1,6 @@
 //! The network between the machines: ports and MTU.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use quorate_proto::diagnosis::{Cause, PortState};
@@ -15,25 +15,36 @@ pub(super) fn add(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
     mtus(cluster, found);
 }
 
-/// A port is blocked if its own node can connect to it, and another one cannot.
+/// The network is at fault if the server's own node can connect to a port, and another one cannot.
 fn ports(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
     let by_address: BTreeMap<IpAddr, _> = cluster.examined().map(|it| (it.0.address, it)).collect();
-    let mut failed: BTreeMap<u16, Vec<_>> = BTreeMap::new();
+    let (mut blocked, mut lossy) = (BTreeMap::<u16, Vec<_>>::new(), BTreeSet::new());
     for (from, evidence) in cluster.examined() {
-        for (at, _) in evidence.ports.iter().filter(|(_, state)| **state != PortState::Open) {
-            let Some(&(to, own)) = by_address.get(&at.ip()) else { continue };
-            if own.ports.get(at) == Some(&PortState::Open) {
-                failed.entry(at.port()).or_default().push([&from.name, &to.name]);
+        for (at, state) in &evidence.ports {
+            let server = by_address.get(&at.ip());
+            let listens = server.filter(|(_, own)| own.ports.get(at) == Some(&PortState::Open));
+            let Some(&(to, _)) = listens else { continue };
+            let pair = [&from.name, &to.name];
+            match state {
+                PortState::Open => {}
+                PortState::LosesLargePackets => lossy.extend([pair]),
+                PortState::Refused | PortState::Unreachable => {
+                    blocked.entry(at.port()).or_default().push(pair);
+                }
             }
         }
     }
-    for (port, failed) in failed {
+    for (port, failed) in blocked {
         for (node, pairs) in culprits(failed) {
             let evidence =
                 format!("a server listens, but connections fail {}", connections(&pairs));
             let symptom = Symptom::new(Cause::PortBlocked, Part::Network, High, evidence);
             found.push(symptom.about(port.to_string()).on(node));
         }
+    }
+    for (node, pairs) in culprits(lossy.into_iter().collect()) {
+        let evidence = format!("only small packets arrive {}", connections(&pairs));
+        found.push(Symptom::new(Cause::PathMtu, Part::Network, High, evidence).on(node));
     }
 }
 
