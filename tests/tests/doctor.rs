@@ -263,6 +263,16 @@ fn loss_of_large_packets_is_no_blocked_port() {
 }
 
 #[test]
+fn view_of_one_member_does_not_blame_the_others() {
+    for node in PLANES {
+        let mut cluster = Examined::healthy();
+        let etcd = facts_mut(&mut cluster.gathered.survey.observed, node).etcd.as_mut().unwrap();
+        etcd.members.iter_mut().for_each(|member| member.healthy = member.name == node);
+        assert_eq!(cluster.findings(), [""; 0], "{node}");
+    }
+}
+
+#[test]
 fn port_without_a_server_is_not_blocked() {
     let mut cluster = Examined::healthy();
     for node in PLANES {

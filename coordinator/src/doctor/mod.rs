@@ -136,6 +136,16 @@ impl<'a> Cluster<'a> {
         self.examined().any(|(_, it)| it.endpoint.as_ref().is_some_and(|it| it.problem.is_none()))
     }
 
+    /// Returns whether most members with a leader find the member of a node healthy. One that is
+    /// cut off finds all others unhealthy.
+    fn has_healthy_member(self, node: &NodeSpec) -> bool {
+        let views = self.reachable().filter_map(|(_, facts)| facts.etcd.as_ref());
+        let verdicts = views.filter(|view| view.leader.is_some()).map(|view| {
+            view.members.iter().any(|it| it.healthy && it.is_of(&node.name, node.address))
+        });
+        majority(verdicts).unwrap_or_default()
+    }
+
     /// Returns whether a run is changing the cluster.
     fn is_changing(self) -> bool {
         self.observed.all_facts().any(|facts| facts.under_way.is_some())

@@ -80,12 +80,10 @@ fn manifest(evidence: &Evidence, name: &str, part: Part) -> Option<Symptom> {
 
 /// Returns whether a part does not do its work, although it may be running.
 fn is_unwell(cluster: Cluster<'_>, node: &NodeSpec, evidence: &Evidence, part: Part) -> bool {
-    let members = || cluster.observed.etcd().into_iter().flat_map(|(_, etcd)| &etcd.members);
     let object = || cluster.object(node.name.as_str());
     (part == Part::Kubelet && object().is_some_and(|it| it.not_ready.is_some()))
         || (part == Part::ApiServer && evidence.api_server.iter().any(|it| it.problem.is_some()))
-        || (part == Part::Etcd
-            && !members().any(|it| it.healthy && it.is_of(&node.name, node.address)))
+        || (part == Part::Etcd && !cluster.has_healthy_member(node))
 }
 
 fn state(component: &Component, part: Part, is_unwell: bool) -> Option<Symptom> {

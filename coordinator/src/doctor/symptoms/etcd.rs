@@ -52,7 +52,7 @@ fn members(cluster: Cluster<'_>, etcd: &EtcdFacts, found: &mut Vec<Symptom>) {
                 Some(Symptom { part: Part::Agent, ..symptom(Cause::LearnerLeft, High) })
             }
             None => Some(symptom(Cause::MemberUnknown, High).about(member.label())),
-            Some(_) if member.healthy || etcd.leader.is_none() => None,
+            Some(node) if cluster.has_healthy_member(node) || etcd.leader.is_none() => None,
             Some(node) => Some(symptom(Cause::MemberUnhealthy, Low).on(&node.name)),
         });
     }
