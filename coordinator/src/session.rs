@@ -241,9 +241,12 @@ impl Session {
             backup_password,
             interrupts,
         };
+        let is_idle = first.plan.steps.is_empty() && first.plan.under_way.is_empty();
+        let unchanged = is_idle.then(|| first.observed.clone());
         let outcome = apply(&request, first, &mut store, view).await?;
         if outcome == Outcome::Satisfied && request.procedure.applies_specification() {
-            notify(Notice::NotWatched(&watch_for_drift(&request.fleet, &request.spec).await));
+            let failed = watch_for_drift(&request.fleet, &request.spec, unchanged).await;
+            notify(Notice::NotWatched(&failed));
         }
         Ok(outcome)
     }
