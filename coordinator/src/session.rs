@@ -241,12 +241,9 @@ impl Session {
             backup_password,
             interrupts,
         };
-        let is_idle = first.plan.steps.is_empty() && first.plan.under_way.is_empty();
-        let unchanged = is_idle.then(|| first.observed.clone());
         let outcome = apply(&request, first, &mut store, view).await?;
         if outcome == Outcome::Satisfied && request.procedure.applies_specification() {
-            let failed = watch_for_drift(&request.fleet, &request.spec, unchanged).await;
-            notify(Notice::NotWatched(&failed));
+            notify(Notice::NotWatched(&watch_for_drift(&request.fleet, &request.spec).await));
         }
         Ok(outcome)
     }

@@ -9,7 +9,7 @@ use quorate_proto::{Goal, NodeName, Term};
 use tokio::time::sleep;
 
 use crate::fleet::{Fleet, FleetError};
-use crate::plan::{Blocked, ClockOffset, Observation, Observed};
+use crate::plan::{Blocked, ClockOffset, Observation};
 use crate::procedure::Procedure;
 use crate::run::machine::{Assessment, Checks, Survey};
 use crate::spec::ClusterSpec;
@@ -96,16 +96,9 @@ pub async fn check(
 }
 
 /// Sends each node its goals of the specification, which it checks for drift from now on. Returns
-/// the calls that failed. `current` saves a survey.
-pub async fn watch_for_drift(
-    fleet: &Arc<dyn Fleet>,
-    spec: &ClusterSpec,
-    current: Option<Observed>,
-) -> Vec<FleetError> {
-    let observed = match current {
-        Some(observed) => observed,
-        None => survey(fleet, spec, None).await.observed,
-    };
+/// the calls that failed.
+pub async fn watch_for_drift(fleet: &Arc<dyn Fleet>, spec: &ClusterSpec) -> Vec<FleetError> {
+    let observed = survey(fleet, spec, None).await.observed;
     let desired = Procedure::BringUp.desired_steps(spec, &observed).unwrap_or_default();
     let calls = desired.lasting().into_iter().map(async |(node, steps)| {
         fleet.watch(&node, steps.into_iter().map(|step| step.goal).collect()).await.err()
