@@ -13,6 +13,7 @@ use rustls::ClientConfig;
 use serde_json::Value;
 
 use super::tls::{self, Authority};
+use super::tls_server::unverified_config;
 use crate::host::linux::LinuxHost;
 use crate::host::{ApiAnswer, ApiMethod, ApiRequest, ApiServer, HostError, KubeApi, Result};
 use crate::kubeadm::kubeconfig::{Kubeconfig, User};
@@ -32,6 +33,7 @@ impl KubeApi for LinuxHost {
             ApiServer::At(address)
             | ApiServer::Endpoint(address)
             | ApiServer::Anonymous(address) => address.clone(),
+            ApiServer::Controller(address) => address.to_string(),
             // admin.conf has the cluster's endpoint, and this file the API server of the node.
             ApiServer::Own => server(&kubeconfig(CONTROLLER_MANAGER_CONF).await?),
             ApiServer::OfKubelet => server(&kubeconfig(KUBELET_CONF).await?),
@@ -94,6 +96,9 @@ async fn exchange(
 /// Returns the credentials of the kubelet or of the administrator. Requests to the endpoint are
 /// anonymous before they exist.
 async fn client_config(at: &ApiServer) -> Result<ClientConfig> {
+    if matches!(at, ApiServer::Controller(_)) {
+        return unverified_config();
+    }
     if matches!(at, ApiServer::Anonymous(_)) {
         return tls::anonymous_config(&tls::file(CA).await?);
     }

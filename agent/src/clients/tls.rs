@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use quorate_proto::Secret;
 use rustls::client::WantsClientCert;
+use rustls::crypto::CryptoProvider;
+use rustls::crypto::aws_lc_rs::{self, kx_group};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{CertificateError, ClientConfig, ConfigBuilder, RootCertStore};
@@ -43,7 +45,7 @@ pub(super) fn client_config(authority: &Authority<'_>) -> Result<ClientConfig> {
     let chain = chain.map_err(|error| unusable("client certificate", &error))?;
     let key = PrivateKeyDer::from_pem_slice(authority.key_pem)
         .map_err(|error| unusable("client key", &error))?;
-    trusting(authority.ca_pem)?
+    trusting(authority.ca_pem, aws_lc_rs::default_provider())?
         .with_client_auth_cert(chain, key)
         .map_err(|error| unusable("client certificate", &error))
 }
@@ -51,22 +53,31 @@ pub(super) fn client_config(authority: &Authority<'_>) -> Result<ClientConfig> {
 /// Returns a configuration without a client certificate. Without an authority it rejects every
 /// server, which still distinguishes a server from none.
 pub(super) fn anonymous_config(ca_pem: &[u8]) -> Result<ClientConfig> {
-    Ok(trusting(ca_pem)?.with_no_client_auth())
+    Ok(trusting(ca_pem, provider_for_probes())?.with_no_client_auth())
 }
 
-fn trusting(ca_pem: &[u8]) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>> {
+/// Returns the algorithms for connections that carry no secret. They need no post-quantum key
+/// exchange, which each scrape would pay for twice.
+pub(super) fn provider_for_probes() -> CryptoProvider {
+    let kx_groups = vec![kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1];
+    CryptoProvider { kx_groups, ..aws_lc_rs::default_provider() }
+}
+
+fn trusting(
+    ca_pem: &[u8],
+    provider: CryptoProvider,
+) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>> {
     let mut roots = RootCertStore::empty();
     for certificate in CertificateDer::pem_slice_iter(ca_pem) {
         let certificate = certificate.map_err(|error| unusable("CA", &error))?;
         roots.add(certificate).map_err(|error| unusable("CA", &error))?;
     }
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let versions = ClientConfig::builder_with_provider(provider)
+    let versions = ClientConfig::builder_with_provider(Arc::new(provider))
         .with_protocol_versions(&[&rustls::version::TLS13]);
     Ok(versions.map_err(|error| unusable("provider", &error))?.with_root_certificates(roots))
 }
 
-fn unusable(what: &str, error: &dyn std::fmt::Display) -> HostError {
+pub(super) fn unusable(what: &str, error: &dyn std::fmt::Display) -> HostError {
     HostError::Refused(format!("the {what} of kubeadm is invalid: {error}"))
 }
 

@@ -7,15 +7,16 @@ use std::time::Duration;
 use async_trait::async_trait;
 use quorate_trust::pem_of;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, aws_lc_rs, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 use tokio::net::TcpStream;
 use tokio::time;
 use tokio_rustls::TlsConnector;
 
-use crate::host::TlsServer;
+use super::tls;
 use crate::host::linux::LinuxHost;
+use crate::host::{HostError, TlsServer};
 
 /// API servers and kubelets answer in milliseconds, or in a second on a busy machine.
 const DEADLINE: Duration = Duration::from_secs(2);
@@ -30,14 +31,7 @@ impl TlsServer for LinuxHost {
 
 /// Returns the certificate of a server as DER. The connection ends after the handshake.
 async fn certificate(server: SocketAddr) -> Option<CertificateDer<'static>> {
-    let provider = Arc::new(aws_lc_rs::default_provider());
-    let verifier = Arc::new(AnyCertificate(Arc::clone(&provider)));
-    let config = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .ok()?
-        .dangerous()
-        .with_custom_certificate_verifier(verifier)
-        .with_no_client_auth();
+    let config = unverified_config().ok()?;
     let tcp = TcpStream::connect(server).await.ok()?;
     let name = ServerName::IpAddress(server.ip().into());
     let stream = TlsConnector::from(Arc::new(config)).connect(name, tcp).await.ok()?;
@@ -45,7 +39,17 @@ async fn certificate(server: SocketAddr) -> Option<CertificateDer<'static>> {
     connection.peer_certificates()?.first().map(|certificate| certificate.clone().into_owned())
 }
 
-/// Accepts every certificate, such as an expired one. Nothing is sent over the connection.
+/// Returns a configuration that accepts every server, for connections that carry no secret.
+pub(super) fn unverified_config() -> Result<ClientConfig, HostError> {
+    let provider = Arc::new(tls::provider_for_probes());
+    let verifier = Arc::new(AnyCertificate(Arc::clone(&provider)));
+    let versions = ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .map_err(|error| tls::unusable("provider", &error))?;
+    Ok(versions.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth())
+}
+
+/// Accepts every certificate, such as an expired one.
 #[derive(Debug)]
 struct AnyCertificate(Arc<CryptoProvider>);
 

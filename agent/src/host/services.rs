@@ -79,7 +79,7 @@ pub trait TlsServer: Send + Sync {
     async fn served_certificate(&self, server: SocketAddr) -> Option<String>;
 }
 
-/// Servers without TLS.
+/// TCP ports and plain HTTP.
 #[async_trait]
 pub trait Tcp: Send + Sync {
     /// Tests whether connections, and large packets, reach a TLS server.
@@ -131,6 +131,9 @@ pub enum ApiServer {
     /// An address and port, without credentials. That is enough for `/readyz`, and saves the
     /// signature of the handshake.
     Anonymous(String),
+    /// The controller manager or the scheduler of this node, without credentials. Their
+    /// certificates are self-signed, and are not verified.
+    Controller(SocketAddr),
 }
 
 /// A response of the API, including errors such as 404.

@@ -2,6 +2,7 @@
 
 use rcgen::{CertificateParams, CertifiedIssuer, KeyPair};
 use rustls::ServerConfig;
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;
 
 use super::*;
@@ -33,7 +34,14 @@ fn site_with(name: &str, change: impl FnOnce(&mut CertificateParams)) -> Site {
 }
 
 async fn serve(site: &Site) -> (SocketAddr, impl Future<Output = ()> + use<>) {
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let (address, accept) = accept_one(site).await;
+    (address, async { drop(accept.await) })
+}
+
+type Accepted = std::io::Result<tokio_rustls::server::TlsStream<TcpStream>>;
+
+async fn accept_one(site: &Site) -> (SocketAddr, impl Future<Output = Accepted> + use<>) {
+    let provider = Arc::new(aws_lc_rs::default_provider());
     let chain = CertificateDer::pem_slice_iter(site.certificate_pem.as_bytes());
     let config = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
@@ -48,7 +56,7 @@ async fn serve(site: &Site) -> (SocketAddr, impl Future<Output = ()> + use<>) {
     let address = listener.local_addr().unwrap();
     let accept = async move {
         let (stream, _) = listener.accept().await.unwrap();
-        tokio_rustls::TlsAcceptor::from(Arc::new(config)).accept(stream).await.ok();
+        tokio_rustls::TlsAcceptor::from(Arc::new(config)).accept(stream).await
     };
     (address, accept)
 }
@@ -120,6 +128,24 @@ async fn wrong_endpoint_is_detected_without_kubeconfig() {
     let host = LinuxHost::new();
     let (answer, ()) = tokio::join!(host.api(&request), accept);
     assert!(matches!(answer, Err(HostError::Refused(_))), "{answer:?}");
+}
+
+#[tokio::test]
+async fn controller_with_any_certificate_is_probed() {
+    let (address, accept) = accept_one(&site("self-signed")).await;
+    let answer = async {
+        let mut stream = accept.await.unwrap();
+        let mut line = String::new();
+        BufReader::new(&mut stream).read_line(&mut line).await.unwrap();
+        assert_eq!(line, "GET /healthz HTTP/1.1\r\n");
+        stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok").await.unwrap();
+        stream
+    };
+    let at = ApiServer::Controller(address);
+    let request = ApiRequest { method: ApiMethod::Get, path: "/healthz".to_owned(), at };
+    let host = LinuxHost::new();
+    let (answer, _stream) = tokio::join!(host.api(&request), answer);
+    assert_eq!(answer.unwrap().status, 200);
 }
 
 #[tokio::test]

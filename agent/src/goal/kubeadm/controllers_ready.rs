@@ -10,7 +10,7 @@ use quorate_proto::goal::KubeNode;
 use quorate_proto::{Drift, Finding};
 
 use crate::goal::{Work, wait};
-use crate::host::{Command, Host, Result};
+use crate::host::{ApiMethod, ApiRequest, ApiServer, Host, Result};
 use crate::kubeadm::manifest;
 
 /// The components with their default ports.
@@ -34,7 +34,7 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> 
     wait::until(|| check(host, node), host, work, &what, TIMEOUT).await
 }
 
-/// Asks a component as the kubelet does, without credentials. Its certificate is its own.
+/// Probes a component as the kubelet does.
 pub(super) async fn is_healthy(
     host: &dyn Host,
     node: &KubeNode,
@@ -52,12 +52,7 @@ pub(super) async fn is_healthy(
     };
     let address = bound.filter(|address| !address.is_unspecified()).unwrap_or(own);
     let port = pod.arg("secure-port").unwrap_or(port).parse().unwrap_or_default();
-    let server = format!("--server=https://{}", SocketAddr::new(address, port));
-    // kubectl asks for a user if there is none.
-    let anonymous = ["--kubeconfig=/dev/null", "--username=anonymous", "--password=none"];
-    let args = ["--insecure-skip-tls-verify", &server, "get", "--raw", path];
-    // Root may have set default options for `get`, which --raw does not accept.
-    let env = vec![("KUBECTL_KUBERC".to_owned(), "false".to_owned())];
-    let command = Command { env, ..Command::new("kubectl", &[&anonymous[..], &args].concat()) };
-    Ok(host.run(&command).await?.status == 0)
+    let at = ApiServer::Controller(SocketAddr::new(address, port));
+    let answer = host.api(&ApiRequest { method: ApiMethod::Get, path: path.to_owned(), at }).await;
+    Ok(answer.is_ok_and(|answer| answer.status == 200))
 }

@@ -94,6 +94,10 @@ pub(super) fn api(state: &mut State, request: &ApiRequest) -> Result<ApiAnswer, 
     {
         return Err(HostError::Refused(format!("the server at {address} is not this cluster")));
     }
+    if matches!(request.at, ApiServer::Controller(_)) {
+        let is_up = state.uptime_ms >= state.cluster.shared().controllers_from_ms;
+        return Ok(answer(if is_up { 200 } else { 500 }, Value::Null));
+    }
     let is_anonymous = matches!(request.at, ApiServer::Endpoint(_) | ApiServer::Anonymous(_))
         && request.path == "/readyz";
     let credentials = if request.at == ApiServer::OfKubelet { KUBELET_PEM } else { ADMIN_CONF };
@@ -103,9 +107,11 @@ pub(super) fn api(state: &mut State, request: &ApiRequest) -> Result<ApiAnswer, 
     }
     let cluster = state.cluster.clone();
     let up = match &request.at {
-        ApiServer::Own | ApiServer::OfKubelet => !cluster.shared().api_servers.is_empty(),
         ApiServer::At(address) | ApiServer::Endpoint(address) | ApiServer::Anonymous(address) => {
             cluster.shared().api_servers.contains(address)
+        }
+        ApiServer::Own | ApiServer::OfKubelet | ApiServer::Controller(_) => {
+            !cluster.shared().api_servers.is_empty()
         }
     };
     // An API server with an unknown argument does not start.

@@ -74,10 +74,6 @@ pub(super) fn table_of_nodes(shared: &Shared) -> Value {
 /// Runs `kubectl` with `apply`, `patch` or `drain`.
 pub(super) fn kubectl(state: &mut State, args: &[&str]) -> Result<Output, HostError> {
     match args {
-        [.., "--raw", _] => {
-            let is_up = state.uptime_ms >= state.cluster.shared().controllers_from_ms;
-            Ok(if is_up { printed("ok") } else { failed(1, "connection refused\n") })
-        }
         [.., file] if args.contains(&"apply") => apply(state, file),
         [.., "patch", "node", node, _, _, file] => patch(state, node, file),
         [_, _, "drain", node, options @ ..] => drain(state, node, options),
