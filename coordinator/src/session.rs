@@ -19,7 +19,7 @@ use uuid::Uuid;
 
 use crate::driver::{
     Assessment, DriveError, LockError, LockHolder, Request, RunLock, apply, assess, now_ms,
-    watch_for_drift,
+    past_runs, watch_for_drift,
 };
 use crate::fleet::{Channels, Fleet, FleetError, GrpcFleet, Pushed, TrustCalls};
 use crate::plan::{Blocked, Plan};
@@ -162,9 +162,8 @@ impl Session {
     ) -> Result<Vec<PastRun>, SiteError> {
         let Some(store) = self.paths.anchors()? else { return Ok(Vec::new()) };
         let mut runs = Vec::new();
-        for stored in store.runs().map_err(SiteError::Store)?.into_iter().take(RECENT_RUNS) {
-            let events = store.milestones(&stored.id).map_err(SiteError::Store)?;
-            let run = PastRun::of(stored, &events, None);
+        for run in past_runs(&store, None).map_err(SiteError::Store)?.take(RECENT_RUNS) {
+            let run = run.map_err(SiteError::Store)?;
             if run.state.title.command.starts_with(beginning) {
                 runs.push(run);
             }

@@ -110,6 +110,11 @@ impl CliError {
         self
     }
 
+    /// Returns the causes without reasons and hints, for a log.
+    pub fn in_one_line(&self) -> String {
+        self.causes.join(": ")
+    }
+
     /// Returns the text of the error: one line per cause, hints last.
     pub fn text(&self) -> String {
         let lead = |depth| if depth == 0 { "error: " } else { "  caused by: " };

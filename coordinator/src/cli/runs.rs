@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::{CliError, Exit};
-use crate::driver::{LockHolder, RunLock, now_ms};
+use crate::driver::{LockHolder, RunLock, now_ms, past_runs};
 use crate::run::{Fate, NoSuchRun, PastRun, find};
 use crate::site::history;
 use crate::store::{Store, StoredRun};
@@ -53,20 +53,19 @@ impl RunsArgs {
     /// Reads only the store.
     pub(super) fn run(&self) -> Result<Exit, CliError> {
         let store = history(&self.state)?;
-        let runs = store.runs()?;
         match &self.command {
-            None => self.list(&store, &runs),
-            Some(RunsCommand::Show(args)) => self.show(args, &store, &runs),
+            None => self.list(&store),
+            Some(RunsCommand::Show(args)) => self.show(args, &store, &store.runs()?),
         }
     }
 
-    fn list(&self, store: &Store, runs: &[StoredRun]) -> Result<Exit, CliError> {
-        let past = past_runs(&self.state, store, runs.iter().take(self.limit))?;
+    fn list(&self, store: &Store) -> Result<Exit, CliError> {
+        let mut runs = past_runs(store, RunLock::holder(&self.state)?)?;
+        let past = runs.by_ref().take(self.limit).collect::<Result<Vec<_>, _>>()?;
         if self.output == Output::Json {
             ui::print(&ui::json::runs(&past, now_ms()));
         } else {
-            let older = runs.len() - past.len();
-            ui::print(&runs_text::list(&past, older, now_ms()));
+            ui::print(&runs_text::list(&past, runs.len(), now_ms()));
         }
         Ok(Exit::Success)
     }
@@ -96,18 +95,6 @@ impl RunsArgs {
         }
         Ok(Exit::Success)
     }
-}
-
-/// Returns the state of each run, from its milestones in the store.
-pub(super) fn past_runs<'a>(
-    state: &Path,
-    store: &Store,
-    runs: impl IntoIterator<Item = &'a StoredRun>,
-) -> Result<Vec<PastRun>, CliError> {
-    let past = |run: &StoredRun| {
-        Ok(PastRun::of(run.clone(), &store.milestones(&run.id)?, running(state, run)?))
-    };
-    runs.into_iter().map(past).collect()
 }
 
 /// Returns the process of an active run.

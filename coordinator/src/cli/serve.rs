@@ -10,9 +10,8 @@ use quorate_proto::metrics::Readings;
 use quorate_proto::{ENROL_PORT, NodeName};
 use quorate_trust::{listen, serve_scrapes};
 
-use super::runs::past_runs;
 use super::{CliError, Exit, load};
-use crate::driver::{now_ms, survey};
+use crate::driver::{RunLock, now_ms, past_runs, survey};
 use crate::plan::Observed;
 use crate::session::{Paths, Session};
 use crate::site::{Clock, EnrolEvent, Site, SiteError, serve_enrolment};
@@ -69,7 +68,7 @@ impl ServeArgs {
         let paths = Paths { state: self.state.clone(), credentials: None };
         let collect = move || {
             let readings = scrape(spec.clone(), paths.clone()).inspect_err(|error| {
-                tracing::warn!("cannot collect metrics: {}", error.text().trim_end());
+                tracing::warn!("cannot collect metrics: {}", error.in_one_line());
             });
             readings.map(|readings| readings.unwrap_or_default().text()).boxed()
         };
@@ -112,7 +111,9 @@ async fn scrape(loaded: Option<Loaded>, paths: Paths) -> Result<Readings, CliErr
         observed = survey(&fleet, &loaded.spec, None).await.observed;
     }
     let store = paths.history()?;
-    let runs = past_runs(&paths.state, &store, &store.runs()?)?;
+    // The other metrics are still true if the lock is unreadable.
+    let holder = RunLock::holder(&paths.state).unwrap_or_default();
+    let runs = past_runs(&store, holder)?.collect::<Result<Vec<_>, _>>()?;
     Ok(metrics::readings(&runs, &observed, now_ms()))
 }
 

@@ -2,13 +2,14 @@
 //! the time and Ctrl-C. It makes no decisions.
 //!
 //! `observe` checks nodes for `plan`, `status` and `verify`, `settled` does so until Kubernetes is
-//! stable, `calls` makes the calls of a run, `record` stores all events in order, `lock` prevents
-//! parallel runs.
+//! stable, `calls` makes the calls of a run, `record` stores all events in order, `past` reads
+//! them, `lock` prevents parallel runs.
 
 mod calls;
 mod lock;
 mod material;
 mod observe;
+mod past;
 mod record;
 mod settled;
 #[cfg(test)]
@@ -19,6 +20,7 @@ use std::time::Duration;
 
 pub use lock::{LockError, LockHolder, RunLock};
 pub use observe::{assess, check, now_ms, survey, watch_for_drift};
+pub use past::past_runs;
 use quorate_proto::{OperationId, RunId, Secret, Term};
 pub use settled::{SETTLING, settled};
 use tokio::sync::watch;
