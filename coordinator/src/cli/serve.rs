@@ -7,12 +7,13 @@ use std::time::SystemTime;
 
 use futures_util::{FutureExt as _, TryFutureExt as _};
 use quorate_proto::metrics::Readings;
-use quorate_proto::{ENROL_PORT, NodeName};
+use quorate_proto::{ENROL_PORT, NodeName, in_one_line};
 use quorate_trust::{listen, serve_scrapes};
 
 use super::{CliError, Exit, load};
 use crate::driver::{RunLock, now_ms, past_runs, survey};
 use crate::plan::Observed;
+use crate::run::Fate;
 use crate::session::{Paths, Session};
 use crate::site::{Clock, EnrolEvent, Site, SiteError, serve_enrolment};
 use crate::spec::Loaded;
@@ -111,9 +112,13 @@ async fn scrape(loaded: Option<Loaded>, paths: Paths) -> Result<Readings, CliErr
         observed = survey(&fleet, &loaded.spec, None).await.observed;
     }
     let store = paths.history()?;
-    // The other metrics are still true if the lock is unreadable.
-    let holder = RunLock::holder(&paths.state).unwrap_or_default();
-    let runs = past_runs(&store, holder)?.collect::<Result<Vec<_>, _>>()?;
+    let holder = RunLock::holder(&paths.state).inspect_err(|error| {
+        tracing::warn!("the metrics omit runs that have not ended: {}", in_one_line(error));
+    });
+    // Only the lock tells an active run from an aborted one.
+    let knows_holder = holder.is_ok();
+    let mut runs = past_runs(&store, holder.unwrap_or_default())?.collect::<Result<Vec<_>, _>>()?;
+    runs.retain(|run| knows_holder || run.fate == Fate::Ended);
     Ok(metrics::readings(&runs, &observed, now_ms()))
 }
 
@@ -122,7 +127,28 @@ mod tests {
     use std::cell::RefCell;
     use std::net::Ipv4Addr;
 
+    use quorate_proto::RunId;
+
     use super::*;
+    use crate::store::StoredRun;
+
+    #[tokio::test]
+    async fn scrape_with_unreadable_lock_reports_no_aborted_run() {
+        let folder = tempfile::tempdir().unwrap();
+        let paths = Paths { state: folder.path().join("state"), credentials: None };
+        Site::create(&paths.state, SystemTime::now()).unwrap();
+        let (id, spec_sha256) = (RunId("a".to_owned()), String::new());
+        let run =
+            StoredRun { id, term: 1, spec_sha256, started_ms: 1, ended_ms: None, outcome: None };
+        paths.history().unwrap().begin_run(&run).unwrap();
+        let is_aborted =
+            async || scrape(None, paths.clone()).await.unwrap().text().contains("\"aborted\"");
+        assert!(is_aborted().await);
+
+        // Root cannot open a link to itself either.
+        std::os::unix::fs::symlink("apply.lock", paths.state.join("apply.lock")).unwrap();
+        assert!(!is_aborted().await);
+    }
 
     #[tokio::test]
     async fn serve_prints_address_and_stops() {
