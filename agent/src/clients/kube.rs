@@ -1,4 +1,4 @@
-//! Sends the requests of checks to the Kubernetes API, as this node's administrator.
+//! Sends the requests of checks to the Kubernetes API, and probes the controllers of this node.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -93,8 +93,8 @@ async fn exchange(
     Ok(ApiAnswer { status, body: serde_json::from_slice(&body).unwrap_or_else(|_| text()) })
 }
 
-/// Returns the credentials of the kubelet or of the administrator. Requests to the endpoint are
-/// anonymous before they exist.
+/// Returns the credentials of the kubelet or of the administrator. Probes are anonymous, and so are
+/// requests to the endpoint before credentials exist.
 async fn client_config(at: &ApiServer) -> Result<ClientConfig> {
     if matches!(at, ApiServer::Controller(_)) {
         return unverified_config();

@@ -1,4 +1,4 @@
-//! Reads the certificate of a TLS server.
+//! Connects to TLS servers without verifying them, and reads their certificates.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
