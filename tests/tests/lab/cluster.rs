@@ -151,13 +151,10 @@ impl Cluster {
 
     /// Replaces nodes by new machines, and enrols these.
     pub(crate) fn replace_machines(&self, nodes: &[&str]) {
-        let spec = fs::read_to_string(self.spec()).unwrap();
         for node in nodes {
             self.lab.lab(&["wipe", node]);
             self.lab.add(node);
         }
-        // The enrolment has written the sample.
-        fs::write(self.spec(), spec).unwrap();
     }
 
     /// Returns the ID of the newest backup of etcd from before a change, such as `upgrade`.
