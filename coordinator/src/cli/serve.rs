@@ -115,7 +115,7 @@ async fn scrape(loaded: Option<Loaded>, paths: Paths) -> Result<Readings, CliErr
     let holder = RunLock::holder(&paths.state).inspect_err(|error| {
         tracing::warn!("the metrics omit runs that have not ended: {}", in_one_line(error));
     });
-    // Only the lock tells an active run from an aborted one.
+    // Only the lock distinguishes an active run from an aborted one.
     let knows_holder = holder.is_ok();
     let mut runs = past_runs(&store, holder.unwrap_or_default())?.collect::<Result<Vec<_>, _>>()?;
     runs.retain(|run| knows_holder || run.fate == Fate::Ended);
