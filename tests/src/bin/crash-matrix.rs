@@ -40,7 +40,7 @@ fn main() -> ExitCode {
     }
     let began = Instant::now();
     let mut report = |line: &str| println!("{:>6.1} s {line}", began.elapsed().as_secs_f64());
-    let table = selection.play(&lab, false, &mut report);
+    let table = selection.play(&lab, &mut report);
     println!("\n{table}");
     ExitCode::from(u8::from(table.failed() > 0))
 }

@@ -159,12 +159,14 @@ impl Selection {
         lines
     }
 
-    /// Plays all points, from `bare` nodes or from new ones.
-    pub fn play(self, lab: &Lab, mut bare: bool, report: &mut dyn FnMut(&str)) -> Table {
+    /// Plays all points on new nodes, because running ones may have newer packages than the sample
+    /// specification. A part reuses the nodes of the previous one, if that has passed.
+    pub fn play(self, lab: &Lab, report: &mut dyn FnMut(&str)) -> Table {
         let mut table = Table::default();
+        let mut reusable = false;
         for (name, part) in self.parts {
             report(&format!("== {name}"));
-            if bare {
+            if reusable {
                 lab.lab(&["unjoin"]);
             } else {
                 lab.start_bare(ALL);
@@ -175,7 +177,7 @@ impl Selection {
             };
             // The table is lost if the rest is interrupted.
             rows.iter().for_each(|row| report(&row.to_string()));
-            bare = rows.iter().all(Row::passed);
+            reusable = rows.iter().all(Row::passed);
             table.rows.extend(rows);
         }
         table

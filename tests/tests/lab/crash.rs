@@ -2,7 +2,7 @@
 
 use quorate_tests::lab::Selection;
 
-use crate::cluster::Cluster;
+use crate::cluster::lab;
 
 #[test]
 fn crash_matrix_passes_in_turn() {
@@ -11,8 +11,8 @@ fn crash_matrix_passes_in_turn() {
     let selection = Selection::in_turn(turn);
     let points = selection.points();
     println!("in turn, of the crash matrix:\n{}", points.join("\n"));
-    let Some(cluster) = Cluster::ready() else { return };
-    let table = selection.play(&cluster.lab, true, &mut |line| println!("{line}"));
+    let Some(lab) = lab() else { return };
+    let table = selection.play(&lab, &mut |line| println!("{line}"));
     println!("{table}");
     assert_eq!((table.rows.len(), table.failed()), (points.len(), 0), "see the table");
 }
