@@ -12,7 +12,7 @@ const NEXT_RUN: &str = "
 
 #[test]
 fn nodes_back_up_without_the_coordinator() {
-    let Some(cluster) = Cluster::unedited() else { return };
+    let Some(cluster) = Cluster::ready() else { return };
     cluster.edit(&[("\nspec:\n", "\nspec:\n  backup: {schedule: \"*:*:0/20\"}\n")]);
     cluster.must(&["apply"]);
     let ended = cluster.in_node("cp-3", NEXT_RUN);

@@ -16,7 +16,7 @@ const AUTHORITY: &str = "cat /etc/kubernetes/pki/ca.crt";
 
 #[test]
 fn pods_are_served_while_the_authority_changes() {
-    let Some(cluster) = Cluster::unedited() else { return };
+    let Some(cluster) = Cluster::ready() else { return };
     let former = cluster.in_node("cp-1", AUTHORITY);
     create_service_account(&cluster, &former);
     let pod = Watcher::start(&cluster.lab, "pod");

@@ -15,7 +15,7 @@ const WRITE_GAP: Duration = Duration::from_secs(4);
 
 #[test]
 fn certificates_are_renewed_before_and_after_expiry() {
-    let Some(cluster) = Cluster::unedited() else { return };
+    let Some(cluster) = Cluster::ready() else { return };
     cluster.lab.expire_after(&CONTROL_PLANES, "1440h");
     assert!(days_left(&cluster) < 60);
     let watch = Watch::start(&cluster.lab);

@@ -32,18 +32,18 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Returns the running cluster, or brings one up.
+    /// Returns the running cluster if it matches the unedited sample, or brings one up. A story
+    /// therefore does not depend on the one before it.
     pub(crate) fn ready() -> Option<Self> {
-        Self::reuse_if(|cluster| cluster.quorate(&["verify"]).status.success())
-    }
-
-    /// Returns the same, but only with an unedited cluster.yaml.
-    pub(crate) fn unedited() -> Option<Self> {
-        Self::reuse_if(|cluster| {
-            let sample = cluster.lab.lab(&["sample"]);
-            let is_sample = fs::read_to_string(cluster.spec()).unwrap() == sample;
-            is_sample && cluster.quorate(&["verify"]).status.success()
-        })
+        let cluster = Self { lab: lab()? };
+        let sample = cluster.lab.lab(&["sample"]);
+        let is_sample = fs::read_to_string(cluster.spec()).is_ok_and(|spec| spec == sample);
+        if !is_sample || !cluster.quorate(&["verify"]).status.success() {
+            cluster.lab.lab(&["down"]);
+            assert!(cluster.lab.command("demo").status().unwrap().success(), "make demo");
+        }
+        cluster.lab.write_kubeconfig(&cluster.spec());
+        Some(cluster)
     }
 
     /// Brings up a cluster of these nodes, with an edited sample of cluster.yaml. The spare nodes
@@ -87,16 +87,6 @@ impl Cluster {
             ("loadBalancer: haproxy\n", &balancer),
         ];
         Self::of(&[&["lb-1", "lb-2"], nodes, &["worker-1"]].concat(), &[], &edits)
-    }
-
-    fn reuse_if(is_good: impl Fn(&Self) -> bool) -> Option<Self> {
-        let cluster = Self { lab: lab()? };
-        if !cluster.spec().exists() || !is_good(&cluster) {
-            cluster.lab.lab(&["down"]);
-            assert!(cluster.lab.command("demo").status().unwrap().success(), "make demo");
-        }
-        cluster.lab.write_kubeconfig(&cluster.spec());
-        Some(cluster)
     }
 
     pub(crate) fn spec(&self) -> PathBuf {

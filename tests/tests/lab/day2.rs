@@ -13,7 +13,7 @@ const WRITE_GAP: Duration = Duration::from_secs(10);
 
 #[test]
 fn certificates_and_patch_version_change() {
-    let Some(cluster) = Cluster::unedited() else { return };
+    let Some(cluster) = Cluster::ready() else { return };
     cluster.lab.expire_after(&CONTROL_PLANES, "1440h");
     let watch = Watch::start(&cluster.lab);
     let change = |command| {

@@ -21,7 +21,7 @@ systemctl daemon-reload";
 
 #[test]
 fn cluster_serves_during_maintenance() {
-    let Some(cluster) = Cluster::unedited() else { return };
+    let Some(cluster) = Cluster::ready() else { return };
     reboot_all(&cluster);
     switch_off(&cluster);
 }

@@ -14,7 +14,7 @@ const PAUSE: &str = "--image=registry.k8s.io/pause:3.10.1";
 
 #[test]
 fn cluster_returns_from_each_loss_of_etcd() {
-    let Some(cluster) = Cluster::unedited() else { return };
+    let Some(cluster) = Cluster::ready() else { return };
     backup_replaces_later_changes(&cluster);
     survivor_is_enough(&cluster);
 }

@@ -34,7 +34,7 @@ const FULL_ETCD: &str = "export KUBECONFIG=/etc/kubernetes/admin.conf
 
 #[test]
 fn runbooks_repair_the_cluster() {
-    let Some(cluster) = Cluster::unedited() else { return };
+    let Some(cluster) = Cluster::ready() else { return };
     let lab =
         |command, nodes: &[&str]| nodes.iter().for_each(|it| drop(cluster.lab.lab(&[command, it])));
     for (page, fault, remedy, nodes) in [

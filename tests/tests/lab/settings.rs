@@ -23,7 +23,7 @@ const POLICY: &str = "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: [{level:
 
 #[test]
 fn edited_settings_roll_or_are_refused() {
-    let Some(cluster) = Cluster::unedited() else { return };
+    let Some(cluster) = Cluster::ready() else { return };
     fixed_fields_are_refused(&cluster);
     let watch = Watch::start(&cluster.lab);
     wrong_argument_is_rolled_back(&cluster, &watch);

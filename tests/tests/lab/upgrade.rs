@@ -17,7 +17,7 @@ const CORDONED: &str = "{.items[*].spec.unschedulable}";
 
 #[test]
 fn cluster_serves_during_upgrades() {
-    let Some(cluster) = Cluster::unedited() else { return };
+    let Some(cluster) = Cluster::ready() else { return };
     // The lab has no newer image.
     let pause = "  containerd:\n    sandboxImage: registry.k8s.io/pause:3.10.1\n";
     cluster.edit(&[("  containerd:\n", pause)]);
