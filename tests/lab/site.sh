@@ -80,9 +80,10 @@ backends() {
         awk -F , '$2 ~ /^cp-/ { print $2, $18 }'
 }
 
-# Copies the sample specification of packaging, with the files that it refers to.
+# Copies the sample specification of packaging, unless the site has one, and the files that it
+# refers to.
 make_spec() {
-    "$LAB_COMMAND" sample >"$SPEC"
+    [[ -s $SPEC ]] || "$LAB_COMMAND" sample >"$SPEC"
     install -m 644 "$("$LAB_COMMAND" key)" "$SITE/key.asc"
     install -m 644 "$("$LAB_COMMAND" images-list)" "$SITE/images.yaml"
 }

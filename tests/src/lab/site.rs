@@ -52,14 +52,10 @@ impl Lab {
         self.must("enrol", nodes);
     }
 
-    /// Boots another node without a cluster, and enrols its agent. Keeps cluster.yaml, which the
-    /// enrolment replaces by the sample.
+    /// Boots another node without a cluster, and enrols its agent.
     pub fn add(&self, node: &str) {
-        let path = self.site.join("cluster.yaml");
-        let spec = fs::read(&path).expect("the site has a specification");
         self.lab(&["up", node]);
         self.must("enrol", &[node]);
-        fs::write(path, spec).expect("the site's folder can be written");
     }
 
     /// Runs `tests/lab/lab`, and returns its output.
