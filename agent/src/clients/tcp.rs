@@ -23,7 +23,6 @@ const LARGE: usize = 10_000;
 const SMALL: usize = 16;
 /// Bytes. The metrics of etcd have a tenth of this.
 const LARGEST_RESPONSE: u64 = 4 << 20;
-const END_OF_HEAD: &str = "\r\n\r\n";
 
 #[async_trait]
 impl Tcp for LinuxHost {
@@ -55,12 +54,9 @@ impl Tcp for LinuxHost {
         };
         let response = timeout(DEADLINE, ask).await;
         let response = response.map_err(|late| HostError::unreachable(&service, late))?;
-        let mut response = response.map_err(|error| HostError::unreachable(&service, error))?;
-        let Some(head) = response.find(END_OF_HEAD) else {
-            return Err(HostError::unreachable(&service, "the response is not HTTP"));
-        };
-        response.drain(..head + END_OF_HEAD.len());
-        Ok(response)
+        let response = response.map_err(|error| HostError::unreachable(&service, error))?;
+        let body = response.split_once("\r\n\r\n").map(|(_, body)| body.to_owned());
+        body.ok_or_else(|| HostError::unreachable(&service, "the response is not HTTP"))
     }
 }
 
