@@ -273,6 +273,21 @@ fn view_of_one_member_does_not_blame_the_others() {
 }
 
 #[test]
+fn member_is_unhealthy_if_two_views_disagree() {
+    for (node, other) in [("cp-1", "cp-2"), ("cp-2", "cp-1")] {
+        let mut cluster = Examined::healthy();
+        let observed = &mut cluster.gathered.survey.observed;
+        each_view(observed, |etcd| {
+            etcd.members.iter_mut().for_each(|member| member.healthy = member.name != "cp-3");
+        });
+        let etcd = facts_mut(observed, node).etcd.as_mut().unwrap();
+        etcd.members.iter_mut().for_each(|member| member.healthy = member.name == node);
+        cluster.lose("cp-3", "no route to host");
+        assert_eq!(cluster.findings(), ["machine-down cp-3", &format!("member-unhealthy {other}")]);
+    }
+}
+
+#[test]
 fn port_without_a_server_is_not_blocked() {
     let mut cluster = Examined::healthy();
     for node in PLANES {
