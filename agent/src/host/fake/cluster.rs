@@ -94,10 +94,17 @@ pub(super) fn api(state: &mut State, request: &ApiRequest) -> Result<ApiAnswer, 
     {
         return Err(HostError::Refused(format!("the server at {address} is not this cluster")));
     }
-    if matches!(request.at, ApiServer::Controller(_)) {
-        let is_up = state.uptime_ms >= state.cluster.shared().controllers_from_ms;
-        return Ok(answer(if is_up { 200 } else { 500 }, Value::Null));
-    }
+    let cluster = state.cluster.clone();
+    let up = match &request.at {
+        ApiServer::At(address) | ApiServer::Endpoint(address) | ApiServer::Anonymous(address) => {
+            cluster.shared().api_servers.contains(address)
+        }
+        ApiServer::Own | ApiServer::OfKubelet => !cluster.shared().api_servers.is_empty(),
+        ApiServer::Controller(_) => {
+            let is_up = state.uptime_ms >= cluster.shared().controllers_from_ms;
+            return Ok(answer(if is_up { 200 } else { 500 }, Value::Null));
+        }
+    };
     let is_anonymous = matches!(request.at, ApiServer::Endpoint(_) | ApiServer::Anonymous(_))
         && request.path == "/readyz";
     let credentials = if request.at == ApiServer::OfKubelet { KUBELET_PEM } else { ADMIN_CONF };
@@ -105,15 +112,6 @@ pub(super) fn api(state: &mut State, request: &ApiRequest) -> Result<ApiAnswer, 
         let attempt = format!("reading {credentials}");
         return Err(HostError::Io { attempt, source: io::ErrorKind::NotFound.into() });
     }
-    let cluster = state.cluster.clone();
-    let up = match &request.at {
-        ApiServer::At(address) | ApiServer::Endpoint(address) | ApiServer::Anonymous(address) => {
-            cluster.shared().api_servers.contains(address)
-        }
-        ApiServer::Own | ApiServer::OfKubelet | ApiServer::Controller(_) => {
-            !cluster.shared().api_servers.is_empty()
-        }
-    };
     // An API server with an unknown argument does not start.
     let broken = state.text(&manifest::path("kube-apiserver")).contains("--broken=");
     let ending = matches!(request.at, ApiServer::At(_)) && !state.former_api_server.is_empty();
