@@ -58,9 +58,6 @@ fn virtual_ip_moves_to_other_load_balancer() {
         expect_gap(&writes, began);
         cluster.is_as_specified();
     }
-    drop(writes);
-    // Other stories need another cluster.
-    cluster.lab.lab(&["down"]);
 }
 
 /// Checks the longest time between two writes since then.

@@ -32,8 +32,7 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Returns the running cluster if it matches the unedited sample, or brings one up. A story
-    /// therefore does not depend on the one before it.
+    /// Returns the running cluster if it matches the unedited sample, or brings one up.
     pub(crate) fn ready() -> Option<Self> {
         let cluster = Self { lab: lab()? };
         let sample = cluster.lab.lab(&["sample"]);

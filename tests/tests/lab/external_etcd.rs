@@ -72,7 +72,4 @@ fn external_etcd_is_operated() {
     let gap = writes.longest_gap(began, Instant::now());
     println!("longest gap between writes {:.3} s", gap.as_secs_f64());
     assert!(gap < WRITE_GAP, "no write for {gap:?}");
-    drop(writes);
-    // Other stories need another cluster.
-    cluster.lab.lab(&["down"]);
 }

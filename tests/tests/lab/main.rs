@@ -1,5 +1,5 @@
 //! Tests on real nodes with the real kubeadm, which take minutes. `make lab STORY=name` runs one of
-//! them. They share the cluster of `make demo` if the previous test has left it as specified.
+//! them. They share the cluster of `make demo` if the previous test has left it as in the sample.
 
 #![expect(
     clippy::unwrap_used,

@@ -19,6 +19,4 @@ fn worker_outlives_a_control_plane() {
     assert!(kubelet.contains("https://api.lab:8443"), "{kubelet}");
 
     cluster.survives_loss("worker", GAP);
-    // Other stories need another cluster.
-    cluster.lab.lab(&["down"]);
 }

@@ -39,6 +39,4 @@ fn nodes_with_rpm_and_deb_packages_share_a_cluster() {
     cluster.lab.lab(&["boot", "rpm-1"]);
     cluster.must(&["apply"]);
     cluster.is_as_specified();
-    // Other stories need another cluster.
-    cluster.lab.lab(&["down"]);
 }
