@@ -13,7 +13,7 @@ RESTORES := $(foreach etcd,stacked external,$(foreach test,backup_replaces_later
 # The lab's nodes install the agent as people do, by apt.
 LAB_ENV = QUORATE_BIN=$(abspath $(BIN)) QUORATE_AGENT=$(abspath $(BIN)/quorate-agent.deb)
 
-.PHONY: help build test test-all fmt lint doc deny units unit lab lab-test crash-matrix topologies doctor-matrix drill-matrix monitoring-test rules demo demo-down bench-bringup bench-failover bench-etcd bench-overhead bench-upgrade upgrade-chain restore-matrix bench-backup bench-apply bench-agent bench-storm bench-storm-lab bench-enrol bench-fleet sim fuzz packages packages-check agent-deb vm-test
+.PHONY: help build test test-all fmt lint doc deny units unit schema cases lab lab-test crash-matrix topologies doctor-matrix drill-matrix monitoring-test rules demo demo-down bench-bringup bench-failover bench-etcd bench-overhead bench-upgrade upgrade-chain restore-matrix bench-backup bench-apply bench-agent bench-storm bench-storm-lab bench-enrol bench-fleet sim fuzz packages packages-check agent-deb vm-test
 
 help: ## this list
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 18
@@ -60,6 +60,10 @@ rules: ## the alerting rules and their tests, with Debian's promtool and amtool
 
 unit: ## the tests that need no root and no nodes
 	cargo test $(CARGO_FLAGS) --lib --bins --test all
+
+schema: ## the fields, flags and feature gates of Kubernetes for `quorate spec check`, from its Go modules
+	go run tests/schema/main.go v1.30.14 v1.31.14 v1.32.13 v1.33.13 v1.34.4 v1.35.4 v1.36.3 v1.37.2 >target/kubernetes.txt
+	mv target/kubernetes.txt coordinator/src/spec/kubernetes.txt
 
 bench-storm: ## an agent under a flood of connections and calls
 	cargo build $(CARGO_FLAGS) --bin storm

@@ -10,6 +10,7 @@
 mod attacks;
 mod bad_days;
 mod ca_rotation;
+mod cases;
 mod certs;
 mod dependencies;
 mod doctor;

@@ -3,12 +3,11 @@
 //! Each document is JSON, which is also YAML, so nothing has to be escaped. Feature gates are never
 //! set, because kubeadm rejects those that its version does not have.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use quorate_proto::goal::{ApiServerFiles, Cluster, Entry, KubeNode, REGISTRY, node_ip};
+use quorate_proto::goal::{ApiServerFiles, Arguments, Cluster, Entry, KubeNode, REGISTRY, node_ip};
 use quorate_proto::{JoinMaterial, Secret};
 use serde_json::{Value, json};
 
@@ -18,6 +17,9 @@ use super::{ETCD_CA, ETCD_CLIENT, KUBELET_PEM};
 
 /// Description of the bootstrap tokens that quorate creates. quorate deletes no others.
 pub const TOKEN_DESCRIPTION: &str = "quorate";
+
+/// The taint that kubeadm gives to control planes.
+pub const CONTROL_PLANE_TAINT: &str = "node-role.kubernetes.io/control-plane:NoSchedule";
 
 /// Name of the configuration among the files of a unit.
 pub const CONFIG_FILE: &str = "config.yaml";
@@ -174,7 +176,7 @@ pub fn cert_sans(cluster: &Cluster) -> Vec<String> {
 /// Returns the ClusterConfiguration, including the fields that must be empty.
 pub fn cluster_configuration(cluster: &Cluster) -> Value {
     let extra_args = &cluster.extra_args;
-    json!({
+    let mut configuration = json!({
         "clusterName": cluster.name,
         "kubernetesVersion": cluster.version,
         "controlPlaneEndpoint": cluster.endpoint.to_string(),
@@ -192,7 +194,11 @@ pub fn cluster_configuration(cluster: &Cluster) -> Value {
         "controllerManager": {"extraArgs": args(cluster, &extra_args.controller_manager)},
         "scheduler": {"extraArgs": args(cluster, &extra_args.scheduler)},
         "etcd": etcd(cluster),
-    })
+    });
+    if Dialect::of(cluster.version).is_v1beta4() {
+        merge(&mut configuration, &json!({"proxy": {"disabled": cluster.without_kube_proxy}}));
+    }
+    configuration
 }
 
 /// Returns the folders of the node that API servers use beside those of kubeadm: the files of the
@@ -234,13 +240,13 @@ fn own_endpoint(node: &KubeNode) -> Value {
 
 fn registration(node: &KubeNode) -> Value {
     let mut kubelet = node.cluster.extra_args.kubelet.clone();
-    let addresses = || node_ip(node.address, node.second_address);
-    kubelet.entry("node-ip".to_owned()).or_insert_with(addresses);
-    if node.entry == Entry::ControlPlane && !Dialect::of(node.cluster.version).has_bootstrap_phase()
+    kubelet.set("node-ip", &node_ip(node.address, node.second_address));
+    if node.entry == Entry::ControlPlane
+        && !Dialect::of(node.cluster.version).has_bootstrap_phase()
+        && kubelet.get("register-with-taints").is_none()
     {
         // Its kubelet registers long before kubeadm taints the node.
-        let taint = "node-role.kubernetes.io/control-plane:NoSchedule".to_owned();
-        kubelet.entry("register-with-taints".to_owned()).or_insert(taint);
+        kubelet.set("register-with-taints", CONTROL_PLANE_TAINT);
     }
     let mut registration = json!({
         "name": node.node,
@@ -276,11 +282,11 @@ fn timeouts(cluster: &Cluster) -> Value {
 }
 
 /// Returns the arguments of a component. `v1beta4` has a list of them, and `v1beta3` has a map.
-fn args(cluster: &Cluster, map: &BTreeMap<String, String>) -> Value {
+fn args(cluster: &Cluster, arguments: &Arguments) -> Value {
     if !Dialect::of(cluster.version).is_v1beta4() {
-        return json!(map);
+        return json!(arguments);
     }
-    map.iter().map(|(name, value)| json!({"name": name, "value": value})).collect()
+    arguments.iter().map(|(name, value)| json!({"name": name, "value": value})).collect()
 }
 
 fn document(api_version: &str, kind: &str, mut content: Value) -> Value {

@@ -73,13 +73,18 @@ pub fn yaml(text: &[u8]) -> Value {
     serde_saphyr::from_str(&String::from_utf8_lossy(text)).unwrap_or_default()
 }
 
-/// Parses the arguments of a command line: `--name=value`, or `--name` for true.
+/// Parses the arguments of a command line: `--name=value`, or `--name` for true. Different values of
+/// one name are joined by spaces.
 pub fn args<'a>(words: impl Iterator<Item = &'a str>) -> BTreeMap<String, String> {
-    let flags = words.filter_map(|word| word.strip_prefix("--"));
-    flags
-        .map(|flag| flag.split_once('=').unwrap_or((flag, "true")))
-        .map(|(name, value)| (name.to_owned(), value.to_owned()))
-        .collect()
+    let mut args: BTreeMap<String, String> = BTreeMap::new();
+    for flag in words.filter_map(|word| word.strip_prefix("--")) {
+        let (name, value) = flag.split_once('=').unwrap_or((flag, "true"));
+        let values = args.entry(name.to_owned()).or_insert_with(|| value.to_owned());
+        if values != value {
+            values.extend([" ", value]);
+        }
+    }
+    args
 }
 
 /// Returns the arguments of a process.
@@ -90,6 +95,12 @@ pub fn process_args(process: &Process) -> BTreeMap<String, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn repeated_argument_keeps_all_values() {
+        let parsed = args(["--issuer=new", "--v=2", "--issuer=former", "--v=2"].into_iter());
+        assert_eq!([&parsed["issuer"], &parsed["v"]], ["new former", "2"]);
+    }
 
     #[test]
     fn manifest_gives_image_and_arguments() {

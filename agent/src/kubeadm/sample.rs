@@ -39,6 +39,8 @@ pub(crate) fn cluster() -> Cluster {
     });
     let kubelet = json!({"failCgroupV1": false});
     let kube_proxy = json!({"mode": "nftables", "conntrack": {"maxPerCore": 0}});
+    let mut extra_args = ExtraArgs::default();
+    extra_args.api_server.set("profiling", "false");
     Cluster {
         name: "lab".to_owned(),
         version: "v1.35.4".parse().expect("a version"),
@@ -54,10 +56,8 @@ pub(crate) fn cluster() -> Cluster {
         cert_sans: vec!["k8s.example.org".to_owned()],
         kubelet: kubelet.as_object().cloned().unwrap_or_default(),
         kube_proxy: kube_proxy.as_object().cloned().unwrap_or_default(),
-        extra_args: ExtraArgs {
-            api_server: [("profiling".to_owned(), "false".to_owned())].into(),
-            ..ExtraArgs::default()
-        },
+        without_kube_proxy: false,
+        extra_args,
         api_server_files: None,
         encryption: Vec::new(),
         ignore_preflight_errors: vec!["SystemVerification".to_owned()],

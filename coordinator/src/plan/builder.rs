@@ -124,12 +124,11 @@ fn cluster(spec: &ClusterSpec, state: &ClusterState) -> Cluster {
     let spec::ExtraArgs { mut api_server, mut controller_manager, scheduler, etcd, kubelet } =
         spec.kubeadm.extra_args.clone();
     if !state.encryption.keys.is_empty() {
-        let path = encryption_path(&state.encryption.keys);
-        api_server.insert("encryption-provider-config".to_owned(), path);
+        api_server.set("encryption-provider-config", &encryption_path(&state.encryption.keys));
     }
     if state.ca_rotation.as_ref().is_some_and(|rotation| rotation.stage != CaStage::Complete) {
         // It accepts only a single certificate, and ca.crt has several.
-        controller_manager.insert("cluster-signing-cert-file".to_owned(), SIGNING_CA.to_owned());
+        controller_manager.set("cluster-signing-cert-file", SIGNING_CA);
     }
     Cluster {
         name: spec.name.clone(),
@@ -149,6 +148,7 @@ fn cluster(spec: &ClusterSpec, state: &ClusterState) -> Cluster {
         cert_sans: spec.kubeadm.cert_sans.clone(),
         kubelet: spec.kubeadm.kubelet_configuration.clone(),
         kube_proxy: spec.kubeadm.kube_proxy_configuration.clone(),
+        without_kube_proxy: spec.kubeadm.kube_proxy == Some(false),
         extra_args: ExtraArgs { api_server, controller_manager, scheduler, etcd, kubelet },
         api_server_files: spec.api_server_files().map(ApiServerFiles::folder),
         encryption: state.encryption.keys.clone(),

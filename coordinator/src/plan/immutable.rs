@@ -112,15 +112,15 @@ fn differences(
 ) -> Vec<(&'static str, String, String)> {
     let (found, network) = (facts.kubernetes.in_force.clone(), &spec.network);
     let version = found.version.map(|version| version.to_string());
-    let address = spec.kubeadm.extra_args.kubelet.get("node-ip").cloned();
-    let address = address.unwrap_or_else(|| node_ip(node.address, node.second_address));
+    let address = node_ip(node.address, node.second_address);
     let specified_role = node.main_role().as_str().to_owned();
     let wanted_etcd = spec.external_etcd.as_ref();
     let wanted_topology = if wanted_etcd.is_some() { "external" } else { "stacked" };
     let wanted_topology = wanted_topology.to_owned();
     // A kubelet that has not joined runs no pods.
     let driver = found.cgroup_driver.filter(|_| found.kubelet_node.is_some());
-    let argument = |name: &str| spec.kubeadm.extra_args.api_server.get(name).cloned();
+    let arguments = &spec.kubeadm.extra_args.api_server;
+    let argument = |name: &str| arguments.get(name).map(str::to_owned);
     // Another file is possible, which has the same keys.
     let file = found.encryption.filter(|_| argument("encryption-provider-config").is_none());
     let own_keys = file.as_deref().and_then(encryption_keys);
@@ -133,8 +133,14 @@ fn differences(
     let found_prefix = found.etcd_servers.as_ref().map(|_| prefix(found.etcd_prefix));
     // A changed domain is reported as such.
     let domain = found.dns_domain.as_ref().unwrap_or(&network.dns_domain);
-    let issuer = argument("service-account-issuer")
-        .unwrap_or_else(|| format!("https://kubernetes.default.svc.{domain}"));
+    let default_issuer = format!("https://kubernetes.default.svc.{domain}");
+    let mut issuers: Vec<&str> = arguments.values("service-account-issuer").collect();
+    if issuers.is_empty() {
+        issuers.push(&default_issuer);
+    }
+    // An API server signs with its first issuer, and accepts the tokens of all.
+    let signing = found.token_issuer.as_deref().and_then(|found| found.split(' ').next());
+    let lost_issuer = signing.filter(|signing| !issuers.contains(signing)).map(str::to_owned);
     // Its API servers would still be used, although nothing updates their list any more.
     let is_former_balancer = found.balances
         && !node.roles.contains(&Role::LoadBalancer)
@@ -175,7 +181,7 @@ fn differences(
             found_prefix,
             prefix(argument("etcd-prefix")),
         ),
-        ("spec.kubeadm.extraArgs.apiServer.service-account-issuer", found.token_issuer, issuer),
+        ("spec.kubeadm.extraArgs.apiServer.service-account-issuer", lost_issuer, issuers.join(" ")),
         ("spec.encryption", found_key, "not set".to_owned()),
         (
             "spec.kubeadm.extraArgs.apiServer.encryption-provider-config",

@@ -126,7 +126,10 @@ fn kernel(builder: &mut StepsBuilder, spec: &ClusterSpec, node: &NodeSpec) -> Ve
     let needs_no_swap = kubelet.get("failSwapOn").and_then(Value::as_bool) != Some(false);
     let swap = || builder.add(&node.name, Goal::Host(HostGoal::SwapOff), &[]);
     let swap = needs_no_swap.then(swap);
-    let modules = ["overlay", "br_netfilter"].map(str::to_owned).into();
+    let mut modules: BTreeSet<String> = ["overlay", "br_netfilter"].map(str::to_owned).into();
+    if let Some(scheduler) = spec.kubeadm.ipvs_scheduler() {
+        modules.extend(["ip_vs".to_owned(), format!("ip_vs_{scheduler}"), "nf_conntrack".into()]);
+    }
     let modules = builder.add(
         &node.name,
         Goal::Host(HostGoal::KernelModules(KernelModules { modules })),
@@ -158,7 +161,7 @@ fn packages(spec: &ClusterSpec, node: &NodeSpec, has_joined: bool) -> Packages {
     let pinned = |name: &str| Package::pinned(name, &spec.packages.kubernetes);
     let mut packages = Vec::new();
     if node.has_kubelet() {
-        packages.push(Package::any("containerd"));
+        packages.push(Package::any(spec.packages.containerd));
         packages.extend(TOOLS.map(Package::any));
         packages.extend(["kubeadm", "kubectl"].map(pinned));
         packages.push(if has_joined { Package::held("kubelet") } else { pinned("kubelet") });

@@ -86,7 +86,7 @@ struct Node {
 
 /// Returns why quorate cannot manage a cluster with these settings; `None` if it can.
 pub fn obstacle(settings: &ClusterSettings) -> Option<&'static str> {
-    let ClusterSettings { kubeadm, kube_proxy, .. } = settings;
+    let ClusterSettings { kubeadm, .. } = settings;
     let data = kubeadm.pointer("/etcd/local/dataDir").and_then(Value::as_str);
     if kubeadm.pointer("/etcd/external").is_some() {
         Some("its etcd is external")
@@ -94,8 +94,6 @@ pub fn obstacle(settings: &ClusterSettings) -> Option<&'static str> {
         Some("the data of etcd is not in /var/lib/etcd")
     } else if kubeadm.pointer("/networking/podSubnet").is_none() {
         Some("kubeadm created it without networking.podSubnet")
-    } else if kube_proxy.is_null() {
-        Some("it has no kube-proxy")
     } else {
         None
     }
@@ -110,7 +108,7 @@ pub fn adopted(existing: &Existing) -> Adopted {
     let (networking, repository) = (take("/networking"), take("/imageRepository"));
     // kubeconfigs have the endpoint with its port, even if kubeadm-config has none.
     let Endpoint { host, port } = endpoint;
-    drop([take("/controlPlaneEndpoint"), take("/apiVersion")]);
+    drop([take("/controlPlaneEndpoint"), take("/apiVersion"), take("/proxy")]);
     let further_names = further_names(&take("/apiServer/certSANs"), host, nodes);
 
     let mut inexpressible = Vec::new();
@@ -120,10 +118,11 @@ pub fn adopted(existing: &Existing) -> Adopted {
         let of_others = owned.iter().filter(|(name, _)| found.remove(*name).is_some());
         let of_others = of_others.map(|(name, _)| format!("{component}.extraArgs.{name}"));
         inexpressible.extend(of_others);
-        let repeated =
-            repeated(&given).into_iter().map(|name| format!("{component}.extraArgs.{name}, twice"));
-        inexpressible.extend(repeated);
-        Value::Object(found)
+        if repeated(&given).is_empty() {
+            return Value::Object(found);
+        }
+        let is_kept = |it: &&Value| it["name"].as_str().is_some_and(|it| found.contains_key(it));
+        given.as_array().into_iter().flatten().filter(is_kept).cloned().collect()
     };
     let mut extra_args = json!({
         "apiServer": arguments("apiServer", "/apiServer/extraArgs", &API_SERVER),
@@ -154,6 +153,7 @@ pub fn adopted(existing: &Existing) -> Adopted {
         "imageRepository": repository,
         "certSANs": further_names,
         "extraArgs": extra_args,
+        "kubeProxy": settings.kube_proxy.is_null().then_some(false),
         "kubeletConfiguration": component("KubeletConfiguration", &kubelet, &KUBELET),
         "kubeProxyConfiguration":
             component("KubeProxyConfiguration", &settings.kube_proxy, &KUBE_PROXY),

@@ -6,7 +6,7 @@ use quorate_proto::goal::{ApiServerFiles, ConfigFile};
 use quorate_proto::redact::masked;
 
 use super::companion::read;
-use super::file::Kubeadm;
+use super::kubeadm::Kubeadm;
 use super::report::Report;
 
 /// The largest file. A check has all files of a node in one message.
@@ -44,7 +44,7 @@ pub(super) fn files(file: &Kubeadm, folder: &Path, report: &mut Report) -> ApiSe
         files.extend(content.map(|content| ConfigFile { name, content }));
     }
     let inside = format!("{}/", ApiServerFiles::MOUNT);
-    for (argument, value) in &file.extra_args.api_server {
+    for (argument, value) in file.extra_args.api_server.iter() {
         let Some(name) = value.strip_prefix(&inside) else { continue };
         if !files.iter().any(|file| file.name == name) {
             let path = format!("spec.kubeadm.extraArgs.apiServer.{argument}");

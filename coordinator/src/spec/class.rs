@@ -29,7 +29,7 @@ const fn field(path: &'static str, class: Class, why: &'static str) -> Field {
 }
 
 /// Every field of cluster.yaml, as listed in docs/SPEC.md.
-pub const FIELDS: [Field; 51] = [
+pub const FIELDS: &[Field] = &[
     field("apiVersion", Fixed, "identifies the file format"),
     field("kind", Fixed, "identifies the file format"),
     field("metadata.name", Fixed, "kubeconfigs and controllers contain it"),
@@ -75,6 +75,7 @@ pub const FIELDS: [Field; 51] = [
     field("spec.nodes[].zone", Free, "a label of the Node objects"),
     field("spec.nodes[].region", Free, "a label of the Node objects"),
     field("spec.kubeadm.kubeletConfiguration", Rolling, "every kubelet restarts"),
+    field("spec.kubeadm.kubeProxy", Free, "a missing kube-proxy is installed; none is deleted"),
     field("spec.kubeadm.kubeProxyConfiguration", Rolling, "kube-proxy restarts on every node"),
     field("spec.kubeadm.extraArgs", Rolling, "the components restart node by node"),
     field(
@@ -90,7 +91,7 @@ pub const FIELDS: [Field; 51] = [
     field(
         "spec.kubeadm.extraArgs.apiServer.service-account-issuer",
         Fixed,
-        "tokens of running pods contain it",
+        "tokens of running pods contain it, so it has to stay one of the values",
     ),
     field("spec.kubeadm.files", Rolling, "API servers restart node by node"),
     field("spec.kubeadm.ignorePreflightErrors", Free, "applies to later joins"),
@@ -99,6 +100,7 @@ pub const FIELDS: [Field; 51] = [
     field("spec.encryption", Rolling, "API servers restart twice; it cannot be removed"),
     field("spec.backup", Free, "the timers of the nodes get the schedule"),
     field("spec.containerd", Rolling, "containerd restarts; containers keep running"),
+    field("spec.containerd.package", Free, "applies to nodes without containerd"),
     field("spec.containerd.systemdCgroup", Fixed, "kubelets would stop all running pods"),
     field("spec.packages.repository", Free, "nothing is installed"),
     field("spec.packages.rpmRepository", Free, "nothing is installed"),

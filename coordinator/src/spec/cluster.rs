@@ -13,7 +13,7 @@ use quorate_proto::{NodeName, Version};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::file::Kubeadm;
+use super::kubeadm::Kubeadm;
 use super::labels::ZONE;
 
 /// The specification of a cluster.
@@ -147,6 +147,8 @@ pub struct PackageSettings {
     pub repository: Option<PackageSource>,
     /// The version of kubeadm, kubelet and kubectl, such as `1.35.4-1.1`.
     pub kubernetes: String,
+    /// The name of the package of containerd.
+    pub containerd: &'static str,
 }
 
 impl NodeSpec {

@@ -1,4 +1,4 @@
-//! Checks the endpoint, the load balancers, and conflicts between ports.
+//! Checks the endpoint and the load balancers.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -8,18 +8,16 @@ use quorate_proto::goal::{BalancerProgram, Endpoint, HealthCheck};
 
 use super::cluster::{LoadBalancer, NodeSpec, Role, VirtualIp};
 use super::file;
+use super::nodes::is_host;
 use super::report::Report;
 use super::version::is_dns_name;
 
 const HOST: &str = "spec.endpoint.host";
-const PORT: &str = "spec.endpoint.port";
-const API_PORT: &str = "spec.apiPort";
+pub(super) const PORT: &str = "spec.endpoint.port";
+pub(super) const API_PORT: &str = "spec.apiPort";
 const LOAD_BALANCER: &str = "spec.loadBalancer";
 const VIRTUAL_IP: &str = "spec.loadBalancer.virtualIP";
 const NODE_LOCAL: &str = "spec.loadBalancer.nodeLocal";
-
-/// Ports of the components of a control plane (etcd, kubelet, controller manager, scheduler).
-const CONTROL_PLANE_PORTS: [u16; 6] = [2379, 2380, 2381, 10250, 10257, 10259];
 
 /// The way of clients to the API servers.
 pub(super) struct Serving {
@@ -38,7 +36,7 @@ pub(super) fn serving(
     let host = file.endpoint.as_ref()?.host.clone()?;
     let port = report.or(PORT, file.endpoint.as_ref()?.port, 6443);
     let api_port = report.or(API_PORT, file.api_port, 6443);
-    let endpoint = Endpoint { host, port };
+    let endpoint = Endpoint { host: normalised(&host), port };
     let address = endpoint.host.parse::<IpAddr>().ok();
     let settings = file.load_balancer.as_ref();
     let program = program(settings, entries, report);
@@ -64,6 +62,13 @@ pub(super) fn serving(
         let message = format!("{:?} is neither an address nor a DNS name", endpoint.host);
         report.error(HOST, message, "write only the address; the port belongs in endpoint.port");
     }
+    let is_localhost = endpoint.host.rsplit('.').next() == Some("localhost");
+    if is_localhost || address.is_some_and(|address| !is_host(address)) {
+        let message = format!("other machines cannot reach the cluster at {}", endpoint.host);
+        let hint = "write the address of a load balancer; for one on each node, write a DNS name and \
+                    loadBalancer: {nodeLocal: true}";
+        report.error(HOST, message, hint);
+    }
     let serving = Serving { endpoint, api_port, load_balancer };
     let there = nodes
         .iter()
@@ -78,13 +83,17 @@ pub(super) fn serving(
             unbalanced(&serving, there, nodes, report);
         }
     }
-    ports(&serving, nodes, report);
     Some(serving)
 }
 
 /// Returns the endpoint if it is an IP address.
 pub(super) fn address(file: &file::Spec) -> Option<IpAddr> {
-    file.endpoint.as_ref()?.host.as_ref()?.parse().ok()
+    normalised(file.endpoint.as_ref()?.host.as_ref()?).parse().ok()
+}
+
+/// Returns a name as it is, and an address as certificates show it: IPv6 has several spellings.
+pub(super) fn normalised(host: &str) -> String {
+    host.parse::<IpAddr>().map_or_else(|_name| host.to_owned(), |ip| ip.to_canonical().to_string())
 }
 
 /// `10.0.0.300` is not a DNS name because of its last label (RFC 3696).
@@ -203,7 +212,8 @@ fn virtual_ip(
 }
 
 fn parse_address(text: &str) -> Result<IpAddr, String> {
-    text.parse().map_err(|_invalid| format!("{text:?} is not an IP address"))
+    let address = text.parse().ok().filter(|address| is_host(*address));
+    address.ok_or_else(|| format!("{text:?} is not an IP address that machines can have"))
 }
 
 /// Checks that the role load-balancer and the load balancer are used together, and that the
@@ -285,49 +295,5 @@ fn unbalanced(
         );
         let hint = "give a node roles: [load-balancer] and use its address, or a DNS name";
         report.warn(HOST, message, hint);
-    }
-}
-
-/// Checks that no two programs use the same port of a machine.
-fn ports(serving: &Serving, nodes: &[(NodeSpec, String)], report: &mut Report) {
-    let port = serving.endpoint.port;
-    if CONTROL_PLANE_PORTS.contains(&serving.api_port) {
-        let message = format!("port {} is already used on every control plane", serving.api_port);
-        report.error(API_PORT, message, "use 6443");
-    }
-    let mut shared: Vec<&str> = Vec::new();
-    for (node, path) in nodes {
-        let agent_path = format!("{path}.agentPort");
-        let controls = node.roles.contains(&Role::ControlPlane);
-        let balances = serving.load_balancer.as_ref().is_some_and(|balancer| {
-            node.roles.contains(&Role::LoadBalancer)
-                || (balancer.node_local.is_some() && node.has_kubelet())
-        });
-        if controls && node.agent_port == serving.api_port {
-            let message =
-                format!("the agent and the API server of {} have the same port", node.name);
-            report.error(&agent_path, message, "use another agentPort, such as 7443");
-        }
-        if balances && node.agent_port == port {
-            let message =
-                format!("the agent and the load balancer of {} have the same port", node.name);
-            report.error(&agent_path, message, "use another agentPort, such as 7443");
-        }
-        if controls && balances {
-            shared.push(node.name.as_str());
-        }
-    }
-    if shared.is_empty() {
-        return;
-    }
-    let names = shared.join(", ");
-    if port == serving.api_port {
-        let message =
-            format!("{names}: the load balancer and the API server have the same port {port}");
-        let hint = "use another endpoint.port, such as 8443, or other nodes for the load balancer";
-        report.error(PORT, message, hint);
-    } else if CONTROL_PLANE_PORTS.contains(&port) {
-        let message = format!("port {port} is already used on control planes: {names}");
-        report.error(PORT, message, "use another endpoint.port, such as 8443");
     }
 }

@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
 use serde::Deserialize;
-use serde_json::{Map, Value};
 
 use super::cluster::Role;
 use super::doctor::Doctor;
+use super::kubeadm::Kubeadm;
 
 /// The specification of a highly available Kubernetes cluster.
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -46,6 +46,7 @@ pub(super) struct Metadata {
     "version": "write kubernetes: {version: v1.35.4}",
     "controlPlaneEndpoint": "write endpoint: {host: HOST, port: 6443}",
     "networking": "write network",
+    "kubeProxy": "write kubeadm: {kubeProxy: false}",
     "workers": "list every node under nodes, with roles: [worker]",
     "controlPlanes": "list every node under nodes, with roles: [control-plane]",
 }))]
@@ -347,9 +348,9 @@ pub(super) struct Node {
     /// Annotations of the Node object.
     #[serde(default)]
     pub(super) annotations: BTreeMap<String, String>,
-    /// Taints of the Node object, as KEY=VALUE:EFFECT.
-    #[serde(default)]
-    pub(super) taints: Vec<String>,
+    /// Taints of the Node object, as KEY=VALUE:EFFECT. A control plane also has that of kubeadm,
+    /// unless the list is empty.
+    pub(super) taints: Option<Vec<String>>,
     /// The availability zone: the label topology.kubernetes.io/zone.
     pub(super) zone: Option<String>,
     /// The region: the label topology.kubernetes.io/region.
@@ -363,62 +364,27 @@ impl Node {
     }
 }
 
-/// Settings that override the defaults of kubeadm.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-#[schemars(extend("x-hints" = {
-    "featureGates": "kubeadm runs with its default feature gates; for gates of the kubelet write \
-                     kubeletConfiguration: {featureGates: ..}",
-}))]
-pub struct Kubeadm {
-    /// Fields of KubeletConfiguration (kubelet.config.k8s.io/v1beta1), for all nodes.
-    #[serde(default)]
-    pub kubelet_configuration: Map<String, Value>,
-    /// Fields of KubeProxyConfiguration (kubeproxy.config.k8s.io/v1alpha1).
-    #[serde(default)]
-    pub kube_proxy_configuration: Map<String, Value>,
-    #[serde(default)]
-    pub extra_args: ExtraArgs,
-    /// Files of the API servers, such as an audit policy, relative to this file. API servers find
-    /// them in /etc/kubernetes/files.
-    #[serde(default)]
-    pub files: Vec<String>,
-    /// Preflight checks that may fail, such as SystemVerification.
-    #[serde(default)]
-    pub ignore_preflight_errors: Vec<String>,
-    /// Where the images of Kubernetes come from. Default: registry.k8s.io.
-    pub image_repository: Option<String>,
-    /// Further names and addresses in the API servers' certificates.
-    #[serde(default, rename = "certSANs")]
-    pub cert_sans: Vec<String>,
-}
-
-/// Additional command-line arguments of the components, without leading dashes.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields, default)]
-pub struct ExtraArgs {
-    /// Of kube-apiserver.
-    pub api_server: BTreeMap<String, String>,
-    /// Of kube-controller-manager.
-    pub controller_manager: BTreeMap<String, String>,
-    /// Of kube-scheduler.
-    pub scheduler: BTreeMap<String, String>,
-    /// Of etcd.
-    pub etcd: BTreeMap<String, String>,
-    /// Of the kubelet.
-    pub kubelet: BTreeMap<String, String>,
-}
-
 /// Settings that override the defaults of containerd.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(super) struct Containerd {
+    /// The package that nodes without containerd install. Default: containerd; that of Docker is
+    /// containerd.io.
+    pub(super) package: Option<RuntimePackage>,
     /// The pause image. Default: the one that kubeadm of this version uses.
     pub(super) sandbox_image: Option<String>,
     /// Whether systemd manages cgroups; must match the cgroupDriver of the kubelet. Default: true.
     pub(super) systemd_cgroup: Option<bool>,
     /// For machines whose containerd lacks CAP_SYS_RESOURCE, such as containers. Default: false.
     pub(super) restrict_oom_score_adj: Option<bool>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
+pub(super) enum RuntimePackage {
+    #[serde(rename = "containerd")]
+    Distribution,
+    #[serde(rename = "containerd.io")]
+    Docker,
 }
 
 /// The source and the version of packages.

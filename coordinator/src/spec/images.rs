@@ -8,6 +8,7 @@ use serde_json::json;
 
 use super::companion::{LARGEST, read};
 use super::report::Report;
+use super::version::is_dns_name;
 use super::{file, packages, schema};
 
 const FILE: &str = "spec.images.archivesFile";
@@ -61,12 +62,41 @@ fn checked(path: &str, archives: &[file::Archive], report: &mut Report) -> Vec<A
 
 /// Reports an image without a registry or a tag, which containerd would resolve differently.
 pub(super) fn image(path: &str, name: &str, report: &mut Report) {
-    let (registry, rest) = name.split_once('/').unwrap_or_default();
-    let tagged = rest.rsplit('/').next().is_some_and(|last| last.contains([':', '@']));
-    let full = registry.contains(['.', ':']) || registry == "localhost";
-    let blank = name.contains(|c: char| c.is_whitespace() || c.is_control());
-    if !full || !tagged || blank {
+    let tagged = name.split('@').next().unwrap_or_default();
+    let (repository, tag) =
+        tagged.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).unwrap_or((tagged, ""));
+    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "._-:/@".contains(letter);
+    let is_pinned = !tag.is_empty() || tagged != name;
+    if !(repository.contains('/')
+        && is_repository(repository)
+        && is_pinned
+        && name.chars().all(is_plain))
+    {
         let message = format!("{name:?} is not a full image name");
         report.error(path, message, "write registry, path and tag: registry.k8s.io/pause:3.10.1");
+    }
+}
+
+/// Reports a repository that is not the start of a full image name.
+pub(super) fn repository(path: &str, name: &str, report: &mut Report) {
+    if !is_repository(name) {
+        let hint = "write registry and path in lower case, without a scheme or a final slash: \
+                    registry.example.org/kubernetes";
+        report.error(path, format!("{name:?} is not a repository of images"), hint);
+    }
+}
+
+fn is_repository(name: &str) -> bool {
+    let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "._-".contains(c);
+    let mut parts = name.split('/');
+    parts.next().is_some_and(is_registry)
+        && parts.all(|part| !part.is_empty() && part.chars().all(is_plain))
+}
+
+/// Whether containerd takes a text for `HOST[:PORT]`, and not for a path at docker.io.
+pub(super) fn is_registry(text: &str) -> bool {
+    match text.split_once(':') {
+        Some((host, port)) => is_dns_name(host) && port.parse::<u16>().is_ok(),
+        None => is_dns_name(text) && (text.contains('.') || text == "localhost"),
     }
 }

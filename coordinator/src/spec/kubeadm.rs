@@ -1,14 +1,104 @@
 //! Checks settings that override the defaults of kubeadm and containerd. Fields that quorate or
 //! kubeadm derives from the rest of the specification cannot be set again.
 
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
 use quorate_proto::Version;
-use quorate_proto::goal::{Containerd, REGISTRY};
+use quorate_proto::goal::{Arguments, Containerd, REGISTRY};
+use schemars::JsonSchema;
+use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use super::file::{self, ExtraArgs, Kubeadm};
-use super::removed;
+use super::endpoint::normalised;
+use super::reference::{Section, check_gate};
 use super::report::Report;
 use super::version::is_dns_name;
+use super::{components, file, images};
+
+pub(super) const KUBELET_PATH: &str = "spec.kubeadm.kubeletConfiguration";
+pub(super) const KUBE_PROXY_PATH: &str = "spec.kubeadm.kubeProxyConfiguration";
+pub(super) const EXTRA_ARGS: &str = "spec.kubeadm.extraArgs";
+
+/// Settings that override the defaults of kubeadm.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[schemars(extend("x-hints" = {
+    "featureGates": "kubeadm runs with its default feature gates; for gates of the kubelet write \
+                     kubeletConfiguration: {featureGates: ..}",
+}))]
+pub struct Kubeadm {
+    /// Fields of KubeletConfiguration (kubelet.config.k8s.io/v1beta1), for all nodes.
+    #[serde(default)]
+    pub kubelet_configuration: Map<String, Value>,
+    /// Whether kube-proxy is installed; false for a network plugin that replaces it. Default: true.
+    pub kube_proxy: Option<bool>,
+    /// Fields of KubeProxyConfiguration (kubeproxy.config.k8s.io/v1alpha1).
+    #[serde(default)]
+    pub kube_proxy_configuration: Map<String, Value>,
+    #[serde(default)]
+    pub extra_args: ExtraArgs,
+    /// Files of the API servers, such as an audit policy, relative to this file. API servers find
+    /// them in /etc/kubernetes/files.
+    #[serde(default)]
+    pub files: Vec<String>,
+    /// Preflight checks that may fail, such as SystemVerification.
+    #[serde(default)]
+    pub ignore_preflight_errors: Vec<String>,
+    /// Where the images of Kubernetes come from. Default: registry.k8s.io.
+    pub image_repository: Option<String>,
+    /// Further names and addresses in the API servers' certificates.
+    #[serde(default, rename = "certSANs")]
+    pub cert_sans: Vec<String>,
+}
+
+impl Kubeadm {
+    /// Returns the scheduler of IPVS, if kube-proxy runs in this mode.
+    pub fn ipvs_scheduler(&self) -> Option<&str> {
+        let settings = &self.kube_proxy_configuration;
+        let scheduler = settings.get("ipvs").and_then(|ipvs| ipvs.get("scheduler")?.as_str());
+        let is_used = settings.get("mode")? == "ipvs" && self.kube_proxy != Some(false);
+        is_used.then(|| scheduler.filter(|name| !name.is_empty()).unwrap_or("rr"))
+    }
+}
+
+/// Additional command-line arguments of the components, without leading dashes.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields, default)]
+pub struct ExtraArgs {
+    /// Of kube-apiserver.
+    #[schemars(with = "WrittenArguments")]
+    pub api_server: Arguments,
+    /// Of kube-controller-manager.
+    #[schemars(with = "WrittenArguments")]
+    pub controller_manager: Arguments,
+    /// Of kube-scheduler.
+    #[schemars(with = "WrittenArguments")]
+    pub scheduler: Arguments,
+    /// Of etcd.
+    #[schemars(with = "WrittenArguments")]
+    pub etcd: Arguments,
+    /// Of the kubelet.
+    #[schemars(with = "WrittenArguments")]
+    pub kubelet: Arguments,
+}
+
+/// NAME: VALUE, or a list as in kubeadm's v1beta4, in which a name can be repeated.
+#[derive(JsonSchema)]
+#[serde(untagged)]
+#[expect(dead_code, reason = "only its schema is used")]
+enum WrittenArguments {
+    Map(BTreeMap<String, String>),
+    List(Vec<WrittenArgument>),
+}
+
+#[derive(JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[expect(dead_code, reason = "only its schema is used")]
+struct WrittenArgument {
+    name: String,
+    value: String,
+}
 
 /// A field or argument that is derived from the specification, and a hint.
 pub(super) type Owned = (&'static str, &'static str);
@@ -79,41 +169,46 @@ const KUBEADM_GATES: [&str; 6] = [
     "WaitForAllControlPlaneComponents",
 ];
 
-const REMOVED: &str = "remove it: the component does not start with it";
-
-/// Checks the settings that override the defaults of kubeadm.
-pub(super) fn kubeadm(file: &Kubeadm, version: Option<Version>, report: &mut Report) {
-    const KUBELET_PATH: &str = "spec.kubeadm.kubeletConfiguration";
-    const PROXY_PATH: &str = "spec.kubeadm.kubeProxyConfiguration";
-    fields(KUBELET_PATH, &file.kubelet_configuration, &KUBELET, report);
-    fields(PROXY_PATH, &file.kube_proxy_configuration, &KUBE_PROXY, report);
-    for (path, map) in
-        [(KUBELET_PATH, &file.kubelet_configuration), (PROXY_PATH, &file.kube_proxy_configuration)]
-    {
-        let gates = map.get("featureGates").and_then(Value::as_object);
-        for gate in gates.into_iter().flatten().map(|(gate, _)| gate) {
-            feature_gate(&format!("{path}.featureGates.{gate}"), gate, version, report);
-        }
+/// Returns the settings that override the defaults of kubeadm, with normalised addresses.
+pub(super) fn kubeadm(spec: &file::Spec, version: Option<Version>, report: &mut Report) -> Kubeadm {
+    let file = &spec.kubeadm;
+    if let Some(version) = version {
+        let section = |name| Section { name, version };
+        let kubelet = section("kubeletConfiguration");
+        fields(KUBELET_PATH, &file.kubelet_configuration, kubelet, &KUBELET, report);
+        let kube_proxy = section("kubeProxyConfiguration");
+        fields(KUBE_PROXY_PATH, &file.kube_proxy_configuration, kube_proxy, &KUBE_PROXY, report);
+        extra_args(&file.extra_args, version, report);
+        components::check(spec, version, report);
     }
     for (index, san) in file.cert_sans.iter().enumerate() {
         let name = san.strip_prefix("*.").unwrap_or(san);
-        if san.parse::<std::net::IpAddr>().is_err() && !is_dns_name(name) {
+        if san.parse::<IpAddr>().is_err() && !is_dns_name(name) {
             let message = format!("{san:?} is neither an address nor a DNS name");
             let hint = "write only the address or name, without port or scheme";
             report.error(&format!("spec.kubeadm.certSANs[{index}]"), message, hint);
         }
     }
-    if file.image_repository.is_none() {
-        report.default("spec.kubeadm.imageRepository", REGISTRY);
+    let ignored = &file.ignore_preflight_errors;
+    if ignored.len() > 1 && ignored.iter().any(|name| name.eq_ignore_ascii_case("all")) {
+        let message = "kubeadm does not accept `all` together with other checks";
+        report.error("spec.kubeadm.ignorePreflightErrors", message, "list only the checks");
     }
-    extra_args(&file.extra_args, version, report);
+    match &file.image_repository {
+        Some(repository) => images::repository("spec.kubeadm.imageRepository", repository, report),
+        None => report.default("spec.kubeadm.imageRepository", REGISTRY),
+    }
+    Kubeadm {
+        cert_sans: file.cert_sans.iter().map(|san| normalised(san)).collect(),
+        ..file.clone()
+    }
 }
 
 /// Returns the number of the key for Secrets.
 pub(super) fn encryption(file: &file::Spec, report: &mut Report) -> Option<u16> {
     const ARGUMENT: &str = "encryption-provider-config";
     let encryption = file.encryption.as_ref()?;
-    if file.kubeadm.extra_args.api_server.contains_key(ARGUMENT) {
+    if file.kubeadm.extra_args.api_server.get(ARGUMENT).is_some() {
         let path = format!("spec.kubeadm.extraArgs.apiServer.{ARGUMENT}");
         report.error(&path, "spec.encryption is set too", "remove one of them");
     }
@@ -130,6 +225,9 @@ pub(super) fn containerd(
     const PATH: &str = "spec.containerd";
     let repository = kubeadm.image_repository.as_deref().unwrap_or(REGISTRY);
     let pause = format!("{repository}/pause:{}", version.map_or("3.10.1", pause_tag));
+    if let Some(image) = &file.sandbox_image {
+        images::image(&format!("{PATH}.sandboxImage"), image, report);
+    }
     let settings = Containerd {
         sandbox_image: report.or(
             &format!("{PATH}.sandboxImage"),
@@ -143,7 +241,8 @@ pub(super) fn containerd(
             false,
         ),
     };
-    let driver = kubeadm.kubelet_configuration.get("cgroupDriver").and_then(Value::as_str);
+    let field = kubeadm.kubelet_configuration.get("cgroupDriver").and_then(Value::as_str);
+    let driver = kubeadm.extra_args.kubelet.get("cgroup-driver").or(field);
     let wanted = if settings.systemd_cgroup { "systemd" } else { "cgroupfs" };
     // The default of kubeadm is systemd.
     if driver.unwrap_or("systemd") != wanted {
@@ -169,15 +268,27 @@ fn pause_tag(version: Version) -> &'static str {
     }
 }
 
-fn fields(path: &str, map: &Map<String, Value>, owned: &[Owned], report: &mut Report) {
+fn fields(
+    path: &str,
+    map: &Map<String, Value>,
+    section: Section,
+    owned: &[Owned],
+    report: &mut Report,
+) {
+    let mut others = map.clone();
     for (field, hint) in owned.iter().chain(&KIND) {
-        if map.contains_key(*field) {
+        if others.remove(*field).is_some() {
             report.error(&format!("{path}.{field}"), format!("{field} cannot be set here"), *hint);
         }
     }
+    section.check_fields(path, &others, report);
+    let gates = map.get("featureGates").and_then(Value::as_object);
+    for (gate, _) in gates.into_iter().flatten() {
+        feature_gate(&format!("{path}.featureGates.{gate}"), gate, section.version, report);
+    }
 }
 
-fn extra_args(file: &ExtraArgs, version: Option<Version>, report: &mut Report) {
+fn extra_args(file: &ExtraArgs, version: Version, report: &mut Report) {
     let components: [(&str, _, &[Owned]); 5] = [
         ("apiServer", &file.api_server, &API_SERVER),
         ("controllerManager", &file.controller_manager, &CONTROLLER_MANAGER),
@@ -186,34 +297,47 @@ fn extra_args(file: &ExtraArgs, version: Option<Version>, report: &mut Report) {
         ("kubelet", &file.kubelet, &KUBELET_ARGS),
     ];
     for (component, arguments, owned) in components {
-        for (argument, value) in arguments {
-            let path = format!("spec.kubeadm.extraArgs.{component}.{argument}");
+        for (argument, value) in arguments.iter() {
+            let path = format!("{EXTRA_ARGS}.{component}.{argument}");
             if argument.is_empty() || argument.starts_with('-') || argument.contains(['=', ' ']) {
                 let message = format!("{argument:?} is not an argument name");
                 report.error(&path, message, "write NAME: VALUE, without dashes before the name");
-            }
-            if let Some((_, hint)) = owned.iter().find(|(name, _)| name == argument) {
+            } else if let Some((_, hint)) = owned.iter().find(|(name, _)| *name == argument) {
                 report.error(&path, format!("{argument} cannot be set here"), *hint);
+            } else if argument == "feature-gates" && component != "etcd" {
+                for gate in value.split(',').filter(|gate| !gate.is_empty()) {
+                    gate_with_value(&path, gate, version, report);
+                }
+            } else if component != "etcd" {
+                // The flags of etcd depend on its own version.
+                Section { name: component, version }.check_flag(&path, argument, value, report);
             }
-            if component == "kubelet"
-                && let Some(why) = removed::kubelet_arg(argument, version)
-            {
-                report.error(&path, why, REMOVED);
-            }
-            if argument == "feature-gates" {
-                let gates = value.split(',').filter_map(|gate| gate.split('=').next());
-                gates.for_each(|gate| feature_gate(&path, gate.trim(), version, report));
-            }
+        }
+        // kubeadm has no list in v1.30, and changes its order in v1.31.
+        if let Some(name) =
+            arguments.repeated().filter(|_| component == "etcd" || version.minor < 32)
+        {
+            let hint = "only the components of Kubernetes v1.32 and newer accept several values";
+            report.error(&format!("{EXTRA_ARGS}.{component}"), format!("{name} is repeated"), hint);
         }
     }
 }
 
-fn feature_gate(path: &str, gate: &str, version: Option<Version>, report: &mut Report) {
-    if let Some(why) = removed::gate(gate, version) {
-        report.error(path, why, REMOVED);
+/// Checks `GATE=true`, which may have the prefix `kube:`.
+fn gate_with_value(path: &str, text: &str, version: Version, report: &mut Report) {
+    match text.trim().trim_start_matches("kube:").split_once('=') {
+        Some((gate, value)) if ["true", "false"].contains(&&*value.trim().to_lowercase()) => {
+            feature_gate(path, gate.trim(), version, report);
+        }
+        _ => report.error(path, format!("{text:?} has no value"), "write GATE=true or GATE=false"),
     }
+}
+
+fn feature_gate(path: &str, gate: &str, version: Version, report: &mut Report) {
     if KUBEADM_GATES.contains(&gate) {
         let message = format!("{gate} is a feature gate of kubeadm, not of a component");
         report.error(path, message, "remove it: kubeadm runs with its default feature gates");
+    } else {
+        check_gate(path, gate, version, report);
     }
 }

@@ -37,7 +37,7 @@ pub(super) fn labels(entry: &file::Node, path: &str, report: &mut Report) -> Nod
         report.error(&path, format!("{value:?} is not a valid value of {name}"), VALUE_RULE);
     }
     let mut taints: Vec<Taint> = Vec::new();
-    for (index, text) in entry.taints.iter().enumerate() {
+    for (index, text) in entry.taints.iter().flatten().enumerate() {
         let path = format!("{path}.taints[{index}]");
         let example = "write for example gpu=true:NoSchedule";
         let Some(taint) = report.parsed(&path, text.parse::<Taint>(), example) else { continue };
@@ -59,7 +59,9 @@ pub(super) fn labels(entry: &file::Node, path: &str, report: &mut Report) -> Nod
             "only control planes and workers are nodes of Kubernetes with labels and taints";
         report.error(&format!("{path}.roles"), message, "remove them");
     }
-    NodeLabels { labels, annotations: entry.annotations.clone(), taints }
+    let untainted =
+        entry.has(Role::ControlPlane) && entry.taints.as_ref().is_some_and(Vec::is_empty);
+    NodeLabels { labels, annotations: entry.annotations.clone(), taints, untainted }
 }
 
 /// Warns if the loss of one zone stops etcd. Clusters in a single zone are not warned.
@@ -87,6 +89,40 @@ pub(super) fn zones(nodes: &[(NodeSpec, String)], report: &mut Report) {
             "zone {zone} has {held} of {count} {noun}: etcd loses its quorum if the zone fails"
         );
         report.warn("spec.nodes", message, format!("spread the {noun} over three zones"));
+    }
+}
+
+/// Checks `--node-labels` by `IsKubeletLabel` in k8s.io/kubelet/pkg/apis: a kubelet exits if it is to
+/// set another label of Kubernetes.
+pub(super) fn of_kubelet(path: &str, text: &str, report: &mut Report) {
+    const DOMAINS: [&str; 2] = ["kubelet.kubernetes.io", "node.kubernetes.io"];
+    const NAMES: [&str; 10] = [
+        "beta.kubernetes.io/arch",
+        "beta.kubernetes.io/instance-type",
+        "beta.kubernetes.io/os",
+        "failure-domain.beta.kubernetes.io/region",
+        "failure-domain.beta.kubernetes.io/zone",
+        "kubernetes.io/arch",
+        "kubernetes.io/hostname",
+        "kubernetes.io/os",
+        REGION,
+        ZONE,
+    ];
+    for label in text.split(',').map(str::trim).filter(|label| !label.is_empty()) {
+        let Some((name, _)) =
+            label.split_once('=').filter(|(name, value)| is_qualified(name) && is_value(value))
+        else {
+            report.error(path, format!("{label:?} is not NAME=VALUE"), NAME_RULE);
+            continue;
+        };
+        let prefix = name.split_once('/').map_or("", |(prefix, _)| prefix);
+        let is_in = |domain: &&str| prefix == *domain || prefix.ends_with(&format!(".{domain}"));
+        let is_allowed = DOMAINS.iter().any(is_in) || NAMES.contains(&name);
+        if ["kubernetes.io", "k8s.io"].iter().any(is_in) && !is_allowed {
+            let hint = "write it into the labels of the node; a kubelet may use only the prefixes \
+                        kubelet.kubernetes.io and node.kubernetes.io";
+            report.error(path, format!("a kubelet may not set the label {name}"), hint);
+        }
     }
 }
 

@@ -10,6 +10,7 @@ mod backup;
 pub mod class;
 mod cluster;
 mod companion;
+mod components;
 mod doctor;
 mod endpoint;
 mod etcd;
@@ -21,9 +22,10 @@ mod network;
 mod nodes;
 mod packages;
 mod plugin;
+mod ports;
 mod problem;
 mod ranges;
-mod removed;
+mod reference;
 mod report;
 mod schema;
 mod shape;
@@ -38,7 +40,7 @@ pub use adopted::{Adopted, Existing, ExistingNode, adopted, obstacle};
 pub use cluster::{
     ClusterSpec, LoadBalancer, Network, NodeSpec, PackageSettings, Plugin, Role, VirtualIp,
 };
-pub use file::{ExtraArgs, Kubeadm};
+pub use kubeadm::{ExtraArgs, Kubeadm};
 pub use problem::{Problem, Problems, Severity};
 pub(crate) use problem::{first_few, plural};
 use quorate_proto::{Sha256, Version};
@@ -120,8 +122,7 @@ fn cluster(
     let serving = endpoint::serving(file, &nodes, report);
     let network = file.network.as_ref().and_then(|network| {
         let endpoint = endpoint::address(file);
-        let arguments = &file.kubeadm.extra_args;
-        let subnets = network::network(network, arguments, &nodes, endpoint, report);
+        let subnets = network::network(network, &file.kubeadm, &nodes, endpoint, report);
         let pods = subnets.as_ref().map(|subnets| subnets.pod_subnet);
         let around = plugin::PluginInputs {
             pods,
@@ -132,11 +133,14 @@ fn cluster(
         let plugin = plugin.and_then(|plugin| plugin::plugin(plugin, &around, report));
         Some((subnets?, plugin?))
     });
-    kubeadm::kubeadm(&file.kubeadm, version, report);
+    if let Some(serving) = &serving {
+        ports::check(serving, &file.kubeadm, &nodes, report);
+    }
+    let kubeadm = kubeadm::kubeadm(file, version, report);
     let files = api_server_files::files(&file.kubeadm, folder, report);
     let encryption = kubeadm::encryption(file, report);
     let containerd = kubeadm::containerd(&file.containerd, &file.kubeadm, version, report);
-    let packages = packages::packages(&file.packages, version, folder, report);
+    let packages = packages::packages(file, version, folder, report);
     let images = images::archives(&file.images, folder, report);
     let backups = backup::backups(file.backup.as_ref(), report);
     let worker_joins = report.or("spec.joins.workers", file.joins.workers, 50);
@@ -160,7 +164,7 @@ fn cluster(
         external_etcd,
         load_balancer: serving.load_balancer,
         nodes: nodes.into_iter().map(|(node, _)| node).collect(),
-        kubeadm: file.kubeadm.clone(),
+        kubeadm,
         files,
         encryption,
         containerd,

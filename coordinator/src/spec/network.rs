@@ -4,9 +4,12 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 use quorate_proto::goal::Subnets;
+use serde_json::Value;
 
 use super::cluster::{Network, NodeSpec};
 use super::file;
+use super::kubeadm::{ExtraArgs, KUBELET_PATH, Kubeadm};
+use super::nodes::is_host;
 use super::report::Report;
 use super::version::is_dns_name;
 
@@ -18,7 +21,7 @@ const NODE_MASK: &str = "node-cidr-mask-size";
 /// Reads the subnets, and checks them against each other and the nodes.
 pub(super) fn network(
     file: &file::Network,
-    extra_args: &file::ExtraArgs,
+    kubeadm: &Kubeadm,
     nodes: &[(NodeSpec, String)],
     endpoint: Option<IpAddr>,
     report: &mut Report,
@@ -35,8 +38,12 @@ pub(super) fn network(
     for net in service.iter().flat_map(Subnets::iter) {
         service_size(net, report);
     }
+    let extra_args = &kubeadm.extra_args;
+    let kubelets = nodes.iter().filter(|(node, _)| node.has_kubelet()).count();
     for net in pod.iter().flat_map(Subnets::iter) {
-        pod_size(net, node_prefix(net, extra_args), nodes.len(), report);
+        let node_prefix = node_prefix(net, extra_args);
+        pod_size(net, node_prefix, kubelets, report);
+        pods_of_node(net, node_prefix, kubeadm, report);
     }
     for (path, subnets) in [(POD, &pod), (SERVICE, &service)] {
         let Some(subnets) = subnets else { continue };
@@ -47,7 +54,7 @@ pub(super) fn network(
     }
     let (pod, service) = (pod?, service?);
     second_family(&pod, &service, nodes, report);
-    if pod.second.is_some() && extra_args.controller_manager.contains_key(NODE_MASK) {
+    if pod.second.is_some() && extra_args.controller_manager.get(NODE_MASK).is_some() {
         let message = format!("{NODE_MASK} is not possible in a dual-stack cluster");
         let hint = format!("use {NODE_MASK}-ipv4 and {NODE_MASK}-ipv6");
         report.error(
@@ -74,6 +81,11 @@ fn subnets(path: &str, text: &str, report: &mut Report) -> Option<Subnets> {
         report.error(path, message, format!("write {}", net.trunc()));
         return None;
     }
+    if let Some(net) = subnets.iter().find(|net| !is_host(net.addr())) {
+        let hint = "use a private network, such as 10.244.0.0/16 or fd00:244::/56";
+        report.error(path, format!("{net} is reserved for other purposes"), hint);
+        return None;
+    }
     Some(subnets)
 }
 
@@ -92,7 +104,7 @@ fn service_size(net: IpNet, report: &mut Report) {
 }
 
 /// Returns the prefix of the pod subnet of each node.
-fn node_prefix(net: IpNet, arguments: &file::ExtraArgs) -> u8 {
+fn node_prefix(net: IpNet, arguments: &ExtraArgs) -> u8 {
     let (family, default) = match net {
         IpNet::V4(_) => ("ipv4", 24),
         IpNet::V6(_) => ("ipv6", 64),
@@ -120,6 +132,23 @@ fn pod_size(net: IpNet, node_prefix: u8, nodes: usize, report: &mut Report) {
         report.error(POD, format!("{net} is too large for pods"), hint());
     } else if needed > u32::from(bits) {
         report.error(POD, format!("{net} is too small for the pods of {nodes} nodes"), hint());
+    }
+}
+
+/// Warns if a node has fewer addresses than it may have pods.
+fn pods_of_node(net: IpNet, node_prefix: u8, kubeadm: &Kubeadm, report: &mut Report) {
+    let argument = kubeadm.extra_args.kubelet.get("max-pods").and_then(|it| it.parse().ok());
+    let field = kubeadm.kubelet_configuration.get("maxPods").and_then(Value::as_u64);
+    let pods = argument.or(field).unwrap_or(110);
+    let bits = net.max_prefix_len().saturating_sub(node_prefix).min(32);
+    // Network, gateway and broadcast take one each.
+    let addresses = (1_u64 << bits).saturating_sub(3);
+    if pods > addresses {
+        let message = format!(
+            "each node has a /{node_prefix} with {addresses} addresses for pods, but maxPods is {pods}"
+        );
+        let hint = format!("lower maxPods, or {NODE_MASK} of the controller manager");
+        report.warn(&format!("{KUBELET_PATH}.maxPods"), message, hint);
     }
 }
 
@@ -174,8 +203,7 @@ fn second_family(
     let is_dual = pod.second.is_some();
     if service.second.is_some() != is_dual {
         let message = format!("pods have addresses in {pod}, but Services in {service}");
-        let hint =
-            "write two subnets for both, such as 10.96.0.0/16,fd00:96::/112, or one for both";
+        let hint = "for dual-stack write two subnets for both, such as 10.96.0.0/16,fd00:96::/112, or one for both";
         report.error(SERVICE, message, hint);
     }
     let differs = |node: &NodeSpec| node.has_kubelet() && node.second_address.is_some() != is_dual;

@@ -75,15 +75,19 @@ fn expand(
     let addresses = if compared { report.parsed(&address_path, written, &hint) } else { None };
     let all = addresses.iter().flatten().flat_map(|(first, second)| [Some(*first), *second]);
     if let Some(strange) = all.flatten().find(|ip| !is_host(*ip)) {
-        let message = format!("{strange} is not the address of a machine");
+        let message = format!("{strange} is not an address at which other machines reach a node");
         report.error(&address_path, message, hint);
     }
     Some(names?.into_iter().zip(addresses?).collect())
 }
 
-fn is_host(address: IpAddr) -> bool {
-    let broadcast = matches!(address, IpAddr::V4(ip) if ip.is_broadcast());
-    !(address.is_loopback() || address.is_unspecified() || address.is_multicast() || broadcast)
+/// Whether other machines can use an address. kubeadm rejects link-local ones.
+pub(super) fn is_host(address: IpAddr) -> bool {
+    let is_local = match address {
+        IpAddr::V4(ip) => ip.is_broadcast() || ip.is_link_local(),
+        IpAddr::V6(ip) => ip.is_unicast_link_local() || ip.to_ipv4_mapped().is_some(),
+    };
+    !(address.is_loopback() || address.is_unspecified() || address.is_multicast() || is_local)
 }
 
 fn roles(entry: &file::Node, path: &str, report: &mut Report) -> BTreeSet<Role> {
@@ -94,8 +98,7 @@ fn roles(entry: &file::Node, path: &str, report: &mut Report) -> BTreeSet<Role> 
         report.error(&path, message, "for etcd on control planes write etcd: stacked");
     } else if roles.contains(&Role::Worker) && roles.len() > 1 {
         let message = "the role worker cannot be combined with other roles";
-        let hint = "to run pods on a control plane, remove its taint once the cluster is up: kubectl taint \
-                    node NAME node-role.kubernetes.io/control-plane-";
+        let hint = "to run pods on a control plane, write roles: [control-plane] and taints: []";
         report.error(&path, message, hint);
     }
     roles

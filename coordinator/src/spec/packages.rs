@@ -20,11 +20,12 @@ const NAME: &str = "kubernetes";
 
 /// Returns the source of packages, and the version of kubeadm, kubelet and kubectl.
 pub(super) fn packages(
-    file: &file::Packages,
+    spec: &file::Spec,
     version: Option<Version>,
     folder: &Path,
     report: &mut Report,
 ) -> Option<PackageSettings> {
+    let file = &spec.packages;
     let name = file.repository.as_ref().map(|repository| name(repository, report));
     let mut deb = match &file.repository {
         Some(repository) => Some(deb_repository(repository, folder, report)?),
@@ -52,7 +53,12 @@ pub(super) fn packages(
         let hint = format!("write the full version as apt shows it, such as {plain}-1.1");
         report.error(KUBERNETES, message, hint);
     }
-    Some(PackageSettings { repository, kubernetes })
+    let containerd = spec.containerd.package.map(|package| match package {
+        file::RuntimePackage::Distribution => "containerd",
+        file::RuntimePackage::Docker => "containerd.io",
+    });
+    let containerd = report.or("spec.containerd.package", containerd, "containerd");
+    Some(PackageSettings { repository, kubernetes, containerd })
 }
 
 fn name(file: &file::Repository, report: &mut Report) -> String {

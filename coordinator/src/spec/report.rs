@@ -33,6 +33,9 @@ impl Report {
     pub(super) fn read<T: DeserializeOwned>(&mut self, schema: &Value, hint: &str) -> Option<T> {
         let source = Arc::clone(&self.source);
         let tree = yaml::read(&source.text).map_err(|Malformed { message, span }| {
+            let twice = "remove one of them; for a flag with several values, write the extraArgs of its \
+                         component as a list: [{name: FLAG, value: A}, {name: FLAG, value: B}]";
+            let hint = if message.starts_with(yaml::DUPLICATE) { twice } else { hint };
             self.error_at(span, "", &message, hint.to_owned());
         });
         self.tree = tree.ok()?;

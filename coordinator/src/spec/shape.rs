@@ -27,6 +27,9 @@ impl Fit<'_> {
             ([form], _) if form.get("enum").is_none() && form.get("const").is_none() => {
                 self.plain(tree, form, path)
             }
+            ([mapping, list], kind) if wanted(list) == "array" => {
+                self.plain(tree, if matches!(kind, Kind::List(_)) { list } else { mapping }, path)
+            }
             (forms, Kind::Map(entries)) => {
                 let name = entries.first().map(|(key, _)| key.name.clone()).unwrap_or_default();
                 let chosen = forms.iter().find(|form| property(form, &name).is_some());
@@ -238,13 +241,18 @@ fn join(path: &str, name: &str) -> String {
 }
 
 fn advice(name: &str, known: &[&str]) -> String {
+    nearest(name, known.iter().copied()).unwrap_or_else(|| {
+        let mut list: Vec<_> = known.to_vec();
+        list.sort_unstable();
+        list.dedup();
+        format!("known: {}", list.join(", "))
+    })
+}
+
+/// Returns a hint if a name is a misspelling of a known one.
+pub(super) fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<String> {
     let lower = name.to_lowercase();
-    let near = known.iter().map(|known| (levenshtein(&lower, &known.to_lowercase()), known)).min();
-    let mut list: Vec<_> = known.to_vec();
-    list.sort_unstable();
-    list.dedup();
-    match near {
-        Some((away, near)) if away <= 2 && !name.is_empty() => format!("did you mean `{near}`?"),
-        _ => format!("known: {}", list.join(", ")),
-    }
+    let (away, near) =
+        known.map(|known| (levenshtein(&lower, &known.to_lowercase()), known)).min()?;
+    (away <= 2 && !name.is_empty()).then(|| format!("did you mean `{near}`?"))
 }

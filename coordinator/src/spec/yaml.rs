@@ -12,6 +12,9 @@ use serde_saphyr::{Budget, Error, Location, Options, Spanned};
 
 use super::tree::{Key, Kind, Tree};
 
+/// The start of the message for a key that a mapping has twice.
+pub(super) const DUPLICATE: &str = "duplicate field";
+
 /// Why a text is not a valid YAML document.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
@@ -69,7 +72,7 @@ fn malformed(text: &str, error: &Error) -> Malformed {
 fn message(error: &Error) -> String {
     if let Error::DuplicateMappingKey { key, .. } = error {
         let key = key.as_deref().unwrap_or_default();
-        return format!("duplicate field `{key}`");
+        return format!("{DUPLICATE} `{key}`");
     }
     if let Error::MultipleDocuments { .. } = error {
         return "the file contains a second document".to_owned();

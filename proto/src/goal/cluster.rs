@@ -192,6 +192,9 @@ pub struct NodeLabels {
     pub labels: BTreeMap<String, String>,
     pub annotations: BTreeMap<String, String>,
     pub taints: Vec<Taint>,
+    /// The node is a control plane without the taint that kubeadm gives it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub untainted: bool,
 }
 
 /// A taint of a node, as in its specification.

@@ -1,12 +1,12 @@
 //! Goals of kubeadm's phases, with the data of the node and its cluster.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use super::arguments::Arguments;
 use super::cluster::Taint;
 use super::etcd::ETCD_CLIENT;
 use super::subnets::Subnets;
@@ -142,6 +142,9 @@ pub struct Cluster {
     pub kubelet: Map<String, Value>,
     /// Merged over the KubeProxyConfiguration that quorate writes.
     pub kube_proxy: Map<String, Value>,
+    /// The network plugin replaces kube-proxy.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub without_kube_proxy: bool,
     pub extra_args: ExtraArgs,
     /// The folder of each control plane that API servers mount at [`ApiServerFiles::MOUNT`].
     ///
@@ -238,11 +241,11 @@ impl Cluster {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ExtraArgs {
-    pub api_server: BTreeMap<String, String>,
-    pub controller_manager: BTreeMap<String, String>,
-    pub scheduler: BTreeMap<String, String>,
-    pub etcd: BTreeMap<String, String>,
-    pub kubelet: BTreeMap<String, String>,
+    pub api_server: Arguments,
+    pub controller_manager: Arguments,
+    pub scheduler: Arguments,
+    pub etcd: Arguments,
+    pub kubelet: Arguments,
 }
 
 /// An etcd on nodes of its own.

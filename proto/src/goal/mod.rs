@@ -1,5 +1,6 @@
 //! Goals: states that nodes have to reach, as plain data without commands.
 
+mod arguments;
 mod balancer;
 mod cluster;
 mod document;
@@ -11,6 +12,7 @@ mod subnets;
 mod table;
 mod validate;
 
+pub use arguments::Arguments;
 pub use balancer::{
     Backend, BalancerGoal, BalancerProgram, HealthCheck, LoadBalancer, Selinux, VirtualIp,
 };

@@ -1,10 +1,8 @@
 //! Settings as revision numbers: those in the specification, in kubeadm-config and of each
 //! component. Revision 0 is an empty specification with the first version of Kubernetes.
 
-use std::collections::BTreeMap;
-
 use quorate::spec::ClusterSpec;
-use quorate_proto::goal::{Cluster, EtcdGoal, Kind, KubeadmGoal, RuntimeGoal};
+use quorate_proto::goal::{Arguments, Cluster, EtcdGoal, Kind, KubeadmGoal, RuntimeGoal};
 use quorate_proto::{Goal, Version};
 
 use super::spec::VERSION;
@@ -71,17 +69,17 @@ pub(super) fn revision(goal: &Goal) -> u8 {
 /// Sets the revision in the specification that the goals of a kind use.
 pub(super) fn edit(spec: &mut ClusterSpec, kind: Kind, revision: u8) {
     let args = &mut spec.kubeadm.extra_args;
-    let value = ("v".to_owned(), revision.to_string());
+    let value = revision.to_string();
     if kind == Kind::Certificates {
         spec.kubeadm.cert_sans = (0..revision).map(|at| format!("api-{at}")).collect();
     } else if kind == Kind::Containerd {
         spec.containerd.restrict_oom_score_adj = revision > 0;
     } else if kind == Kind::StaticPods {
-        args.api_server.extend([value]);
+        args.api_server.set("v", &value);
     } else if kind == Kind::EtcdMember {
-        args.etcd.extend([value]);
+        args.etcd.set("v", &value);
     } else {
-        args.kubelet.extend([value]);
+        args.kubelet.set("v", &value);
     }
 }
 
@@ -90,12 +88,12 @@ pub(super) fn version(revision: u8) -> Version {
     Version { minor: VERSION.minor + u16::from(revision / OF_MINOR), ..VERSION }
 }
 
-fn versioned(args: &BTreeMap<String, String>, version: Version) -> u8 {
+fn versioned(args: &Arguments, version: Version) -> u8 {
     let newer = u8::try_from(version.minor - VERSION.minor).expect("a few minor versions");
     argument(args) + newer * OF_MINOR
 }
 
-fn argument(args: &BTreeMap<String, String>) -> u8 {
+fn argument(args: &Arguments) -> u8 {
     args.get("v").and_then(|value| value.parse().ok()).unwrap_or_default()
 }
 

@@ -54,7 +54,7 @@ pub fn sample(planes: u8, workers: u16) -> ClusterSpec {
             systemd_cgroup: true,
             restrict_oom_score_adj: false,
         },
-        packages: PackageSettings { repository: None, kubernetes: "1.35.4-1.1".to_owned() },
+        packages: PackageSettings { containerd: "containerd", repository: None, kubernetes: "1.35.4-1.1".to_owned() },
         images: Vec::new(),
         backups: None,
         silenced: BTreeMap::new(),

@@ -16,7 +16,7 @@ const OTHER_PAUSE: &str = "registry.k8s.io/pause:3.10.1-other";
 const FLANNEL: &str = "ghcr.io/flannel-io/flannel:v0.28.4";
 const OTHER_FLANNEL: &str = "ghcr.io/flannel-io/flannel:v0.28.4-other";
 const SAN: &str = "api.lab.example";
-const ARGUMENTS: &str = "      apiServer: {no-such-flag: \"1\"}\n";
+const ARGUMENTS: &str = "      apiServer: {tls-min-version: NoSuchVersion}\n";
 const OTHER_ARGUMENTS: &str = "      apiServer: {event-ttl: 2h, audit-log-path: /var/log/kubernetes/audit.log, \
                                audit-policy-file: /etc/kubernetes/files/audit-policy.yaml}\n";
 const POLICY: &str = "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: [{level: Metadata}]\n";
@@ -50,7 +50,7 @@ fn fixed_fields_are_refused(cluster: &Cluster) {
     cluster.must(&["verify"]);
 }
 
-/// An unknown argument of the API server is rolled back on the first control plane, and reaches no
+/// An invalid argument of the API server is rolled back on the first control plane, and reaches no
 /// other one.
 fn wrong_argument_is_rolled_back(cluster: &Cluster, watch: &Watch) {
     let manifests = || {
@@ -65,7 +65,7 @@ fn wrong_argument_is_rolled_back(cluster: &Cluster, watch: &Watch) {
     ]);
     let output = cluster.roll(watch, "apply", WRITE_GAP);
     assert_eq!(output.status.code(), Some(1), "{}", text(&output));
-    for words in ["cp-1", "no-such-flag", "the former files are back"] {
+    for words in ["cp-1", "NoSuchVersion", "the former files are back"] {
         assert!(text(&output).contains(words), "{words:?}: {}", text(&output));
     }
     assert_eq!(manifests(), former);

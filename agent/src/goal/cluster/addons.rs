@@ -1,4 +1,7 @@
 //! Goal: CoreDNS and kube-proxy are installed as specified. `SystemPodsReady` checks their pods.
+//!
+//! In a cluster without kube-proxy an existing one is left alone: Services need it until the
+//! network plugin has taken over.
 
 use std::collections::BTreeSet;
 
@@ -25,6 +28,9 @@ pub(super) async fn check(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
     if read::get(host, COREDNS).await?.is_none() {
         drifts.push(missing("Deployment coredns"));
     }
+    if node.cluster.without_kube_proxy {
+        return Ok(Finding::from_drifts(drifts));
+    }
     let daemon_set = read::get(host, KUBE_PROXY).await?;
     match &daemon_set {
         Some(daemon_set) => drifts.extend(image_drift(node, daemon_set)),
@@ -48,6 +54,9 @@ pub(super) async fn check(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
 }
 
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<()> {
+    if node.cluster.without_kube_proxy {
+        return phase::init(host, work, node, "addon coredns").await;
+    }
     phase::init(host, work, node, "addon all").await?;
     let older = || older_pods(host);
     rollout::replace(host, work, "kube-proxy", NAMESPACE, SELECTOR, older).await

@@ -13,6 +13,7 @@ use serde_json::{Map, Value, json};
 use super::{kubectl, read};
 use crate::goal::Work;
 use crate::host::{Host, Result};
+use crate::kubeadm::config::CONTROL_PLANE_TAINT;
 
 const MANAGED: &str = "quorate.dev/managed";
 
@@ -77,7 +78,7 @@ async fn changes(host: &dyn Host, wanted: &Wanted) -> Result<Vec<Change>> {
             continue;
         };
         let managed = Managed::read(&metadata);
-        let taints = if managed.taints.is_empty() && wanted.taints.is_empty() {
+        let taints = if managed.taints.is_empty() && wanted.taints.is_empty() && !wanted.untainted {
             Value::Null
         } else {
             let object = read::node(host, node).await?;
@@ -121,7 +122,9 @@ fn change(
     let found: Vec<Taint> = serde_json::from_value(taints.clone()).unwrap_or_default();
     let record = Managed::of(wanted);
     let is_foreign = |taint: &&Taint| {
-        !record.taints.contains(&taint.id()) && !managed.taints.contains(&taint.id())
+        let id = taint.id();
+        let is_removed = wanted.untainted && id == CONTROL_PLANE_TAINT;
+        !(is_removed || record.taints.contains(&id) || managed.taints.contains(&id))
     };
     let all: Vec<Taint> = found.iter().filter(is_foreign).chain(&wanted.taints).cloned().collect();
     if all.iter().collect::<BTreeSet<_>>() != found.iter().collect() {
@@ -185,6 +188,18 @@ mod tests {
         assert_eq!(patch["spec"]["taints"], taints);
         assert_eq!(patch["metadata"]["resourceVersion"], "7");
         assert_eq!(patch["metadata"]["annotations"][MANAGED], r#"{"labels":["disk"]}"#);
+    }
+
+    #[test]
+    fn taint_of_kubeadm_is_removed_on_request() {
+        let taints = json!([CONTROL_PLANE_TAINT.parse::<Taint>().unwrap()]);
+        let patch = |untainted| {
+            let (node, managed) = ("cp-1".try_into().unwrap(), Managed::default());
+            let wanted = NodeLabels { untainted, ..NodeLabels::default() };
+            change(&node, &json!({}), &taints, &managed, &wanted).map(|change| change.patch)
+        };
+        assert_eq!(patch(false), None);
+        assert_eq!(patch(true).unwrap()["spec"]["taints"], json!([]));
     }
 
     #[test]

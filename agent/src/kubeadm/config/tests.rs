@@ -19,7 +19,7 @@ fn api_servers_mount_files_and_the_folder_of_the_audit_log() {
     cluster.api_server_files = Some("/etc/kubernetes/files/1".to_owned());
     let folders = |path: &str| {
         let mut cluster = cluster.clone();
-        cluster.extra_args.api_server.insert("audit-log-path".to_owned(), path.to_owned());
+        cluster.extra_args.api_server.set("audit-log-path", path);
         let config = cluster_configuration(&cluster);
         let volumes = config["apiServer"]["extraVolumes"].as_array().cloned().unwrap();
         let volume =

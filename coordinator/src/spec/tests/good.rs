@@ -213,11 +213,9 @@ fn numeric_digest_stays_text() {
 
 #[test]
 fn scalars_keep_their_text() {
-    let text = with("  kubeadm: {extraArgs: {apiServer: {v: 4, profiling: no, x: 1.30}}}\n");
-    let arguments = parsed(&text).unwrap().spec.kubeadm.extra_args.api_server;
-    assert_eq!(arguments["v"], "4");
-    assert_eq!(arguments["profiling"], "no");
-    assert_eq!(arguments["x"], "1.30");
+    let text = with("  kubeadm: {extraArgs: {etcd: {v: 4, profiling: no, x: 1.30}}}\n");
+    let arguments = parsed(&text).unwrap().spec.kubeadm.extra_args.etcd;
+    assert_eq!(Vec::from_iter(arguments.iter()), [("profiling", "no"), ("v", "4"), ("x", "1.30")]);
 }
 
 #[test]

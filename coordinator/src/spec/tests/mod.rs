@@ -1,6 +1,7 @@
 //! Tests of whole specifications: shared functions.
 
 mod bad;
+mod components;
 mod good;
 
 use std::fs;

@@ -50,7 +50,7 @@ async fn control_plane_without_etcd_takes_other_arguments() {
     bring_up(&goals[..3], &host, &sample::material()).await;
     apply_alone(&goals[4], &host).await.unwrap();
     let other = |node: &mut KubeNode| {
-        node.cluster.extra_args.api_server.insert("event-ttl".to_owned(), "2h".to_owned());
+        node.cluster.extra_args.api_server.set("event-ttl", "2h");
     };
     let goal = Goal::Kubeadm(KubeadmGoal::StaticPods, node_with(other));
     apply_alone(&goal, &host).await.unwrap();
@@ -123,7 +123,7 @@ async fn edited_static_pod_argument_is_in_use() {
 #[tokio::test]
 async fn removed_argument_is_in_use() {
     let host = initialised().await;
-    let node = node_with(|node| node.cluster.extra_args.api_server.clear());
+    let node = node_with(|node| node.cluster.extra_args.api_server = Default::default());
     let found = drifts(&Goal::Kubeadm(KubeadmGoal::StaticPods, node), &host).await;
     let (what, values) = (&found[0].what, (&*found[0].found, &*found[0].wanted));
     assert!(what.starts_with("--profiling in ") && found[0].in_use, "{what}");
@@ -149,7 +149,7 @@ async fn changed_kubelet_setting_is_in_use() {
     let host = initialised().await;
     let node = node_with(|node| {
         node.cluster.kubelet.insert("maxPods".to_owned(), 50.into());
-        node.cluster.extra_args.kubelet.insert("v".to_owned(), "4".to_owned());
+        node.cluster.extra_args.kubelet.set("v", "4");
     });
     let found = drifts(&Goal::Kubeadm(KubeadmGoal::KubeletStarted, node), &host).await;
     let found: Vec<_> = found.iter().map(|it| (&*it.found, &*it.wanted, it.in_use)).collect();
@@ -198,7 +198,7 @@ async fn changed_etcd_argument_is_in_use() {
     let host = initialised().await;
     let node = node_with(|node| {
         let args = &mut node.cluster.extra_args.etcd;
-        args.insert("snapshot-count".to_owned(), "5000".to_owned());
+        args.set("snapshot-count", "5000");
     });
     let found = drifts(&Goal::Etcd(EtcdGoal::EtcdMember(node)), &host).await;
     assert_eq!((found.len(), &*found[0].wanted, found[0].in_use), (1, "5000", true));
@@ -209,7 +209,7 @@ async fn worker_settings_need_no_token() {
     let (host, _) = joined(Entry::Worker).await;
     let mut node = sample::node(Entry::Worker);
     node.cluster.kubelet.insert("maxPods".to_owned(), 50.into());
-    node.cluster.extra_args.kubelet.insert("v".to_owned(), "4".to_owned());
+    node.cluster.extra_args.kubelet.set("v", "4");
     let goal = Goal::Kubeadm(KubeadmGoal::KubeletStarted, node);
     for changes in 0.. {
         host.interrupt_after(changes);
@@ -233,7 +233,7 @@ async fn kubelet_without_ready_node_is_rolled_back() {
     apply_alone(&Goal::Cluster(ClusterGoal::Network(flannel())), &host).await.unwrap();
     let former = host.state().text(KUBELET_FLAGS);
     let node = node_with(|node| {
-        node.cluster.extra_args.kubelet.insert("broken".to_owned(), "1".to_owned());
+        node.cluster.extra_args.kubelet.set("broken", "1");
     });
     let goal = Goal::Kubeadm(KubeadmGoal::KubeletStarted, node);
     let error = apply_alone(&goal, &host).await.unwrap_err();
@@ -248,7 +248,7 @@ async fn node_that_stays_down_keeps_its_change_pending() {
     let host = initialised().await;
     apply_alone(&Goal::Cluster(ClusterGoal::Network(flannel())), &host).await.unwrap();
     let node = node_with(|node| {
-        node.cluster.extra_args.kubelet.insert("v".to_owned(), "1".to_owned());
+        node.cluster.extra_args.kubelet.set("v", "1");
     });
     let goal = Goal::Kubeadm(KubeadmGoal::KubeletStarted, node);
     host.state().cluster.shared().lost.insert("cp-1".to_owned());
@@ -289,8 +289,7 @@ async fn quota_below_the_database_is_refused() {
     let host = initialised().await;
     for (quota, is_allowed) in [("8", false), ("0", true), ("-1", true), ("8589934592", true)] {
         let node = node_with(|node| {
-            let quota = ("quota-backend-bytes".to_owned(), quota.to_owned());
-            node.cluster.extra_args.etcd.extend([quota]);
+            node.cluster.extra_args.etcd.set("quota-backend-bytes", quota);
         });
         let finding = check(&Goal::Etcd(EtcdGoal::EtcdMember(node)), &host).await;
         assert_eq!(!matches!(finding, Finding::Refused { .. }), is_allowed, "{quota}: {finding:?}");
@@ -312,7 +311,7 @@ async fn check_refuses_removed_member() {
 fn with_argument(name: &str) -> Goal {
     let node = node_with(|node| {
         let args = &mut node.cluster.extra_args.api_server;
-        args.insert(name.to_owned(), "1".to_owned());
+        args.set(name, "1");
     });
     Goal::Kubeadm(KubeadmGoal::StaticPods, node)
 }
@@ -364,8 +363,8 @@ async fn changed_controllers_are_awaited() {
 
     let node = node_with(|node| {
         let args = &mut node.cluster.extra_args;
-        args.api_server.insert("v".to_owned(), "1".to_owned());
-        args.scheduler.insert("v".to_owned(), "1".to_owned());
+        args.api_server.set("v", "1");
+        args.scheduler.set("v", "1");
     });
     apply_alone(&Goal::Kubeadm(KubeadmGoal::StaticPods, node), &host).await.unwrap();
     assert!(host.state().uptime_ms >= controllers_from_ms);
@@ -387,7 +386,7 @@ async fn invalid_argument_is_rolled_back() {
 #[tokio::test]
 async fn change_is_refused_if_peer_is_down() {
     let etcd = Goal::Etcd(EtcdGoal::EtcdMember(node_with(|node| {
-        node.cluster.extra_args.etcd.insert("v".to_owned(), "1".to_owned());
+        node.cluster.extra_args.etcd.set("v", "1");
     })));
     let mut texts = Vec::new();
     for healthy in [false, true] {
@@ -443,7 +442,7 @@ async fn rollback_survives_any_interruption() {
 fn with_etcd_argument() -> Goal {
     let node = node_with(|node| {
         let args = &mut node.cluster.extra_args.etcd;
-        args.insert("snapshot-count".to_owned(), "5000".to_owned());
+        args.set("snapshot-count", "5000");
     });
     Goal::Etcd(EtcdGoal::EtcdMember(node))
 }

@@ -264,7 +264,7 @@ fn settings(node: &KubeNode) -> Map<String, Value> {
     let version = node.cluster.external_etcd.as_ref().map(|etcd| etcd.version);
     keys.extend(of_version(version));
     let extra = node.cluster.extra_args.etcd.iter();
-    keys.extend(extra.map(|(name, value)| (name.clone(), typed(name, value))));
+    keys.extend(extra.map(|(name, value)| (name.to_owned(), typed(name, value))));
     keys
 }
 

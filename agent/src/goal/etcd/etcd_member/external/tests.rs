@@ -70,7 +70,7 @@ async fn further_member_joins_as_learner() {
 #[tokio::test]
 async fn interrupted_learner_joins_with_other_arguments() {
     let mut edited = node(Entry::Member, "v3.6.11");
-    edited.cluster.extra_args.etcd.insert("snapshot-count".to_owned(), "5000".to_owned());
+    edited.cluster.extra_args.etcd.set("snapshot-count", "5000");
     let edited = Goal::Etcd(EtcdGoal::EtcdMember(edited));
     let goal = |entry| Goal::Etcd(EtcdGoal::EtcdMember(node(entry, "v3.6.11")));
     for changes in 0..20 {
@@ -92,7 +92,7 @@ async fn quota_changes_while_an_alarm_is_active() {
     let host = machine(&cluster);
     let mut node = node(Entry::FirstMember, "v3.6.11");
     apply(&Goal::Etcd(EtcdGoal::EtcdMember(node.clone())), &host).await.unwrap();
-    node.cluster.extra_args.etcd.insert("quota-backend-bytes".to_owned(), "8589934592".to_owned());
+    node.cluster.extra_args.etcd.set("quota-backend-bytes", "8589934592");
     node.entry = Entry::Member;
     cluster.shared().members[0].healthy = false;
     apply(&Goal::Etcd(EtcdGoal::EtcdMember(node)), &host).await.unwrap();
@@ -116,8 +116,7 @@ async fn changed_argument_restarts_the_member() {
     let host = machine(&Cluster::default());
     let mut node = node(Entry::FirstMember, "v3.6.11");
     apply(&Goal::Etcd(EtcdGoal::EtcdMember(node.clone())), &host).await.unwrap();
-    let quota = ("quota-backend-bytes".to_owned(), "4294967296".to_owned());
-    node.cluster.extra_args.etcd.extend([quota]);
+    node.cluster.extra_args.etcd.set("quota-backend-bytes", "4294967296");
     node.entry = Entry::Member;
     let goal = Goal::Etcd(EtcdGoal::EtcdMember(node));
     assert!(of(&goal).check(&host).await.unwrap().is_in_use());

@@ -1,0 +1,14 @@
+# expected: error spec.nodes[1].agentPort spec.nodes[2].agentPort
+# The kubelet and kube-proxy have these ports.
+apiVersion: quorate.dev/v1alpha1
+kind: Cluster
+metadata: {name: s-case}
+spec:
+  kubernetes: {version: v1.35.4}
+  endpoint: {host: 10.0.0.10, port: 6443}
+  network: {plugin: {flannel: {}}}
+  loadBalancer: haproxy
+  nodes:
+  - {name: lb-1, address: 10.0.0.10, roles: [load-balancer]}
+  - {name: "cp-[1-3]", address: 10.0.0.11, roles: [control-plane], agentPort: 10250}
+  - {name: "worker-[1-2]", address: 10.0.0.21, roles: [worker], agentPort: 10256}
