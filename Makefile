@@ -98,6 +98,9 @@ crash-matrix: agent-deb ## everything is killed at every moment, on real nodes; 
 	cargo build $(CARGO_FLAGS) --bin crash-matrix
 	$(LAB_ENV) $(BIN)/crash-matrix $(PARTS)
 
+cases: agent-deb ## specifications and machines that people have met, from tests/cases (root, Debian, a quarter of an hour)
+	$(LAB_ENV) tests/lab/matrix cases::
+
 topologies: agent-deb ## clusters of different shapes and versions, each broken once; ONLY="v1.37.2 rpm::" for some (root, Debian, hours)
 	$(LAB_ENV) tests/lab/topologies $(ONLY)
 
@@ -110,8 +113,9 @@ drill-matrix: agent-deb ## each fault of `quorate drill`, also with a killed coo
 monitoring-test: agent-deb ## Prometheus and Alertmanager watch a cluster during faults; ONLY=none,alarm for some (root, Debian, three quarters of an hour)
 	$(LAB_ENV) tests/lab/matrix monitoring::
 
-vm-test: agent-deb ## a virtual machine's first boot: cloud-init, the .deb, enrolment, real kernel modules (root, Debian); WHOLE=1 to a cluster
+vm-test: agent-deb ## a virtual machine's first boot: cloud-init, the .deb, enrolment, real kernel modules (root, Debian); WHOLE=1 to a cluster, and to a worker
 	$(LAB_ENV) tests/vm/first-boot $(if $(WHOLE),cluster)
+	$(if $(WHOLE),$(LAB_ENV) tests/vm/first-boot worker)
 
 demo: agent-deb ## six bare nodes become a cluster on this machine (root, Debian)
 	$(LAB_ENV) tests/lab/demo

@@ -6,6 +6,7 @@ mod etcd_log;
 
 use std::time::Duration;
 
+use quorate_proto::goal::HookPoint;
 use quorate_proto::{EtcdFacts, EtcdPki, InForce, KubernetesFacts, NodeFacts, NodeName, Version};
 use serde_json::Value;
 
@@ -52,6 +53,7 @@ pub async fn kubernetes(host: &dyn Host) -> Result<KubernetesFacts> {
         backup: backup::record(host).await?,
         restore: backup::restore::record(host).await?,
         drift: drift::record(host).await?,
+        hooks: host.list(HookPoint::FOLDER).await?,
     })
 }
 

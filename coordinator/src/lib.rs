@@ -1,6 +1,7 @@
 //! The coordinator: reads a specification, plans the pending steps, and runs them through the
 //! agents.
 
+mod bundle;
 pub mod cli;
 pub mod doctor;
 pub mod drill;

@@ -6,11 +6,11 @@ use insta::assert_snapshot;
 use crate::program::PROGRAMS;
 
 /// Verbs that a command's help can begin with. Another one has to be in the imperative too.
-const VERBS: [&str; 36] = [
+const VERBS: [&str; 38] = [
     "Accept", "Approve", "Back", "Build", "Change", "Check", "Copy", "Create", "Delete", "Enrol",
-    "Find", "Get", "Issue", "List", "Manage", "Mark", "Move", "Prepare", "Print", "Read", "Reboot",
-    "Reissue", "Remove", "Renew", "Replace", "Report", "Restore", "Revoke", "Run", "Send", "Show",
-    "Test", "Upgrade", "Validate", "Verify", "Write",
+    "Find", "Get", "Install", "Issue", "List", "Manage", "Mark", "Move", "Prepare", "Print",
+    "Read", "Reboot", "Reissue", "Remove", "Renew", "Replace", "Report", "Restore", "Revoke",
+    "Run", "Send", "Serve", "Show", "Test", "Upgrade", "Validate", "Verify", "Write",
 ];
 
 /// Returns a command and all commands below it, with their full names.

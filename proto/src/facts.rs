@@ -113,6 +113,9 @@ pub struct KubernetesFacts {
     /// `None` if the node has never checked itself for drift.
     #[serde(default)]
     pub drift: Option<DriftRecord>,
+    /// The names of the files in /etc/quorate/hooks.
+    #[serde(default)]
+    pub hooks: Vec<String>,
 }
 
 /// The result of a node's last check of the goals that were applied to it.

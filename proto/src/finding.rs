@@ -26,6 +26,19 @@ impl Finding {
         if drifts.is_empty() { Self::Satisfied } else { Self::Drifted(drifts) }
     }
 
+    /// Returns `Refused` for these reasons; `None` if there are none. Tabs separate them, because
+    /// line ends are removed from the texts of agents.
+    pub fn refused(reasons: impl IntoIterator<Item = String>) -> Option<Self> {
+        let reasons: Vec<String> = reasons.into_iter().map(|it| it.replace('\t', " ")).collect();
+        (!reasons.is_empty()).then(|| Self::Refused { why: reasons.join("\t") })
+    }
+
+    /// Returns the reasons of a refusal one by one.
+    pub fn refusals(&self) -> impl Iterator<Item = &str> {
+        let why = if let Self::Refused { why } = self { Some(why) } else { None };
+        why.into_iter().flat_map(|why| why.split('\t'))
+    }
+
     /// Returns the finding with [`Drift::without_secrets`] for each difference.
     pub fn without_secrets(&self) -> Self {
         let Self::Drifted(drifts) = self else { return self.clone() };
@@ -53,6 +66,9 @@ pub struct Drift {
     /// A running component uses the current state. A change is an interruption, not a repair.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub in_use: bool,
+    /// It concerns something that quorate has not created. A plan never omits it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub foreign: bool,
 }
 
 impl Drift {
@@ -62,7 +78,8 @@ impl Drift {
         found: impl Into<String>,
         wanted: impl Into<String>,
     ) -> Self {
-        Self { what: what.into(), found: found.into(), wanted: wanted.into(), in_use: false }
+        let (what, found, wanted) = (what.into(), found.into(), wanted.into());
+        Self { what, found, wanted, in_use: false, foreign: false }
     }
 
     /// Hides both values if the name of the part suggests a secret, for texts that are passed on.
@@ -76,5 +93,10 @@ impl Drift {
     /// Marks the current state as used by a running component.
     pub fn in_use(self) -> Self {
         Self { in_use: true, ..self }
+    }
+
+    /// Marks the current state as not created by quorate.
+    pub fn foreign(self) -> Self {
+        Self { foreign: true, ..self }
     }
 }

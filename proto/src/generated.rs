@@ -28,3 +28,8 @@ pub mod trust {
 pub mod etcd {
     tonic::include_proto!("etcdserverpb");
 }
+
+/// Of cri.proto: the part of containerd's API that quorate uses.
+pub mod cri {
+    tonic::include_proto!("runtime.v1");
+}

@@ -1,6 +1,7 @@
 //! Secrets. They may be sent and kept in memory, but must not be in logs, plans, stores or command
 //! lines.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -50,9 +51,18 @@ pub struct JoinMaterial {
     /// The password of the repositories with backups; `None` on machines without the state folder.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup_password: Option<Secret>,
+    /// `USER:PASSWORD` by the name of the registry.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub registry_credentials: BTreeMap<String, Secret>,
 }
 
 impl JoinMaterial {
+    /// Returns material with only a token and a certificate key.
+    pub fn new(token: Secret, certificate_key: Secret) -> Self {
+        let registry_credentials = BTreeMap::new();
+        Self { token, certificate_key, ca_pem: None, backup_password: None, registry_credentials }
+    }
+
     /// Returns the first part of the token, which is in the name of its Secret. It is not secret.
     pub fn token_id(&self) -> &str {
         self.token.expose().split_once('.').map_or("", |(id, _)| id)
@@ -65,12 +75,10 @@ mod tests {
 
     #[test]
     fn secret_is_not_printed() {
-        let material = JoinMaterial {
-            token: Secret::new("abcdef.0123456789abcdef".to_owned()),
-            certificate_key: Secret::new("f".repeat(64)),
-            ca_pem: None,
-            backup_password: None,
-        };
+        let material = JoinMaterial::new(
+            Secret::new("abcdef.0123456789abcdef".to_owned()),
+            Secret::new("f".repeat(64)),
+        );
         let printed = format!("{material:?}");
         assert!(!printed.contains("0123456789") && !printed.contains("ffff"), "{printed}");
         assert_eq!(material.token_id(), "abcdef");

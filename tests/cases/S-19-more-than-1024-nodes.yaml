@@ -1,5 +1,5 @@
-# expected: valid
-# The limit is 5000 nodes.
+# expected: warning spec.etcd
+# The limit is 5000 nodes. So many should have an external etcd.
 apiVersion: quorate.dev/v1alpha1
 kind: Cluster
 metadata: {name: s-case}

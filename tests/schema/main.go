@@ -45,7 +45,7 @@ var flagFiles = map[string][]string{
 		"controller-manager/options/*", "controller-manager/pkg/leadermigration/options/*",
 	}, controllers...),
 	"scheduler": append([]string{"kubernetes/cmd/kube-scheduler/app/options/*"}, controllers...),
-	"kubelet":   {"kubernetes/cmd/kubelet/app/options/*"},
+	"kubelet":   {"kubernetes/cmd/kubelet/app/options/*", "kubernetes/pkg/kubelet/config/flags"},
 }
 
 var gateFiles = []string{
@@ -53,6 +53,12 @@ var gateFiles = []string{
 	"client-go/features/*", "component-base/featuregate/*", "component-base/logs/api/v1/*",
 	"component-base/metrics/features/*", "component-base/zpages/features/*",
 	"controller-manager/pkg/features/*",
+}
+
+var admissionFiles = []string{
+	"kubernetes/plugin/pkg/admission/*/*", "kubernetes/plugin/pkg/admission/*/*/*",
+	"kubernetes/plugin/pkg/admission/*/*/*/*", "apiserver/pkg/admission/plugin/*/*",
+	"apiserver/pkg/admission/plugin/*/*/*",
 }
 
 // Types with a JSON form of their own.
@@ -83,6 +89,11 @@ func main() {
 		}
 		for _, pattern := range gateFiles {
 			r.gates(r.parse(pattern))
+		}
+		for _, pattern := range admissionFiles {
+			for _, file := range r.parse(pattern) {
+				r.add("admissionPlugins", constants([]*ast.File{file}, "")["PluginName"], "string")
+			}
 		}
 		for row := range r.found {
 			minors[row] = append(minors[row], strings.Split(version, ".")[1])
@@ -222,6 +233,40 @@ func (r release) gates(files []*ast.File) {
 	for _, name := range constants(files, "Feature") {
 		r.add("featureGates", name, "boolean")
 	}
+	for _, file := range files {
+		for node := range ast.Preorder(file) {
+			if gate, ok := node.(*ast.KeyValueExpr); ok {
+				if stage := r.stage(gate.Value); last(stage["LockToDefault"]) == "true" {
+					r.add("lockedGates", last(gate.Key), last(stage["Default"]))
+				}
+			}
+		}
+	}
+}
+
+// Returns the fields of a gate's specification, or of the newest one in a list that applies.
+func (r release) stage(of ast.Expr) map[string]ast.Expr {
+	fields := map[string]ast.Expr{}
+	literal, ok := of.(*ast.CompositeLit)
+	if !ok {
+		return fields
+	}
+	for _, element := range literal.Elts {
+		if field, ok := element.(*ast.KeyValueExpr); ok {
+			fields[last(field.Key)] = field.Value
+			continue
+		}
+		stage := r.stage(element)
+		if since, ok := stage["Version"].(*ast.CallExpr); ok && minor(text(since.Args[0], nil)) <= minor(r.version) {
+			fields = stage
+		}
+	}
+	return fields
+}
+
+func minor(version string) int {
+	number, _ := strconv.Atoi(strings.Split(version+".", ".")[1])
+	return number
 }
 
 func (r release) add(section, name, kind string) {
@@ -241,7 +286,7 @@ func constants(files []*ast.File, kind string) map[string]string {
 			}
 			// Some gates have no type, and some a conversion.
 			value := spec.Values[0]
-			if call, ok := value.(*ast.CallExpr); ok && last(call.Fun) == kind {
+			if call, ok := value.(*ast.CallExpr); ok && kind != "" && last(call.Fun) == kind {
 				value = call.Args[0]
 			}
 			literal := text(value, nil)

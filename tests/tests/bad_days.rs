@@ -65,8 +65,10 @@ impl Machines {
                 memory_mib: 4_096,
                 disk_free_mib: 20_000,
                 clock_ms: now_ms(),
+                addresses: [Ipv4Addr::LOCALHOST.into()].into(),
                 ..Machine::default()
             };
+            host.state().put("/etc/resolv.conf", "nameserver 10.0.0.1\n");
             Arc::new(host)
         };
         Self { roots: roots(), hosts: ["one", "two"].map(host) }

@@ -155,6 +155,7 @@ impl Nodes {
             certificate_key: Secret::new(format!("{:02x}", self.runs).repeat(32)),
             ca_pem: ca.map(|ca| ca.pem),
             backup_password: None,
+            registry_credentials: BTreeMap::new(),
         };
         let (events, _) = mpsc::unbounded_channel();
         let progress = Progress::new(events);

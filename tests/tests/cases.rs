@@ -11,7 +11,8 @@ use crate::house::root;
 #[expect(clippy::print_stdout, reason = "`make cases` shows the table")]
 fn specifications_are_judged_as_expected() {
     let files = fs::read_dir(root().join("tests/cases")).unwrap().map(|it| it.unwrap().path());
-    let mut files: Vec<_> = files.filter(|it| it.extension().is_some_and(|it| it == "yaml")).collect();
+    let mut files: Vec<_> =
+        files.filter(|it| it.extension().is_some_and(|it| it == "yaml")).collect();
     files.sort();
     let (mut passed, mut messages) = (0, Vec::new());
     println!("\n| case | expected | result |\n|---|---|---|");
@@ -27,7 +28,8 @@ fn specifications_are_judged_as_expected() {
         let paths = problems.iter().map(|it| if it.path.is_empty() { "-" } else { &*it.path });
         let found = Vec::from_iter([verdict].into_iter().chain(paths)).join(" ");
         passed += usize::from(found == expected);
-        let result = if found == expected { "passed".to_owned() } else { format!("FAILED: {found}") };
+        let result =
+            if found == expected { "passed".to_owned() } else { format!("FAILED: {found}") };
         println!("| {name} | {expected} | {result} |");
         messages.extend(problems.iter().map(|it| format!("{name}: {}\n  {}", it.message, it.hint)));
     }

@@ -205,7 +205,8 @@ fn cases_of(cell: &str) -> Vec<u32> {
 const OF_GOALS: [&str; 3] = ["proto/src/goal/", "agent/src/goal/", "coordinator/src/procedure/"];
 
 /// Other files that name certain goals, such as joins and removals.
-const OF_SOME_GOALS: [(&str, &[Kind]); 16] = [
+const OF_SOME_GOALS: [(&str, &[Kind]); 17] = [
+    ("coordinator/src/plan/hooks.rs", &[Kind::HookRun, Kind::NodeReturned]),
     ("coordinator/src/plan/membership.rs", &[Kind::EtcdMember, Kind::EtcdHealthy]),
     ("coordinator/src/plan/membership/removal.rs", &[Kind::EtcdMember, Kind::EtcdMemberRemoved]),
     (
@@ -315,6 +316,10 @@ const OF_SOME_GOALS: [(&str, &[Kind]); 16] = [
             Kind::NodeReturned,
             Kind::RemovedApisUnused,
             Kind::KubeletServing,
+            Kind::Inspected,
+            Kind::Proxy,
+            Kind::Registries,
+            Kind::PodNetwork,
         ],
     ),
 ];

@@ -54,17 +54,28 @@ fn judged(desired: &DesiredSteps, observed: &Observed) -> Result<Plan, Blocked> 
     plan::judged(desired, observed, finding)
 }
 
+fn line(step: &Step) -> String {
+    let after: Vec<String> = step.after.iter().map(ToString::to_string).collect();
+    format!("{} after {}", step.id, after.join(", "))
+}
+
 #[test]
 fn each_node_returns_before_the_next_is_drained() {
     let (world, observed) = running();
     let desired = steps(&world, &observed, &["cp-1", "cp-2", "worker-1"]);
     let plan = planned(&desired, &observed);
-    let line = |step: &Step| {
-        let after: Vec<String> = step.after.iter().map(ToString::to_string).collect();
-        format!("{} after {}", step.id, after.join(", "))
-    };
     let lines: Vec<String> = plan.steps.iter().map(|pending| line(&pending.step)).collect();
     assert_snapshot!(lines.join("\n"));
+}
+
+#[test]
+fn hooks_surround_the_drain_of_their_node() {
+    let (world, mut observed) = running();
+    let hooks = ["before-drain", "before-uncordon"].map(str::to_owned);
+    facts_mut(&mut observed, "worker-2").kubernetes.hooks = hooks.into();
+    let plan = planned(&steps(&world, &observed, &["worker-1", "worker-2"]), &observed);
+    let lines = plan.steps.iter().map(|pending| line(&pending.step));
+    assert_snapshot!(Vec::from_iter(lines.filter(|line| line.contains("hook"))).join("\n"));
 }
 
 /// Reboots cp-1 and these workers of five, of which two may be down. Returns for each worker the

@@ -209,13 +209,14 @@ fn node_uses_its_own_load_balancer() {
 }
 
 #[test]
-fn only_joins_need_material() {
+fn only_joins_and_registries_need_material() {
     let desired = bare(sample(3, 1));
     let users = desired.steps.iter().filter(|step| step.needs_material());
     let users: Vec<_> = users.map(|step| step.id.to_string()).collect();
     assert!(users.contains(&"worker-1/kubelet-started".to_owned()));
     let on_init_plane = users.iter().filter(|id| id.starts_with("cp-1/"));
-    assert_eq!(on_init_plane.collect::<Vec<_>>(), ["cp-1/join-access", "cp-1/bootstrap-token"]);
+    let expected = ["cp-1/registries", "cp-1/join-access", "cp-1/bootstrap-token"];
+    assert_eq!(on_init_plane.collect::<Vec<_>>(), expected);
 }
 
 #[test]

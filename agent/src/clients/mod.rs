@@ -1,6 +1,7 @@
 //! What a Linux machine asks of the services of its cluster, by the certificates that kubeadm left
 //! on it.
 
+mod cri;
 mod dns;
 mod etcd;
 mod etcd_snapshot;

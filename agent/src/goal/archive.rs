@@ -5,6 +5,7 @@ use std::time::Duration;
 use quorate_proto::{ActivityKind, Sha256};
 
 use super::Work;
+use super::host::proxy;
 use crate::host::{Command, Host, HostError, Profile, Result, Unit};
 
 /// Half an hour: an archive has some hundred megabytes, and the network may be slow.
@@ -34,7 +35,8 @@ pub(super) async fn fetch(
     // curl stops if it receives nothing for a minute.
     args.extend(["--speed-limit", "1", "--speed-time", "60", "--create-dirs"]);
     args.extend(["--output", &path, "--url", url]);
-    let command = Command::new("curl", &args).within(DEADLINE);
+    let mut command = Command::new("curl", &args).within(DEADLINE);
+    command.env = proxy::variables(host).await?;
     host.run_unit(&Unit::new(Profile::Client, command), work.progress).await?;
     let found = host.sha256(&path).await?;
     if found.as_ref() == Some(sha256) {

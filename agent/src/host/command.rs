@@ -114,6 +114,8 @@ pub enum Profile {
     Reset,
     /// The fault of a drill, which changes services, cgroups and the firewall of the machine.
     Fault,
+    /// A program of the administrator, which may do anything.
+    Hook,
     /// Programs that call a service or fetch a file: ctr, kubectl, curl.
     Client,
 }

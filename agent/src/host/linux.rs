@@ -32,8 +32,9 @@ use super::{
 };
 use crate::progress::Progress;
 
-/// The search path for programs, whatever the agent's own environment has.
-const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+/// The search path for programs, whatever the agent's own environment has. Those of packages come
+/// first: /usr/local may have a kubeadm or ctr of another version.
+const PATH: &str = "/usr/sbin:/usr/bin:/sbin:/bin:/usr/local/sbin:/usr/local/bin";
 
 /// The machine on which the agent runs.
 #[derive(Debug)]

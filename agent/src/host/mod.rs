@@ -16,13 +16,25 @@ use quorate_proto::{Machine, Secret, Sha256};
 pub use self::command::{Command, Output, Profile, Unit};
 pub use self::error::{HostError, Result};
 pub use self::services::{
-    ApiAnswer, ApiMethod, ApiRequest, ApiServer, Dns, Etcd, KubeApi, MemberChange, Tcp, TlsServer,
-    UnixLine,
+    ApiAnswer, ApiMethod, ApiRequest, ApiServer, Cri, Dns, Etcd, KubeApi, MemberChange, Tcp,
+    TlsServer, UnixLine,
 };
 use crate::progress::Progress;
 
 /// A file that exists if SELinux is enabled, also in permissive mode.
 pub const SELINUX: &str = "/sys/fs/selinux/enforce";
+
+/// The variables by which programs find a proxy.
+pub const PROXY_VARIABLES: [&str; 8] = [
+    "http_proxy",
+    "https_proxy",
+    "all_proxy",
+    "no_proxy",
+    "HTTP_PROXY",
+    "HTTPS_PROXY",
+    "ALL_PROXY",
+    "NO_PROXY",
+];
 
 /// The folder of [`Commands::remembered_files`] in the executor.
 pub const REMEMBERED_FILES: &str = "/run/quorate/dry-run/files";
@@ -30,7 +42,7 @@ pub const REMEMBERED_FILES: &str = "/run/quorate/dry-run/files";
 /// All operations on a machine that goals use.
 #[async_trait]
 pub trait Host:
-    Files + Commands + Units + Clock + KubeApi + Etcd + Dns + Tcp + TlsServer + UnixLine
+    Files + Commands + Units + Clock + Cri + KubeApi + Etcd + Dns + Tcp + TlsServer + UnixLine
 {
     /// Returns the facts of the machine.
     async fn machine(&self) -> Result<Machine>;
@@ -90,14 +102,10 @@ pub trait Files: Send + Sync {
         Ok(content.into_iter().skip(offset).take(bytes).collect())
     }
 
-    /// Returns the content of a text file; `None` if it does not exist.
+    /// Returns the content of a text file; `None` if it does not exist. Bytes that are not UTF-8
+    /// are replaced, so the result must not be written back.
     async fn text(&self, path: &str) -> Result<Option<String>> {
-        let Some(bytes) = self.read(path).await? else { return Ok(None) };
-        let text = String::from_utf8(bytes).map_err(|error| HostError::Io {
-            attempt: format!("reading {path} as UTF-8 text"),
-            source: std::io::Error::new(std::io::ErrorKind::InvalidData, error),
-        })?;
-        Ok(Some(text))
+        Ok(self.read(path).await?.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
     }
 }
 

@@ -5,8 +5,8 @@ use std::fmt;
 use std::net::SocketAddr;
 
 use async_trait::async_trait;
-use quorate_proto::EtcdFacts;
 use quorate_proto::diagnosis::PortState;
+use quorate_proto::{EtcdFacts, Secret};
 use serde_json::Value;
 
 use super::Result;
@@ -16,6 +16,14 @@ use super::Result;
 pub trait KubeApi: Send + Sync {
     /// Sends a request to an API server, as this node's administrator.
     async fn api(&self, request: &ApiRequest) -> Result<ApiAnswer>;
+}
+
+/// The Container Runtime Interface of containerd.
+#[async_trait]
+pub trait Cri: Send + Sync {
+    /// Pulls an image as the kubelet does: with the proxy and the mirrors of containerd.
+    /// `ctr` would use none of them. `credentials` are `USER:PASSWORD` in base64.
+    async fn pull_image(&self, name: &str, credentials: Option<&Secret>) -> Result<()>;
 }
 
 /// The cluster's etcd.

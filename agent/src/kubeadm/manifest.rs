@@ -73,8 +73,8 @@ pub fn yaml(text: &[u8]) -> Value {
     serde_saphyr::from_str(&String::from_utf8_lossy(text)).unwrap_or_default()
 }
 
-/// Parses the arguments of a command line: `--name=value`, or `--name` for true. Different values of
-/// one name are joined by spaces.
+/// Parses the arguments of a command line: `--name=value`, or `--name` for true. Different values
+/// of one name are joined by spaces.
 pub fn args<'a>(words: impl Iterator<Item = &'a str>) -> BTreeMap<String, String> {
     let mut args: BTreeMap<String, String> = BTreeMap::new();
     for flag in words.filter_map(|word| word.strip_prefix("--")) {

@@ -68,10 +68,9 @@ pub(crate) fn cluster() -> Cluster {
 }
 
 pub(crate) fn material() -> JoinMaterial {
+    let token = Secret::new("abcdef.0123456789abcdef".to_owned());
     JoinMaterial {
-        token: Secret::new("abcdef.0123456789abcdef".to_owned()),
-        certificate_key: Secret::new("0f".repeat(32)),
         ca_pem: Some("-----BEGIN CERTIFICATE-----\n".to_owned()),
-        backup_password: None,
+        ..JoinMaterial::new(token, Secret::new("0f".repeat(32)))
     }
 }

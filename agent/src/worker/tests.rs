@@ -309,8 +309,7 @@ async fn ledger_contains_no_secrets() {
     let host = Arc::new(TestHost::default());
     let secret = |text: &str| Secret::new(text.to_owned());
     let (token, certificate_key) = (secret("abcdef.0123456789abcdef"), secret("ffff"));
-    let material =
-        Some(JoinMaterial { token, certificate_key, ca_pem: None, backup_password: None });
+    let material = Some(JoinMaterial::new(token, certificate_key));
     drop(
         open(&host).await.ensure(&alice(), OperationRequest { material, ..first() }).await.unwrap(),
     );

@@ -5,6 +5,7 @@ mod apply;
 mod args;
 mod audit;
 mod backup;
+mod bundle;
 mod certs;
 mod claim;
 mod cordon;
@@ -14,6 +15,7 @@ mod endpoint;
 mod error;
 mod fetch;
 mod init;
+mod join;
 mod kubeconfig;
 mod maintain;
 mod metrics;
@@ -48,7 +50,7 @@ use quorate_proto::Version;
 use crate::fleet::TrustCalls;
 use crate::session::{Paths, Session};
 use crate::site::Site;
-use crate::spec::{self as specification, Loaded};
+use crate::spec::{self as specification, Loaded, Variant};
 use crate::ui::{self, Output};
 
 /// Build and operate highly available Kubernetes clusters with kubeadm
@@ -83,6 +85,9 @@ enum Command {
     /// Validate a cluster specification, or print its JSON schema
     #[command(subcommand)]
     Spec(spec::SpecCommand),
+    /// Install clusters on nodes that have no access to the internet
+    #[command(subcommand)]
+    Bundle(bundle::BundleCommand),
     Init(init::InitArgs),
     /// Copy the state folder
     #[command(subcommand)]
@@ -126,6 +131,7 @@ impl Cli {
             Command::Audit(args) => args.run().await,
             Command::Kubeconfig(args) => args.run().await,
             Command::Spec(args) => Ok(args.run()),
+            Command::Bundle(args) => args.run().await,
             Command::Init(args) => args.run().await,
             Command::State(args) => args.run(),
             Command::Adopt(args) => args.run().await,
@@ -136,7 +142,7 @@ impl Cli {
             Command::Backup(args) => args.run().await,
             Command::Restore(args) => args.run().await,
             Command::Trust(args) => args.run().await,
-            Command::Serve(args) => args.run().await,
+            Command::Serve(args) => Box::pin(args.run()).await,
         }
     }
 }
@@ -172,7 +178,7 @@ impl ClusterArgs {
 
     /// Opens a session as if the specification had this version of Kubernetes.
     fn open_as(&self, version: Option<Version>) -> Result<Session, CliError> {
-        let loaded = load_as(&self.file, version)?;
+        let loaded = load_as(&self.file, version.map_or(Variant::AsWritten, Variant::Version))?;
         Ok(Session::open(loaded, self.paths())?)
     }
 
@@ -207,11 +213,11 @@ fn warn(loaded: &Loaded) {
 
 /// Reads a specification, and prints its problems if it has any.
 fn load(file: &Path) -> Result<Loaded, CliError> {
-    load_as(file, None)
+    load_as(file, Variant::AsWritten)
 }
 
-fn load_as(file: &Path, version: Option<Version>) -> Result<Loaded, CliError> {
-    specification::load_as(file, version).map_err(|problems| {
+fn load_as(file: &Path, variant: Variant) -> Result<Loaded, CliError> {
+    specification::load_as(file, variant).map_err(|problems| {
         ui::print_error(&problems.render(ui::use_colours()));
         CliError::message(
             Exit::Spec,

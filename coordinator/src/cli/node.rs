@@ -69,13 +69,13 @@ impl NodeCommand {
             Self::List(args) => args.run(SystemTime::now()),
             Self::Approve(args) => args.run(SystemTime::now()),
             Self::Claim(args) => args.run(SystemTime::now()).await,
-            Self::Remove(args) => args.run().await,
+            Self::Remove(args) => Box::pin(args.run()).await,
             // Its future contains those of several runs.
             Self::Replace(args) => Box::pin(args.run()).await,
             Self::Cordon(args) => args.run(|node| scheduling(node, true)).await,
             Self::Uncordon(args) => args.run(|node| scheduling(node, false)).await,
             Self::Drain(args) => args.run().await,
-            Self::Maintain(args) => args.run().await,
+            Self::Maintain(args) => Box::pin(args.run()).await,
         }
     }
 }

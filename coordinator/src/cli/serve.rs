@@ -9,12 +9,14 @@ use futures_util::{FutureExt as _, TryFutureExt as _};
 use quorate_proto::metrics::Readings;
 use quorate_proto::{ENROL_PORT, NodeName, in_one_line};
 use quorate_trust::{listen, serve_scrapes};
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
+use super::join::Joins;
 use super::{CliError, Exit, load};
 use crate::driver::{RunLock, now_ms, past_runs, survey};
 use crate::plan::Observed;
 use crate::run::Fate;
-use crate::session::{Paths, Session};
+use crate::session::{Paths, Session, interrupts};
 use crate::site::{Clock, EnrolEvent, Site, SiteError, serve_enrolment};
 use crate::spec::Loaded;
 use crate::{metrics, ui};
@@ -36,8 +38,13 @@ pub(super) struct ServeArgs {
     /// Serve metrics about runs and nodes at this address, without TLS, such as 127.0.0.1:7446
     #[arg(long, value_name = "ADDRESS:PORT")]
     metrics_listen: Option<SocketAddr>,
-    /// Report in the metrics which nodes of this specification are reachable
-    #[arg(short, long, value_name = "FILE", requires = "metrics_listen")]
+    /// Join each worker of the specification as soon as it has enrolled
+    ///
+    /// Other nodes wait for `quorate apply`, and so do other edits of the file.
+    #[arg(long, requires = "file")]
+    join: bool,
+    /// Read this cluster specification, for --join and for metrics about its nodes
+    #[arg(short, long, value_name = "FILE")]
     file: Option<PathBuf>,
 }
 
@@ -55,8 +62,19 @@ impl ServeArgs {
             }
         };
         let notify = |line: &str| ui::print(&format!("{line}\n"));
-        self.serve(Arc::new(SystemTime::now), stop, notify).await?;
-        Ok(Exit::Success)
+        let file = self.file.as_deref().filter(|_| self.join);
+        // An invalid file is reported before any machine has enrolled.
+        file.map(load).transpose()?;
+        let (sender, enrolled) = unbounded_channel();
+        let joins = async {
+            let Some(file) = file else { return Exit::Success };
+            let paths = Paths { state: self.state.clone(), credentials: None };
+            Joins { file, paths, interrupts: interrupts() }.run(enrolled).await
+        };
+        let (served, exit) =
+            tokio::join!(self.serve(Arc::new(SystemTime::now), stop, notify, sender), joins);
+        served?;
+        Ok(exit)
     }
 
     fn serve_metrics(&self, address: SocketAddr) -> Result<(), CliError> {
@@ -78,12 +96,13 @@ impl ServeArgs {
     }
 
     /// Serves until `stop`, or until the named nodes have enrolled. `notify` gets a line for each
-    /// event.
+    /// event, and `enrolled` the names of nodes.
     async fn serve(
         &self,
         clock: Clock,
         stop: impl Future<Output = ()>,
         notify: impl Fn(&str),
+        enrolled: UnboundedSender<NodeName>,
     ) -> Result<(), SiteError> {
         let site = Arc::new(Site::open(&self.state)?);
         let failed = |source| SiteError::Listen { address: self.listen.to_string(), source };
@@ -92,6 +111,10 @@ impl ServeArgs {
         notify(&format!("listening on {address} for nodes of site {}", site.id()));
         let awaited = self.until_enrolled.iter().cloned().collect();
         let happened = |event: &EnrolEvent| {
+            if let EnrolEvent::Enrolled(node) = event {
+                // Without --join nothing receives it.
+                enrolled.send(node.clone()).ok();
+            }
             notify(&match event {
                 EnrolEvent::Enrolled(node) => format!("{node} is enrolled"),
                 EnrolEvent::Waiting { node, source } => format!(
@@ -160,18 +183,21 @@ mod tests {
             until_enrolled: Vec::new(),
             state: state.clone(),
             metrics_listen: None,
+            join: false,
             file: None,
         };
         let now = SystemTime::now();
         let clock: Clock = Arc::new(move || now);
         let output = RefCell::new(String::new());
         let notify = |text: &str| output.borrow_mut().push_str(text);
-        let early = args.serve(Arc::clone(&clock), std::future::ready(()), notify).await;
+        let early = args
+            .serve(Arc::clone(&clock), std::future::ready(()), notify, unbounded_channel().0)
+            .await;
         assert!(matches!(early, Err(SiteError::Missing { .. })), "{early:?}");
         assert!(output.borrow().is_empty());
 
         Site::create(&state, now).unwrap();
-        args.serve(clock, std::future::ready(()), notify).await.unwrap();
+        args.serve(clock, std::future::ready(()), notify, unbounded_channel().0).await.unwrap();
         assert!(output.borrow().contains("127.0.0.1:"), "{output:?}");
     }
 }

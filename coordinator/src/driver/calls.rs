@@ -142,15 +142,15 @@ impl Orders {
         if goal.material() == Material::None {
             return Ok(None);
         }
+        let unused = || Secret::new(UNUSED_KEY.to_owned());
+        let empty = JoinMaterial::new(unused(), unused());
         if goal.material() == Material::BackupPassword {
-            let unused = || Secret::new(UNUSED_KEY.to_owned());
             let backup_password = self.material.backup_password.clone();
-            return Ok(Some(JoinMaterial {
-                token: unused(),
-                certificate_key: unused(),
-                ca_pem: None,
-                backup_password,
-            }));
+            return Ok(Some(JoinMaterial { backup_password, ..empty }));
+        }
+        if goal.material() == Material::RegistryCredentials {
+            let registry_credentials = self.material.registry_credentials.clone();
+            return Ok(Some(JoinMaterial { registry_credentials, ..empty }));
         }
         // The goal that creates the token runs on a control plane.
         let joins = !goal.is_of_one_run() && goal.material() != Material::CertificateKey;
@@ -158,9 +158,9 @@ impl Orders {
         let JoinMaterial { token, mut certificate_key, .. } = self.material.clone();
         if goal.material() == Material::Token {
             // With the token and this key, a worker could read the key of the cluster's authority.
-            certificate_key = Secret::new(UNUSED_KEY.to_owned());
+            certificate_key = unused();
         }
-        Ok(Some(JoinMaterial { token, certificate_key, ca_pem, backup_password: None }))
+        Ok(Some(JoinMaterial { token, certificate_key, ca_pem, ..empty }))
     }
 
     /// Returns the certificate authority of the cluster, requested once.

@@ -9,7 +9,7 @@ use crate::random::{NoRandom, bytes, letters};
 pub(super) fn mint(backup_password: Option<Secret>) -> Result<JoinMaterial, NoRandom> {
     let token = Secret::new(format!("{}.{}", letters::<6>()?, letters::<16>()?));
     let certificate_key = Secret::new(hex(&bytes::<32>()?));
-    Ok(JoinMaterial { token, certificate_key, ca_pem: None, backup_password })
+    Ok(JoinMaterial { backup_password, ..JoinMaterial::new(token, certificate_key) })
 }
 
 #[cfg(test)]

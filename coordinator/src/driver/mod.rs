@@ -114,7 +114,8 @@ async fn carry_out(
 ) -> Result<Outcome, DriveError> {
     let Request { fleet, spec, procedure, began, .. } = request;
     let control_planes = spec.with_role(Role::ControlPlane).map(|node| node.name.clone());
-    let material = material::mint(request.backup_password.clone())?;
+    let mut material = material::mint(request.backup_password.clone())?;
+    material.registry_credentials.clone_from(&spec.registries.credentials);
     let mut calls = Calls::new(Arc::clone(fleet), material, control_planes.collect());
     let target = Target { spec: spec.clone(), planner: Box::new(procedure.clone()) };
     let elapsed_ms = || u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);

@@ -51,6 +51,12 @@ pub enum Blocked {
     )]
     JoinedElsewhere { node: NodeName },
     #[error(
+        "{node} has /etc/kubernetes/pki/ca.crt without ca.key, which is needed to sign the certificates of joining \
+         nodes\nhint: let your authority sign an intermediate one for this cluster, and put its certificate and key \
+         there; or remove ca.crt, and kubeadm creates an authority"
+    )]
+    AuthorityWithoutKey { node: NodeName },
+    #[error(
         "{node} joined the cluster as {other}, and its kubelet still runs as that node\nhint: rename it \
          to {other} in cluster.yaml or, to join it as {node}, run `kubeadm reset` there, then `quorate \
          node remove {other}`"

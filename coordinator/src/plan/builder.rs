@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use quorate_proto::goal::{
     ApiServerFiles, CaRotation, CaStage, Cluster, Entry, ExternalEtcd, ExtraArgs, KubeNode,
-    Lifetime, Peer, SIGNING_CA, encryption_path,
+    Lifetime, Material, Peer, SIGNING_CA, encryption_path,
 };
 use quorate_proto::{Goal, NodeName, StepId};
 
@@ -87,7 +87,8 @@ impl StepsBuilder {
 
     /// Returns the steps so far that use join material.
     pub(crate) fn using_material(&self) -> Vec<StepId> {
-        let users = self.steps.iter().filter(|step| step.needs_material());
+        let is_for_joins = |step: &&Step| step.goal.material() != Material::RegistryCredentials;
+        let users = self.steps.iter().filter(|step| step.needs_material()).filter(is_for_joins);
         users.map(|step| step.id.clone()).collect()
     }
 

@@ -249,6 +249,9 @@ fn certificate_authority(
             continue;
         };
         match &holder {
+            None if node.main_role() == Role::ControlPlane && orphaned(facts).is_none() => {
+                return Err(Blocked::AuthorityWithoutKey { node: node.name.clone() });
+            }
             None => return Err(Blocked::JoinedElsewhere { node: node.name.clone() }),
             // While the authority is replaced, a node trusts the former and the next one.
             Some((holder, ca)) if !other_ca.trusts(ca) => {

@@ -9,6 +9,7 @@ mod builder;
 mod ca_rotation;
 mod cluster_state;
 mod encryption;
+pub(crate) mod hooks;
 mod immutable;
 mod machines;
 mod membership;

@@ -10,7 +10,7 @@ use super::quorum::Count;
 use super::result::{BlockedStep, PendingStep, Plan, TakenSlot, Tolerance, Warning};
 use super::slots::{full_groups, taken_slots};
 use super::{
-    Blocked, ConcurrencyGroup, DesiredSteps, Findings, Observed, Scope, Step, rolling, scope,
+    Blocked, ConcurrencyGroup, DesiredSteps, Findings, Observed, Scope, Step, hooks, rolling, scope,
 };
 
 /// Plans the pending steps.
@@ -74,6 +74,7 @@ pub fn pending(
     rolling::keep_needed(&mut plan, observed);
     connect(&mut plan.steps, &membership);
     rolling::order(&mut plan.steps, observed, desired);
+    hooks::around_drains(&mut plan.steps, observed);
     sort(&mut plan.steps);
     Ok(plan)
 }
@@ -188,11 +189,12 @@ fn decide_transient(desired: &DesiredSteps, decisions: &mut [Decision]) {
 fn check_refusals(desired: &DesiredSteps, findings: &Findings) -> Result<(), Blocked> {
     let mut refused: Vec<(NodeName, String)> = Vec::new();
     for step in &desired.steps {
-        let Some(Finding::Refused { why }) = findings.get(&step.id) else { continue };
-        let reason = (step.id.node.clone(), why.clone());
-        // Several goals of a node may report the same reason.
-        if !refused.contains(&reason) {
-            refused.push(reason);
+        for why in findings.get(&step.id).into_iter().flat_map(Finding::refusals) {
+            let reason = (step.id.node.clone(), why.to_owned());
+            // Several goals of a node may report the same reason.
+            if !refused.contains(&reason) {
+                refused.push(reason);
+            }
         }
     }
     if refused.is_empty() { Ok(()) } else { Err(Blocked::Refused(refused)) }

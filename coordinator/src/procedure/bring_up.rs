@@ -23,7 +23,7 @@ use super::etcd_certificate::certify_for_external_etcd;
 use super::etcd_snapshot::save_etcd;
 use super::prepare::{Prepared, prepare};
 use super::restore::{end as end_restore, restored_member};
-use super::{Steps, Title};
+use super::{Steps, Title, join};
 use crate::plan::{
     Blocked, ClusterState, ConcurrencyGroup, DesiredSteps, ENDPOINT, Observed, StepsBuilder,
     VERSIONS, check_etcd, check_immutable, check_machines, check_versions, older_kubelets,
@@ -503,19 +503,14 @@ impl<'a> BringUpSteps<'a> {
 
     /// Adds the joins of workers, which wait for one API server, not for all.
     fn join_workers(&mut self, token: &StepId, observed: &Observed) -> Vec<(&'a NodeName, StepId)> {
-        let group = ConcurrencyGroup::WorkerJoins { width: self.spec.worker_joins };
         let workers = self.spec.with_role(Role::Worker);
         workers
             .map(|node| {
-                let kube = self.builder.kube(node, Entry::Worker);
                 let mut start = self.preparation(&node.name);
                 start.push(token.clone());
                 start.extend(self.drain_for_upgrade(node, observed));
-                let started = Goal::Kubeadm(KubeadmGoal::KubeletStarted, kube.clone());
-                let started = self.builder.add_in_group(group.clone(), &node.name, started, &start);
-                let joined = Goal::Kubeadm(KubeadmGoal::KubeletCertificate, kube);
-                let after = [&self.endpoint[..], &[started, token.clone()]].concat();
-                (&node.name, self.builder.add_in_group(group.clone(), &node.name, joined, &after))
+                let later = [&self.endpoint[..], std::slice::from_ref(token)].concat();
+                (&node.name, join::worker(&mut self.builder, self.spec, node, &start, later))
             })
             .collect()
     }

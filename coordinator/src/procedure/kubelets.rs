@@ -15,8 +15,7 @@ pub(super) fn requesting(spec: &ClusterSpec) -> Vec<Kubelet> {
     // With `tlsCertFile` they serve with that certificate while it is valid.
     let requests = settings.get("serverTLSBootstrap") == Some(&Value::Bool(true))
         && !settings.contains_key("tlsCertFile");
-    let port = settings.get("port").and_then(Value::as_u64);
-    let port = port.and_then(|port| u16::try_from(port).ok()).unwrap_or(PORT);
+    let port = port(spec);
     let kubelet = |node: &NodeSpec| Kubelet {
         node: node.name.clone(),
         address: node.address,
@@ -24,4 +23,10 @@ pub(super) fn requesting(spec: &ClusterSpec) -> Vec<Kubelet> {
         port,
     };
     spec.kubernetes_nodes().filter(|_| requests).map(kubelet).collect()
+}
+
+/// Returns the port of all kubelets.
+pub(super) fn port(spec: &ClusterSpec) -> u16 {
+    let port = spec.kubeadm.kubelet_configuration.get("port").and_then(Value::as_u64);
+    port.and_then(|port| u16::try_from(port).ok()).unwrap_or(PORT)
 }

@@ -14,6 +14,7 @@ mod etcd_certificate;
 mod etcd_snapshot;
 mod fault;
 mod hand_over;
+mod join;
 mod kubelets;
 mod maintain;
 mod prepare;
@@ -31,7 +32,9 @@ pub use ca_rotation::AuthorityRotation;
 pub use drill::BackupDrill;
 pub use fault::{FaultDrill, Intolerable};
 pub use hand_over::HandOver;
+pub use join::Join;
 pub use maintain::Maintenance;
+pub(crate) use prepare::{all_packages, further_images};
 use quorate_proto::Goal;
 use quorate_proto::goal::{ClusterGoal, Drain, Reset, Scheduling};
 use quorate_trust::Role;
@@ -56,6 +59,8 @@ const NO_BACKUP: &str = " --no-backup";
 pub enum Procedure {
     /// Creates the cluster, or updates it to match its specification.
     BringUp,
+    /// Joins new workers, and leaves the other nodes as they are.
+    Join(Join),
     /// Upgrades Kubernetes on a running cluster.
     Upgrade(Upgrade),
     /// Changes the endpoint of a running cluster.
@@ -121,6 +126,7 @@ impl Procedure {
         match self {
             Self::BringUp => &const { BringUp::with(Changes::Settings) },
             Self::ChangeEndpoint => &EndpointChange,
+            Self::Join(join) => join,
             Self::Upgrade(upgrade) => upgrade,
             Self::Remove(removal) => removal,
             Self::Replace(replacement) => replacement,

@@ -5,14 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use quorate_proto::goal::{
-    BalancerProgram, Endpoint, EtcdGoal, Firewall, HostGoal, Hosts, Images, KernelModules, Package,
-    Packages, Release, RuntimeGoal, Service, Sysctls,
+    BalancerProgram, Containerd, Endpoint, EtcdGoal, Firewall, HookPoint, HostGoal, Hosts, Images,
+    Inspection, KernelModules, Package, Packages, Release, RuntimeGoal, Service, Sysctls, node_ip,
 };
 use quorate_proto::{Goal, StepId};
-use serde_json::Value;
 
 use super::balancers::{load_balancer, selinux};
-use crate::plan::{ConcurrencyGroup, Observed, StepsBuilder};
+use crate::plan::{ConcurrencyGroup, Observed, StepsBuilder, hooks};
 use crate::spec::{ClusterSpec, NodeSpec, Plugin, Role};
 
 /// Programs that the preflight checks of kubeadm require and its packages do not always install.
@@ -43,12 +42,20 @@ pub(super) fn prepare(
     let has_joined = observed.has_joined(&node.name);
     let runs_etcd = has_joined && spec.has_member(&node.name);
     let disk = if runs_etcd { ConcurrencyGroup::EtcdDisks } else { ConcurrencyGroup::Unlimited };
+    let inspected =
+        node.has_kubelet().then(|| builder.add(&node.name, inspection(spec, node), &[]));
     let hosts = hosts(builder, spec, observed, node);
-    let source = package_source(builder, spec, node);
+    let proxy = builder.add(&node.name, Goal::Host(HostGoal::Proxy(spec.proxy_of(node))), &[]);
+    let mut sources = vec![proxy];
+    if let Some(source) = spec.packages.repository.clone() {
+        let source = Goal::Host(HostGoal::PackageSource(source));
+        sources.push(builder.add(&node.name, source, &sources));
+    }
     let packages = Goal::Host(HostGoal::Packages(packages(spec, node, has_joined)));
-    let packages = builder.add_in_group(disk.clone(), &node.name, packages, source.as_slice());
+    let packages = builder.add_in_group(disk.clone(), &node.name, packages, &sources);
     let firewall = firewall(builder, spec, node);
     let mut installed = vec![hosts, packages.clone()];
+    installed.extend(sources.first().cloned());
     installed.extend(firewall.clone());
     if let Some(selinux) = selinux(spec).filter(|_| spec.runs_balancer(node)) {
         installed.push(builder.add(&node.name, selinux, std::slice::from_ref(&packages)));
@@ -60,9 +67,14 @@ pub(super) fn prepare(
     if node.has_kubelet() {
         all.extend(kernel(builder, spec, node));
         let [configured, runs] = containerd(builder, spec, node, &packages);
-        let needed = [packages.clone(), runs.clone()];
+        let registries = Goal::Runtime(RuntimeGoal::Registries(spec.registries.hosts.clone()));
+        let registries = builder.add(&node.name, registries, &[]);
+        let mut needed =
+            [&sources[..], &[packages.clone(), runs.clone(), registries.clone()]].concat();
+        // On a node that has joined, containerd restarts only when all nodes have their images.
+        needed.extend((!has_joined).then(|| configured.clone()));
         let images = builder.add_in_group(disk.clone(), &node.name, images(spec, node), &needed);
-        all.extend([configured, runs, images]);
+        all.extend([configured, runs, registries, images].into_iter().chain(inspected));
     }
     if let Some(files) =
         spec.api_server_files().filter(|_| node.roles.contains(&Role::ControlPlane))
@@ -72,15 +84,44 @@ pub(super) fn prepare(
     }
     if let Some(release) = spec.external_etcd.clone().filter(|_| node.main_role() == Role::Etcd) {
         let installed = Goal::Etcd(EtcdGoal::EtcdInstalled(release));
-        let needed = std::slice::from_ref(&packages);
-        all.push(builder.add_in_group(disk, &node.name, installed, needed));
+        let needed = [&sources[..], &[packages]].concat();
+        all.push(builder.add_in_group(disk, &node.name, installed, &needed));
     }
+    let hook = hooks::of_join(observed, &node.name, HookPoint::BeforeJoin).filter(|_| !has_joined);
+    all.extend(hook.map(|hook| builder.add(&node.name, hook, &all)));
     Prepared { installed, firewall, all }
+}
+
+fn inspection(spec: &ClusterSpec, node: &NodeSpec) -> Goal {
+    let resolv_conf = spec.kubeadm.of_kubelet("resolvConf");
+    let driver = if spec.containerd.systemd_cgroup { "systemd" } else { "cgroupfs" };
+    let fixed_flags = [
+        ("cgroup-driver", driver.to_owned()),
+        ("container-runtime-endpoint", "/run/containerd/containerd.sock".to_owned()),
+        ("hostname-override", node.name.to_string()),
+        ("node-ip", node_ip(node.address, node.second_address)),
+    ];
+    Goal::Host(HostGoal::Inspected(Box::new(Inspection {
+        addresses: node.addresses().collect(),
+        service: spec.network.service_subnet.address(1),
+        resolv_conf: Some(resolv_conf.unwrap_or_else(|| "/etc/resolv.conf".to_owned()))
+            .filter(|path| !path.is_empty()),
+        plugin: match &spec.plugin {
+            Plugin::Manifest { manifest, .. } => Some(manifest.name.clone()),
+            Plugin::None => None,
+        },
+        fixed_flags: fixed_flags.map(|(name, value)| (name.to_owned(), value)).into(),
+        removed_flags: spec.removed_kubelet_flags(),
+    })))
 }
 
 /// Nodes accept everything from each other and from pods, because the ports between them depend on
 /// the network plugin.
-fn firewall(builder: &mut StepsBuilder, spec: &ClusterSpec, node: &NodeSpec) -> Option<StepId> {
+pub(super) fn firewall(
+    builder: &mut StepsBuilder,
+    spec: &ClusterSpec,
+    node: &NodeSpec,
+) -> Option<StepId> {
     let pods = spec.network.pod_subnet.iter().map(|subnet| subnet.to_string());
     let nodes = spec.nodes.iter().flat_map(NodeSpec::addresses).map(|address| address.to_string());
     // Clients use the endpoint: the load balancers, if there are any.
@@ -122,11 +163,11 @@ fn hosts(
 }
 
 fn kernel(builder: &mut StepsBuilder, spec: &ClusterSpec, node: &NodeSpec) -> Vec<StepId> {
-    let kubelet = &spec.kubeadm.kubelet_configuration;
-    let needs_no_swap = kubelet.get("failSwapOn").and_then(Value::as_bool) != Some(false);
+    let needs_no_swap = spec.kubeadm.of_kubelet("failSwapOn").as_deref() != Some("false");
     let swap = || builder.add(&node.name, Goal::Host(HostGoal::SwapOff), &[]);
     let swap = needs_no_swap.then(swap);
     let mut modules: BTreeSet<String> = ["overlay", "br_netfilter"].map(str::to_owned).into();
+    modules.extend(spec.has_vxlan().then(|| "vxlan".to_owned()));
     if let Some(scheduler) = spec.kubeadm.ipvs_scheduler() {
         modules.extend(["ip_vs".to_owned(), format!("ip_vs_{scheduler}"), "nf_conntrack".into()]);
     }
@@ -144,15 +185,6 @@ fn kernel(builder: &mut StepsBuilder, spec: &ClusterSpec, node: &NodeSpec) -> Ve
     let sysctls = Goal::Host(HostGoal::Sysctls(Sysctls { values }));
     let sysctls = builder.add(&node.name, sysctls, std::slice::from_ref(&modules));
     swap.into_iter().chain([modules, sysctls]).collect()
-}
-
-fn package_source(
-    builder: &mut StepsBuilder,
-    spec: &ClusterSpec,
-    node: &NodeSpec,
-) -> Option<StepId> {
-    let source = Goal::Host(HostGoal::PackageSource(spec.packages.repository.clone()?));
-    Some(builder.add(&node.name, source, &[]))
 }
 
 /// On a node that has joined, the version of the kubelet is not part of the preparation: it changes
@@ -196,26 +228,41 @@ fn containerd(
     node: &NodeSpec,
     packages: &StepId,
 ) -> [StepId; 2] {
-    let configured = Goal::Runtime(RuntimeGoal::Containerd(spec.containerd.clone()));
+    let settings = Containerd { proxy: spec.proxy_of(node), ..spec.containerd.clone() };
+    let configured = Goal::Runtime(RuntimeGoal::Containerd(settings));
     let configured = builder.add(&node.name, configured, std::slice::from_ref(packages));
     let runs = Goal::Host(HostGoal::ServiceRunning(Service { unit: "containerd".to_owned() }));
     let runs = builder.add(&node.name, runs, std::slice::from_ref(&configured));
     [configured, runs]
 }
 
-fn images(spec: &ClusterSpec, node: &NodeSpec) -> Goal {
+/// Returns the packages of all nodes, with those that goals install when they need them.
+pub(crate) fn all_packages(spec: &ClusterSpec) -> BTreeMap<String, Option<String>> {
+    let of_nodes = spec.nodes.iter().flat_map(|node| packages(spec, node, false).packages);
+    let others =
+        [Some("curl"), spec.backups.as_ref().map(|_| "restic"), spec.time_sync.then_some("chrony")];
+    let all = of_nodes.chain(others.into_iter().flatten().map(Package::any));
+    all.map(|package| (package.name, package.version)).collect()
+}
+
+/// Returns the images that nodes need beside those of kubeadm.
+pub(crate) fn further_images(spec: &ClusterSpec) -> BTreeSet<String> {
     let mut names = match &spec.plugin {
         Plugin::Manifest { images, .. } => images.clone(),
         Plugin::None => BTreeSet::new(),
     };
     names.insert(spec.containerd.sandbox_image.clone());
+    names
+}
+
+fn images(spec: &ClusterSpec, node: &NodeSpec) -> Goal {
     Goal::Runtime(RuntimeGoal::Images(Images {
         release: Release {
             version: spec.version,
             image_repository: spec.kubeadm.image_repository.clone(),
             control_plane: node.roles.contains(&Role::ControlPlane),
         },
-        names,
+        names: further_images(spec),
         archives: spec.images.clone(),
     }))
 }

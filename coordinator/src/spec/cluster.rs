@@ -7,14 +7,15 @@ use std::net::IpAddr;
 use quorate_proto::diagnosis::Practice;
 use quorate_proto::goal::{
     ApiServerFiles, Archive, Backups, BalancerProgram, Containerd, Endpoint, EtcdRelease, Manifest,
-    NodeLabels, PackageSource, Subnets,
+    NodeLabels, PackageSource, Proxy, Registry, Subnets,
 };
-use quorate_proto::{NodeName, Version};
+use quorate_proto::{NodeName, Secret, Version};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::kubeadm::Kubeadm;
 use super::labels::ZONE;
+use super::reference::Section;
 
 /// The specification of a cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -40,6 +41,9 @@ pub struct ClusterSpec {
     pub containerd: Containerd,
     pub packages: PackageSettings,
     pub images: Vec<Archive>,
+    /// As in the file: see [`Self::proxy_of`].
+    pub proxy: Proxy,
+    pub registries: Registries,
     /// `None` if quorate makes no backups.
     pub backups: Option<Backups>,
     /// The file itself, for backups.
@@ -54,6 +58,14 @@ pub struct ClusterSpec {
     pub firewall: bool,
     /// The best practices that the cluster does not follow on purpose, each with the reason.
     pub silenced: BTreeMap<Practice, String>,
+}
+
+/// The registries with settings of their own.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Registries {
+    pub hosts: Vec<Registry>,
+    /// `USER:PASSWORD` by the name of the registry. They are in no goal.
+    pub credentials: BTreeMap<String, Secret>,
 }
 
 /// The load balancer on the nodes with the role load-balancer, or on each node of Kubernetes.
@@ -87,7 +99,12 @@ pub struct Network {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Plugin {
     /// A manifest, and the images that it uses.
-    Manifest { manifest: Manifest, images: BTreeSet<String> },
+    Manifest {
+        manifest: Manifest,
+        images: BTreeSet<String>,
+        /// Whether it is flannel with the backend vxlan.
+        has_vxlan: bool,
+    },
     /// None: the operator installs one.
     None,
 }
@@ -187,6 +204,31 @@ impl ClusterSpec {
     /// Returns the files of API servers, if there are any.
     pub fn api_server_files(&self) -> Option<&ApiServerFiles> {
         Some(&self.files).filter(|it| !it.files.is_empty())
+    }
+
+    /// Returns the proxy of a node. Other nodes are not among its exceptions, so that a new one
+    /// restarts no containerd: only the network plugin connects to the cluster with this setting.
+    pub fn proxy_of(&self, node: &NodeSpec) -> Proxy {
+        if self.proxy == Proxy::default() {
+            return Proxy::default();
+        }
+        let Network { pod_subnet, service_subnet, dns_domain } = &self.network;
+        let mut proxy = self.proxy.clone();
+        proxy.no.extend(["localhost", "127.0.0.1", "::1", ".svc"].map(str::to_owned));
+        proxy.no.extend([format!(".{dns_domain}"), self.endpoint.host.clone()]);
+        proxy.no.extend(node.addresses().map(|address| address.to_string()));
+        proxy.no.extend(pod_subnet.iter().chain(service_subnet.iter()).map(|it| it.to_string()));
+        proxy
+    }
+
+    /// Returns the flags that only kubelets of earlier versions have.
+    pub fn removed_kubelet_flags(&self) -> BTreeSet<String> {
+        Section { name: "kubelet", version: self.version }.removed()
+    }
+
+    /// Whether flannel connects the nodes by VXLAN.
+    pub fn has_vxlan(&self) -> bool {
+        matches!(self.plugin, Plugin::Manifest { has_vxlan: true, .. })
     }
 
     /// Returns the nodes that have a kubelet.

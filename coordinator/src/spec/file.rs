@@ -9,9 +9,12 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use super::bundle::Bundle;
 use super::cluster::Role;
 use super::doctor::Doctor;
 use super::kubeadm::Kubeadm;
+use super::proxy::Proxy;
+use super::registries::Registry;
 
 /// The specification of a highly available Kubernetes cluster.
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -81,6 +84,13 @@ pub(super) struct Spec {
     pub(super) packages: Packages,
     #[serde(default)]
     pub(super) images: Images,
+    /// The proxy through which nodes fetch packages, images and archives. Default: none.
+    pub(super) proxy: Option<Proxy>,
+    /// Mirrors, authorities and credentials by registry, such as registry.k8s.io.
+    #[serde(default)]
+    pub(super) registries: BTreeMap<String, Registry>,
+    /// Nodes fetch everything from a bundle of `quorate bundle create`. Default: none.
+    pub(super) bundle: Option<Bundle>,
     #[serde(default)]
     pub(super) joins: Joins,
     #[serde(default)]

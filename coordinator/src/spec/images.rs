@@ -1,5 +1,6 @@
 //! Checks the image archives, in the specification or in a separate file.
 
+use std::net::SocketAddr;
 use std::path::Path;
 
 use quorate_proto::Sha256;
@@ -62,15 +63,18 @@ fn checked(path: &str, archives: &[file::Archive], report: &mut Report) -> Vec<A
 
 /// Reports an image without a registry or a tag, which containerd would resolve differently.
 pub(super) fn image(path: &str, name: &str, report: &mut Report) {
-    let tagged = name.split('@').next().unwrap_or_default();
+    let (tagged, digest) = name.split_once('@').map_or((name, None), |(it, at)| (it, Some(at)));
     let (repository, tag) =
         tagged.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).unwrap_or((tagged, ""));
-    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "._-:/@".contains(letter);
-    let is_pinned = !tag.is_empty() || tagged != name;
+    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
+    let is_digest = |it: &str| {
+        it.strip_prefix("sha256:").is_some_and(|it| Sha256::try_from(it.to_owned()).is_ok())
+    };
+    let is_pinned = digest.map_or(!tag.is_empty(), is_digest);
     if !(repository.contains('/')
         && is_repository(repository)
         && is_pinned
-        && name.chars().all(is_plain))
+        && tag.chars().all(is_plain))
     {
         let message = format!("{name:?} is not a full image name");
         report.error(path, message, "write registry, path and tag: registry.k8s.io/pause:3.10.1");
@@ -87,15 +91,20 @@ pub(super) fn repository(path: &str, name: &str, report: &mut Report) {
 }
 
 fn is_repository(name: &str) -> bool {
-    let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "._-".contains(c);
+    let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
+    let is_part = |part: &str| {
+        part.starts_with(is_plain)
+            && part.ends_with(is_plain)
+            && part.chars().all(|c| is_plain(c) || "._-".contains(c))
+    };
     let mut parts = name.split('/');
-    parts.next().is_some_and(is_registry)
-        && parts.all(|part| !part.is_empty() && part.chars().all(is_plain))
+    parts.next().is_some_and(is_registry) && parts.all(is_part)
 }
 
 /// Whether containerd takes a text for `HOST[:PORT]`, and not for a path at docker.io.
 pub(super) fn is_registry(text: &str) -> bool {
     match text.split_once(':') {
+        Some(_) if text.starts_with('[') => text.parse::<SocketAddr>().is_ok(),
         Some((host, port)) => is_dns_name(host) && port.parse::<u16>().is_ok(),
         None => is_dns_name(text) && (text.contains('.') || text == "localhost"),
     }

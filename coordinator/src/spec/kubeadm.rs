@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use quorate_proto::Version;
-use quorate_proto::goal::{Arguments, Containerd, REGISTRY};
+use quorate_proto::goal::{Arguments, Containerd, Proxy, REGISTRY};
 use schemars::JsonSchema;
 use serde::Deserialize;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use super::endpoint::normalised;
 use super::reference::{Section, check_gate};
@@ -53,6 +53,11 @@ pub struct Kubeadm {
 }
 
 impl Kubeadm {
+    /// Returns a field of the kubelet's configuration as text, or the flag that overrides it.
+    pub fn of_kubelet(&self, field: &str) -> Option<String> {
+        components::Settings::of_kubelet(self).get(field).map(|setting| setting.text)
+    }
+
     /// Returns the scheduler of IPVS, if kube-proxy runs in this mode.
     pub fn ipvs_scheduler(&self) -> Option<&str> {
         let settings = &self.kube_proxy_configuration;
@@ -96,7 +101,9 @@ enum WrittenArguments {
 #[serde(deny_unknown_fields)]
 #[expect(dead_code, reason = "only its schema is used")]
 struct WrittenArgument {
+    /// The flag, without dashes.
     name: String,
+    /// One of its values.
     value: String,
 }
 
@@ -240,15 +247,15 @@ pub(super) fn containerd(
             file.restrict_oom_score_adj,
             false,
         ),
+        // Each node has its own.
+        proxy: Proxy::default(),
     };
-    let field = kubeadm.kubelet_configuration.get("cgroupDriver").and_then(Value::as_str);
-    let driver = kubeadm.extra_args.kubelet.get("cgroup-driver").or(field);
-    let wanted = if settings.systemd_cgroup { "systemd" } else { "cgroupfs" };
     // The default of kubeadm is systemd.
-    if driver.unwrap_or("systemd") != wanted {
+    let driver = kubeadm.of_kubelet("cgroupDriver").unwrap_or_else(|| "systemd".to_owned());
+    let wanted = if settings.systemd_cgroup { "systemd" } else { "cgroupfs" };
+    if driver != wanted {
         let message = format!(
-            "cgroupDriver of the kubelet is {}, but systemdCgroup of containerd is {}",
-            driver.unwrap_or("systemd"),
+            "cgroupDriver of the kubelet is {driver}, but systemdCgroup of containerd is {}",
             settings.systemd_cgroup
         );
         let hint = "remove both or, if systemd does not manage cgroups, write cgroupDriver: cgroupfs and \
@@ -277,14 +284,33 @@ fn fields(
 ) {
     let mut others = map.clone();
     for (field, hint) in owned.iter().chain(&KIND) {
-        if others.remove(*field).is_some() {
+        if others.remove(*field).is_some_and(|value| !is_as_of_kubeadm(field, &value)) {
             report.error(&format!("{path}.{field}"), format!("{field} cannot be set here"), *hint);
         }
     }
     section.check_fields(path, &others, report);
     let gates = map.get("featureGates").and_then(Value::as_object);
-    for (gate, _) in gates.into_iter().flatten() {
-        feature_gate(&format!("{path}.featureGates.{gate}"), gate, section.version, report);
+    for (gate, on) in gates.into_iter().flatten() {
+        let path = format!("{path}.featureGates.{gate}");
+        feature_gate(&path, (gate, on == true), section.version, report);
+    }
+}
+
+/// Whether a setting that cannot be changed has the value that it has anyway. Benchmarks for
+/// security ask for these.
+fn is_as_of_kubeadm(name: &str, value: &Value) -> bool {
+    let wanted = match name {
+        "anonymous-auth" | "client-cert-auth" | "peer-client-cert-auth" => json!("true"),
+        "authentication" => json!({
+            "anonymous": {"enabled": false},
+            "webhook": {"enabled": true},
+            "x509": {"clientCAFile": "/etc/kubernetes/pki/ca.crt"},
+        }),
+        _ => return false,
+    };
+    match value.as_object() {
+        Some(fields) => fields.iter().all(|(field, value)| wanted.get(field) == Some(value)),
+        None => *value == wanted,
     }
 }
 
@@ -302,7 +328,9 @@ fn extra_args(file: &ExtraArgs, version: Version, report: &mut Report) {
             if argument.is_empty() || argument.starts_with('-') || argument.contains(['=', ' ']) {
                 let message = format!("{argument:?} is not an argument name");
                 report.error(&path, message, "write NAME: VALUE, without dashes before the name");
-            } else if let Some((_, hint)) = owned.iter().find(|(name, _)| *name == argument) {
+            } else if let Some((_, hint)) = owned.iter().find(|(name, _)| *name == argument)
+                && !is_as_of_kubeadm(argument, &value.into())
+            {
                 report.error(&path, format!("{argument} cannot be set here"), *hint);
             } else if argument == "feature-gates" && component != "etcd" {
                 for gate in value.split(',').filter(|gate| !gate.is_empty()) {
@@ -327,17 +355,22 @@ fn extra_args(file: &ExtraArgs, version: Version, report: &mut Report) {
 fn gate_with_value(path: &str, text: &str, version: Version, report: &mut Report) {
     match text.trim().trim_start_matches("kube:").split_once('=') {
         Some((gate, value)) if ["true", "false"].contains(&&*value.trim().to_lowercase()) => {
-            feature_gate(path, gate.trim(), version, report);
+            feature_gate(
+                path,
+                (gate.trim(), value.trim().eq_ignore_ascii_case("true")),
+                version,
+                report,
+            );
         }
         _ => report.error(path, format!("{text:?} has no value"), "write GATE=true or GATE=false"),
     }
 }
 
-fn feature_gate(path: &str, gate: &str, version: Version, report: &mut Report) {
+fn feature_gate(path: &str, (gate, on): (&str, bool), version: Version, report: &mut Report) {
     if KUBEADM_GATES.contains(&gate) {
         let message = format!("{gate} is a feature gate of kubeadm, not of a component");
         report.error(path, message, "remove it: kubeadm runs with its default feature gates");
     } else {
-        check_gate(path, gate, version, report);
+        check_gate(path, (gate, on), version, report);
     }
 }

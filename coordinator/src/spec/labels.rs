@@ -41,7 +41,7 @@ pub(super) fn labels(entry: &file::Node, path: &str, report: &mut Report) -> Nod
         let path = format!("{path}.taints[{index}]");
         let example = "write for example gpu=true:NoSchedule";
         let Some(taint) = report.parsed(&path, text.parse::<Taint>(), example) else { continue };
-        if !is_qualified(&taint.key) || !taint.value.as_deref().is_none_or(is_value) {
+        if !is_taint(&taint) {
             report.error(&path, format!("{text:?} has an invalid key or value"), NAME_RULE);
         } else if taints.iter().any(|other| other.id() == taint.id()) {
             let message = format!("the taint {} is specified twice", taint.id());
@@ -92,8 +92,8 @@ pub(super) fn zones(nodes: &[(NodeSpec, String)], report: &mut Report) {
     }
 }
 
-/// Checks `--node-labels` by `IsKubeletLabel` in k8s.io/kubelet/pkg/apis: a kubelet exits if it is to
-/// set another label of Kubernetes.
+/// Checks `--node-labels` by `IsKubeletLabel` in k8s.io/kubelet/pkg/apis: a kubelet exits if it is
+/// to set another label of Kubernetes.
 pub(super) fn of_kubelet(path: &str, text: &str, report: &mut Report) {
     const DOMAINS: [&str; 2] = ["kubelet.kubernetes.io", "node.kubernetes.io"];
     const NAMES: [&str; 10] = [
@@ -126,8 +126,13 @@ pub(super) fn of_kubelet(path: &str, text: &str, report: &mut Report) {
     }
 }
 
+/// Whether the key and the value of a taint are valid.
+pub(super) fn is_taint(taint: &Taint) -> bool {
+    is_qualified(&taint.key) && taint.value.as_deref().is_none_or(is_value)
+}
+
 /// Whether a text is the name of a label: `NAME` or `PREFIX/NAME`.
-fn is_qualified(text: &str) -> bool {
+pub(super) fn is_qualified(text: &str) -> bool {
     let (prefix, name) = text.rsplit_once('/').map_or((None, text), |(p, name)| (Some(p), name));
     !name.is_empty() && is_value(name) && prefix.is_none_or(is_dns_name)
 }

@@ -7,6 +7,7 @@
 mod adopted;
 mod api_server_files;
 mod backup;
+mod bundle;
 pub mod class;
 mod cluster;
 mod companion;
@@ -24,8 +25,10 @@ mod packages;
 mod plugin;
 mod ports;
 mod problem;
+mod proxy;
 mod ranges;
 mod reference;
+mod registries;
 mod report;
 mod schema;
 mod shape;
@@ -38,7 +41,8 @@ use std::path::Path;
 
 pub use adopted::{Adopted, Existing, ExistingNode, adopted, obstacle};
 pub use cluster::{
-    ClusterSpec, LoadBalancer, Network, NodeSpec, PackageSettings, Plugin, Role, VirtualIp,
+    ClusterSpec, LoadBalancer, Network, NodeSpec, PackageSettings, Plugin, Registries, Role,
+    VirtualIp,
 };
 pub use kubeadm::{ExtraArgs, Kubeadm};
 pub use problem::{Problem, Problems, Severity};
@@ -60,41 +64,54 @@ pub struct Loaded {
 
 /// Reads a specification, and the files that it refers to, relative to its own folder.
 pub fn load(path: &Path) -> Result<Loaded, Problems> {
-    load_as(path, None)
+    load_as(path, Variant::AsWritten)
 }
 
-/// Reads a specification as if it had this version of Kubernetes.
-pub(crate) fn load_as(path: &Path, version: Option<Version>) -> Result<Loaded, Problems> {
+/// How a file is read.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Variant {
+    AsWritten,
+    /// As if it had this version of Kubernetes.
+    Version(Version),
+    /// With the sources from which its bundle is created.
+    WithoutBundle,
+}
+
+/// Reads a variant of a specification.
+pub(crate) fn load_as(path: &Path, variant: Variant) -> Result<Loaded, Problems> {
     let name = path.display().to_string();
     let mut unread = Report::new(&name, "");
     let hint = "check the path; /usr/share/doc/quorate/examples has sample files";
     let text = unread.parsed("", companion::read(path, companion::LARGEST), hint);
     let text = unread.finish(text)?;
-    parse_as(&text, &name, path.parent().unwrap_or_else(|| Path::new("")), version)
+    parse_as(&text, &name, path.parent().unwrap_or_else(|| Path::new("")), variant)
 }
 
 /// Reads a specification from a text; `folder` contains the files that it refers to.
 pub fn parse(text: &str, source_name: &str, folder: &Path) -> Result<Loaded, Problems> {
-    parse_as(text, source_name, folder, None)
+    parse_as(text, source_name, folder, Variant::AsWritten)
 }
 
 fn parse_as(
     text: &str,
     source_name: &str,
     folder: &Path,
-    version: Option<Version>,
+    variant: Variant,
 ) -> Result<Loaded, Problems> {
     let mut report = Report::new(source_name, text);
     let hint = "correct the YAML here or just before it; indent with spaces";
     let mut file: Option<file::File> = report.read(&schema::whole(), hint);
-    if let Some(version) = version
-        && let Some(spec) = file.as_mut().and_then(|file| file.spec.as_mut())
-    {
-        spec.kubernetes = Some(file::Kubernetes { version: Some(version.to_string()) });
-        let packages = &mut spec.packages.kubernetes;
-        let revision = packages.as_deref().and_then(|it| Some(it.split_once('-')?.1.to_owned()));
-        let plain = version.to_string().trim_start_matches('v').to_owned();
-        *packages = revision.map(|revision| format!("{plain}-{revision}"));
+    match (variant, file.as_mut().and_then(|file| file.spec.as_mut())) {
+        (Variant::Version(version), Some(spec)) => {
+            spec.kubernetes = Some(file::Kubernetes { version: Some(version.to_string()) });
+            let packages = &mut spec.packages.kubernetes;
+            let revision =
+                packages.as_deref().and_then(|it| Some(it.split_once('-')?.1.to_owned()));
+            let plain = version.to_string().trim_start_matches('v').to_owned();
+            *packages = revision.map(|revision| format!("{plain}-{revision}"));
+        }
+        (Variant::WithoutBundle, Some(spec)) => spec.bundle = None,
+        (Variant::AsWritten, _) | (_, None) => {}
     }
     let spec = file.and_then(|file| cluster(&file, text, folder, &mut report));
     let spec = report.finish(spec)?;
@@ -142,6 +159,8 @@ fn cluster(
     let containerd = kubeadm::containerd(&file.containerd, &file.kubeadm, version, report);
     let packages = packages::packages(file, version, folder, report);
     let images = images::archives(&file.images, folder, report);
+    let proxy = proxy::proxy(file.proxy.as_ref(), report);
+    let registries = registries::registries(&file.registries, folder, report);
     let backups = backup::backups(file.backup.as_ref(), report);
     let worker_joins = report.or("spec.joins.workers", file.joins.workers, 50);
     let all: Vec<&NodeSpec> = nodes.iter().map(|(node, _)| node).collect();
@@ -154,7 +173,7 @@ fn cluster(
         report.default("spec.firewall", "open");
     }
     let ((network, plugin), serving) = (network?, serving?);
-    Some(ClusterSpec {
+    let spec = ClusterSpec {
         name: name?,
         version: version?,
         endpoint: serving.endpoint,
@@ -170,6 +189,8 @@ fn cluster(
         containerd,
         packages: packages?,
         images,
+        proxy,
+        registries,
         backups,
         text: text.to_owned(),
         worker_joins: usize::from(worker_joins),
@@ -177,7 +198,11 @@ fn cluster(
         time_sync: !matches!(file.time_sync, Some(file::TimeSync::None)),
         firewall: !matches!(file.firewall, Some(file::Firewall::Leave)),
         silenced,
-    })
+    };
+    match &file.bundle {
+        Some(bundle) => bundle::with(bundle, spec, folder, report),
+        None => Some(spec),
+    }
 }
 
 #[cfg(test)]

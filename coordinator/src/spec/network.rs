@@ -4,7 +4,6 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 use quorate_proto::goal::Subnets;
-use serde_json::Value;
 
 use super::cluster::{Network, NodeSpec};
 use super::file;
@@ -40,7 +39,9 @@ pub(super) fn network(
     }
     let extra_args = &kubeadm.extra_args;
     let kubelets = nodes.iter().filter(|(node, _)| node.has_kubelet()).count();
-    for net in pod.iter().flat_map(Subnets::iter) {
+    // Otherwise the network plugin divides the subnet.
+    let is_divided = extra_args.controller_manager.get("allocate-node-cidrs") != Some("false");
+    for net in pod.iter().flat_map(Subnets::iter).filter(|_| is_divided) {
         let node_prefix = node_prefix(net, extra_args);
         pod_size(net, node_prefix, kubelets, report);
         pods_of_node(net, node_prefix, kubeadm, report);
@@ -54,15 +55,7 @@ pub(super) fn network(
     }
     let (pod, service) = (pod?, service?);
     second_family(&pod, &service, nodes, report);
-    if pod.second.is_some() && extra_args.controller_manager.get(NODE_MASK).is_some() {
-        let message = format!("{NODE_MASK} is not possible in a dual-stack cluster");
-        let hint = format!("use {NODE_MASK}-ipv4 and {NODE_MASK}-ipv6");
-        report.error(
-            &format!("spec.kubeadm.extraArgs.controllerManager.{NODE_MASK}"),
-            message,
-            hint,
-        );
-    }
+    node_masks(&pod, extra_args, report);
     for (pod, service) in pod.iter().flat_map(|pod| service.iter().map(move |it| (pod, it))) {
         if pod.contains(&service) || service.contains(&pod) {
             let message = format!("the pod subnet {pod} and the service subnet {service} overlap");
@@ -103,6 +96,30 @@ fn service_size(net: IpNet, report: &mut Report) {
     }
 }
 
+/// Checks the flags by `setNodeCIDRMaskSizes` of the controller manager.
+fn node_masks(pod: &Subnets, arguments: &ExtraArgs, report: &mut Report) {
+    let arguments = &arguments.controller_manager;
+    let families = pod.iter().map(|net| if net.addr().is_ipv4() { "ipv4" } else { "ipv6" });
+    let mut possible: Vec<String> = families.map(|it| format!("{NODE_MASK}-{it}")).collect();
+    if matches!(&possible[..], [only] if arguments.get(only).is_none()) {
+        possible = vec![NODE_MASK.to_owned()];
+    }
+    for (name, size) in arguments.iter().filter(|(name, _)| name.starts_with(NODE_MASK)) {
+        let path = format!("spec.kubeadm.extraArgs.controllerManager.{name}");
+        if !possible.iter().any(|it| it == name) {
+            let message =
+                format!("{name} is not possible with this pod subnet and the other flags");
+            report.error(&path, message, format!("use only {}", possible.join(" and ")));
+        } else if size.parse::<i64>().is_ok_and(|size| !(0..=128).contains(&size)) {
+            report.error(
+                &path,
+                format!("{size} is not the length of a prefix"),
+                "write for example 24",
+            );
+        }
+    }
+}
+
 /// Returns the prefix of the pod subnet of each node.
 fn node_prefix(net: IpNet, arguments: &ExtraArgs) -> u8 {
     let (family, default) = match net {
@@ -137,9 +154,7 @@ fn pod_size(net: IpNet, node_prefix: u8, nodes: usize, report: &mut Report) {
 
 /// Warns if a node has fewer addresses than it may have pods.
 fn pods_of_node(net: IpNet, node_prefix: u8, kubeadm: &Kubeadm, report: &mut Report) {
-    let argument = kubeadm.extra_args.kubelet.get("max-pods").and_then(|it| it.parse().ok());
-    let field = kubeadm.kubelet_configuration.get("maxPods").and_then(Value::as_u64);
-    let pods = argument.or(field).unwrap_or(110);
+    let pods = kubeadm.of_kubelet("maxPods").and_then(|pods| pods.parse().ok()).unwrap_or(110);
     let bits = net.max_prefix_len().saturating_sub(node_prefix).min(32);
     // Network, gateway and broadcast take one each.
     let addresses = (1_u64 << bits).saturating_sub(3);

@@ -177,7 +177,15 @@ pub(super) fn url(path: &str, url: &str, schemes: &[&str], report: &mut Report) 
     let authority = rest.split('/').next().unwrap_or_default();
     if authority.contains('@') {
         let hint = "remove it, as plans and logs show URLs; apt reads passwords from /etc/apt/auth.conf.d on \
-                    the nodes";
+                    the nodes, and registries have a credentialsFile";
         report.error(path, "the URL contains a user name or password", hint);
+    } else if !url.starts_with("file:") && !is_authority(authority) {
+        report.error(path, format!("{authority:?} is not a host"), "write HOST or HOST:PORT");
     }
+}
+
+fn is_authority(text: &str) -> bool {
+    let split = text.rsplit_once(':').filter(|_| !text.ends_with(']'));
+    let (host, port) = split.unwrap_or((text, "80"));
+    !host.is_empty() && port.parse::<u16>().is_ok()
 }

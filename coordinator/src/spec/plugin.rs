@@ -85,7 +85,8 @@ fn flannel(file: &file::Flannel, around: &PluginInputs<'_>, report: &mut Report)
     let yaml = report.parsed(PATH, yaml::write(&documents), "this is a bug in quorate")?;
     let manifest =
         Manifest { name: "flannel".to_owned(), sha256: Sha256::of(yaml.as_bytes()), yaml };
-    Some(Plugin::Manifest { manifest, images: BTreeSet::from([image, cni]) })
+    let has_vxlan = file.backend != Some(FlannelBackend::HostGw);
+    Some(Plugin::Manifest { manifest, images: BTreeSet::from([image, cni]), has_vxlan })
 }
 
 fn backend(file: &file::Flannel, report: &mut Report) -> Value {
@@ -181,7 +182,11 @@ fn own(file: &file::ManifestFile, folder: &Path, report: &mut Report) -> Option<
     let stem = Path::new(name).file_stem().and_then(|stem| stem.to_str());
     let name = stem.filter(|stem| is_label(stem)).unwrap_or("network").to_owned();
     let manifest = Manifest { name, sha256: Sha256::of(yaml.as_bytes()), yaml };
-    Some(Plugin::Manifest { manifest, images: file.images.iter().cloned().collect() })
+    Some(Plugin::Manifest {
+        manifest,
+        images: file.images.iter().cloned().collect(),
+        has_vxlan: false,
+    })
 }
 
 #[cfg(test)]

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
-
 use super::cluster::{NodeSpec, Role};
+use super::components::{Setting, Settings};
 use super::endpoint::{API_PORT, PORT, Serving};
-use super::kubeadm::{EXTRA_ARGS, KUBE_PROXY_PATH, KUBELET_PATH, Kubeadm};
+use super::kubeadm::Kubeadm;
 use super::report::Report;
 
 /// A program at a port.
@@ -48,38 +47,36 @@ fn set(program: &'static str, port: u16, path: &str) -> Listener {
 
 /// Returns the programs of a node beside its agent. Port 0 stands for none.
 fn listeners(serving: &Serving, kubeadm: &Kubeadm, node: &NodeSpec) -> Vec<Listener> {
-    let listener = |program, given: Option<u16>, path: String, default| Listener {
-        program,
-        port: given.unwrap_or(default),
-        path: given.map(|_| path),
+    // A setting is a port, or ends with one.
+    let listener = |program, given: Option<Setting>, default| {
+        let port = |it: &Setting| it.text.trim_end_matches('/').rsplit(':').next()?.parse().ok();
+        let port = given.as_ref().and_then(port);
+        Listener { program, port: port.unwrap_or(default), path: port.and(given).map(|it| it.path) }
     };
+    let arguments = &kubeadm.extra_args;
     let mut all = Vec::new();
     if node.has_kubelet() {
         for (field, default) in [("port", 10250), ("healthzPort", 10248), ("readOnlyPort", 0)] {
-            let given = kubeadm.kubelet_configuration.get(field).and_then(Value::as_u64);
-            let given = given.and_then(|port| port.try_into().ok());
-            all.push(listener("the kubelet", given, format!("{KUBELET_PATH}.{field}"), default));
+            all.push(listener("the kubelet", Settings::of_kubelet(kubeadm).get(field), default));
         }
     }
     if node.has_kubelet() && kubeadm.kube_proxy != Some(false) {
         for (field, default) in [("metricsBindAddress", 10249), ("healthzBindAddress", 10256)] {
-            let given = kubeadm.kube_proxy_configuration.get(field).and_then(Value::as_str);
-            let given = given.and_then(|address| address.rsplit_once(':')?.1.parse().ok());
-            all.push(listener("kube-proxy", given, format!("{KUBE_PROXY_PATH}.{field}"), default));
+            all.push(listener("kube-proxy", Settings::of_kube_proxy(kubeadm).get(field), default));
         }
     }
     if matches!(node.main_role(), Role::ControlPlane | Role::Etcd) {
-        all.extend([2379, 2380, 2381].map(|port| Listener { program: "etcd", port, path: None }));
+        all.extend([2379, 2380].map(|port| listener("etcd", None, port)));
+        let metrics = Settings::of_flags("etcd", &arguments.etcd).get("listen-metrics-urls");
+        all.push(listener("the listener for metrics of etcd", metrics, 2381));
     }
     if node.main_role() == Role::ControlPlane {
-        let arguments = &kubeadm.extra_args;
         for (program, field, arguments, default) in [
             ("the controller manager", "controllerManager", &arguments.controller_manager, 10257),
             ("the scheduler", "scheduler", &arguments.scheduler, 10259),
         ] {
-            let given = arguments.get("secure-port").and_then(|port| port.parse().ok());
-            let path = format!("{EXTRA_ARGS}.{field}.secure-port");
-            all.push(listener(program, given, path, default));
+            let given = Settings::of_flags(field, arguments).get("secure-port");
+            all.push(listener(program, given, default));
         }
         all.push(set("the API server", serving.api_port, API_PORT));
     }

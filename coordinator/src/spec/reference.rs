@@ -11,8 +11,11 @@ use serde_json::{Map, Value};
 use super::report::Report;
 use super::shape::nearest;
 
-/// The section of feature gates. The others have the names of their fields in cluster.yaml.
+/// Sections beside those that have the names of their fields in cluster.yaml.
+const ADMISSION_PLUGINS: &str = "admissionPlugins";
 const GATES: &str = "featureGates";
+/// The type of its rows is the only value of the gate.
+const LOCKED_GATES: &str = "lockedGates";
 
 static ROWS: LazyLock<Vec<Row>> =
     LazyLock::new(|| include_str!("kubernetes.txt").lines().filter_map(Row::parse).collect());
@@ -65,7 +68,7 @@ impl Section {
                     self.check_value(&format!("{path}[{at}]"), &format!("{name}[]"), item, report);
                 }
             }
-            ("duration", Value::String(text)) if is_duration(text) => {}
+            ("duration", Value::String(text)) if seconds(text).is_some() => {}
             ("integer", Value::Number(number)) if !number.is_f64() => {}
             ("any", _)
             | (_, Value::Null)
@@ -78,12 +81,10 @@ impl Section {
 
     /// Checks a flag. A component does not start with an unknown flag or an invalid value.
     pub(super) fn check_flag(self, path: &str, name: &str, value: &str, report: &mut Report) {
-        let Some(kind) = self.kind_of(path, "flag", &name.replace('_', "-"), report) else {
-            return;
-        };
+        let Some(kind) = self.kind_of(path, "flag", name, report) else { return };
         let is_valid = match kind {
             "boolean" => ["1", "t", "true", "0", "f", "false"].contains(&&*value.to_lowercase()),
-            "duration" => is_duration(value),
+            "duration" => seconds(value).is_some(),
             "integer" => value.parse::<i64>().is_ok(),
             _ => true,
         };
@@ -133,9 +134,29 @@ impl Section {
     }
 }
 
-/// Checks the name of a feature gate.
-pub(super) fn check_gate(path: &str, gate: &str, version: Version, report: &mut Report) {
+/// Checks the name of a feature gate, and that it can have this value.
+pub(super) fn check_gate(
+    path: &str,
+    (gate, on): (&str, bool),
+    version: Version,
+    report: &mut Report,
+) {
     Section { name: GATES, version }.kind_of(path, "feature gate", gate, report);
+    let is_it = |row: &&Row| row.name == gate && row.minors.contains(&version.minor);
+    let locked = Section { name: LOCKED_GATES, version }.rows().find(is_it);
+    if let Some(Row { kind, .. }) = locked.filter(|row| row.kind != on.to_string()) {
+        let message = format!("the feature gate {gate} is always {kind} in v1.{}", version.minor);
+        report.error(path, message, "remove it");
+    }
+}
+
+pub(super) fn check_admission_plugin(
+    path: &str,
+    name: &str,
+    version: Version,
+    report: &mut Report,
+) {
+    Section { name: ADMISSION_PLUGINS, version }.kind_of(path, "admission plugin", name, report);
 }
 
 fn wrong_type(path: &str, value: &str, kind: &str, report: &mut Report) {
@@ -151,13 +172,31 @@ fn wrong_type(path: &str, value: &str, kind: &str, report: &mut Report) {
     report.error(path, format!("{value} has the wrong type for this setting"), hint);
 }
 
-/// Whether Go's `time.ParseDuration` accepts a text.
-fn is_duration(text: &str) -> bool {
+/// Returns the seconds of a text that Go's `time.ParseDuration` accepts.
+pub(super) fn seconds(text: &str) -> Option<f64> {
+    const UNITS: [(&str, f64); 7] = [
+        ("ns", 1e-9),
+        ("us", 1e-6),
+        ("µs", 1e-6),
+        ("ms", 1e-3),
+        ("s", 1.0),
+        ("m", 60.0),
+        ("h", 3600.0),
+    ];
     let is_numeric = |letter: char| letter.is_ascii_digit() || letter == '.';
-    let text = text.trim_start_matches(['+', '-']);
-    let mut units = text.split(is_numeric).filter(|unit| !unit.is_empty());
-    let has_units = units.all(|unit| ["ns", "us", "µs", "ms", "s", "m", "h"].contains(&unit));
-    text == "0" || (text.starts_with(is_numeric) && !text.ends_with(is_numeric) && has_units)
+    let (mut rest, mut sum) = (text.trim_start_matches(['+', '-']), 0.0);
+    if rest == "0" {
+        return Some(sum);
+    }
+    loop {
+        let (number, after) = rest.split_at(rest.find(|letter| !is_numeric(letter))?);
+        let (unit, factor) = UNITS.iter().find(|(unit, _)| after.starts_with(unit))?;
+        sum = number.parse::<f64>().ok()?.mul_add(*factor, sum);
+        rest = after.strip_prefix(unit)?;
+        if rest.is_empty() {
+            return Some(if text.starts_with('-') { -sum } else { sum });
+        }
+    }
 }
 
 #[cfg(test)]
@@ -177,7 +216,8 @@ mod tests {
 
     #[test]
     fn durations_are_those_of_go() {
-        assert!(["0", "90s", "1h30m", "-1.5ms"].into_iter().all(is_duration));
-        assert!(!["", "90", "1d", "h", "1h30", "1 h"].into_iter().any(is_duration));
+        let found = ["0", "90s", "1h30m", "-1.5s"].map(seconds);
+        assert_eq!(found, [0.0, 90.0, 5400.0, -1.5].map(Some));
+        assert_eq!(["", "90", "1d", "h", "1h30", "1 h"].map(seconds), [None; 6]);
     }
 }

@@ -50,7 +50,7 @@ fn each(spec: &ClusterSpec, plan: &Plan) -> String {
     let steps = |node: &NodeSpec| {
         let steps = plan.steps.iter().filter(|pending| pending.step.id.node == node.name);
         let steps: String = steps
-            .map(|pending| format!("  {}\n{}", doing(pending), shown(&drifts(pending))))
+            .map(|pending| format!("  {}\n{}", doing(pending), shown(drifts(pending))))
             .collect();
         (!steps.is_empty()).then(|| format!("\n{} ({})\n{steps}", node.name, node.address))
     };
@@ -111,18 +111,21 @@ fn doing(pending: &PendingStep) -> String {
 }
 
 /// Returns the differences that make a step pending.
-fn drifts(pending: &PendingStep) -> Vec<String> {
-    let text = |Drift { what, found, wanted, .. }: &Drift| format!("{what}: {found} -> {wanted}");
+fn drifts(pending: &PendingStep) -> &[Drift] {
     match &pending.finding {
         // The effect of the step is temporary, so its finding is not a difference.
-        Finding::Drifted(_) if pending.step.transient => Vec::new(),
-        Finding::Drifted(drifts) => drifts.iter().map(text).collect(),
-        Finding::Satisfied | Finding::Unknown { .. } | Finding::Refused { .. } => Vec::new(),
+        Finding::Drifted(_) if pending.step.transient => &[],
+        Finding::Drifted(drifts) => drifts,
+        Finding::Satisfied | Finding::Unknown { .. } | Finding::Refused { .. } => &[],
     }
 }
 
-fn shown(drifts: &[String]) -> String {
-    drifts.iter().map(|drift| format!("      {drift}\n")).collect()
+fn change(Drift { what, found, wanted, .. }: &Drift) -> String {
+    format!("{what}: {found} -> {wanted}")
+}
+
+fn shown(drifts: &[Drift]) -> String {
+    drifts.iter().map(|drift| format!("      {}\n", change(drift))).collect()
 }
 
 fn blocked_and_warnings(plan: &Plan) -> String {

@@ -32,6 +32,7 @@ pub enum ClusterGoal {
     EndpointReady(KubeNode),
     /// The cluster's DNS resolves `kubernetes.default.svc`.
     ClusterDns(KubeNode),
+    PodNetwork(PodNetwork),
     /// CoreDNS runs on several nodes, if there are several.
     DnsSpread,
     /// The Node object and its pods in kube-system are deleted. Only on request of a person.
@@ -75,6 +76,15 @@ pub struct Manifest {
     pub yaml: String,
     /// Digest of `yaml`. The cluster stores it to identify the applied manifest.
     pub sha256: Sha256,
+}
+
+/// Packets pass through the VXLAN of flannel between this control plane and these nodes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PodNetwork {
+    pub nodes: BTreeSet<NodeName>,
+    /// The port of kubelets, which firewalls leave open.
+    pub port: u16,
 }
 
 /// A node to remove from Kubernetes.

@@ -14,6 +14,9 @@ use crate::id::NodeName;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum HostGoal {
+    Inspected(Box<Inspection>),
+    Proxy(Proxy),
+    HookRun(Hook),
     Hosts(Hosts),
     SwapOff,
     KernelModules(KernelModules),
@@ -29,6 +32,83 @@ pub enum HostGoal {
     FaultSurvived(Box<Injection>),
     /// Kubernetes and etcd are removed. Only on request of a person.
     Reset(Reset),
+}
+
+/// Nothing on the machine prevents its work, and a new node has no leftovers of a former cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Inspection {
+    /// The addresses of the node in the specification.
+    pub addresses: Vec<IpAddr>,
+    /// An address of a Service, to which the node needs a route.
+    pub service: IpAddr,
+    /// The file with the DNS servers of pods; `None` if they have none.
+    pub resolv_conf: Option<String>,
+    /// The name of the network plugin that quorate installs.
+    pub plugin: Option<String>,
+    /// Flags of the kubelet, each with the only value that it may have.
+    pub fixed_flags: BTreeMap<String, String>,
+    /// Flags with which this version of the kubelet does not start.
+    pub removed_flags: BTreeSet<String>,
+}
+
+/// Downloads of quorate use these proxies, and no connection within the cluster uses any.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Proxy {
+    /// URLs without a password.
+    pub http: Option<String>,
+    pub https: Option<String>,
+    /// Names, domains, addresses and subnets that are reached directly.
+    pub no: Vec<String>,
+}
+
+impl Proxy {
+    /// Returns the variables for the environment of a program; none without a proxy. curl reads
+    /// `http_proxy` only in lower case, and Go prefers upper case.
+    pub fn variables(&self) -> Vec<(String, String)> {
+        let no = (self.http.is_some() || self.https.is_some()).then(|| self.no.join(","));
+        let all = [("http_proxy", &self.http), ("https_proxy", &self.https), ("no_proxy", &no)];
+        let set = all.into_iter().filter_map(|(name, value)| Some((name, value.clone()?)));
+        set.flat_map(|(name, value)| {
+            [(name.to_owned(), value.clone()), (name.to_uppercase(), value)]
+        })
+        .collect()
+    }
+}
+
+/// A program of the administrator in /etc/quorate/hooks has succeeded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Hook {
+    pub point: HookPoint,
+    /// Earlier runs do not count. Milliseconds since 1970, by the clock of the node.
+    pub since_ms: u64,
+}
+
+/// When a hook runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum HookPoint {
+    BeforeJoin,
+    AfterJoin,
+    BeforeDrain,
+    BeforeUncordon,
+}
+
+impl HookPoint {
+    /// The folder of the programs on a node.
+    pub const FOLDER: &str = "/etc/quorate/hooks";
+
+    /// Returns the name of the program.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::BeforeJoin => "before-join",
+            Self::AfterJoin => "after-join",
+            Self::BeforeDrain => "before-drain",
+            Self::BeforeUncordon => "before-uncordon",
+        }
+    }
 }
 
 /// A machine that is no longer part of its cluster.
@@ -91,14 +171,14 @@ pub struct ConfigFile {
     pub content: String,
 }
 
-/// Kernel modules are loaded or built in, and are listed in /etc/modules-load.d/k8s.conf.
+/// Kernel modules are loaded or built in, and are listed in /etc/modules-load.d.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct KernelModules {
     pub modules: BTreeSet<String>,
 }
 
-/// Kernel parameters have these values, and are set in /etc/sysctl.d/k8s.conf for the next boot.
+/// Kernel parameters have these values, and are set in /etc/sysctl.d for the next boot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Sysctls {
@@ -115,6 +195,11 @@ pub struct PackageSource {
     pub deb: Option<DebRepository>,
     /// For nodes with dnf.
     pub rpm: Option<RpmRepository>,
+}
+
+impl PackageSource {
+    /// The name of the source in a bundle. A node that has it installs from no other source.
+    pub const BUNDLE: &str = "quorate-bundle";
 }
 
 /// A repository of Debian packages.

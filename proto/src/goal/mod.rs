@@ -18,21 +18,22 @@ pub use balancer::{
 };
 pub use cluster::{
     ClusterGoal, Drain, DrainPurpose, Evictions, Kubelet, Manifest, NodeLabels, NodeRemoval, Offer,
-    Scheduling, Taint, TaintEffect, TaintError,
+    PodNetwork, Scheduling, Taint, TaintEffect, TaintError,
 };
 pub use etcd::{
     BackupPlan, BackupRequest, Backups, ETCD_CLIENT, ETCD_SERVER, EtcdGoal, EtcdIssued,
     EtcdRelease, EtcdSigning, EtcdSubject, MemberRemoval, RestorePlan,
 };
 pub use host::{
-    ApiServerFiles, ConfigFile, DebRepository, Firewall, HostGoal, Hosts, Injection, KernelModules,
-    Package, PackageSource, Packages, Reboot, Reset, RpmRepository, Service, Sysctls,
+    ApiServerFiles, ConfigFile, DebRepository, Firewall, Hook, HookPoint, HostGoal, Hosts,
+    Injection, Inspection, KernelModules, Package, PackageSource, Packages, Proxy, Reboot, Reset,
+    RpmRepository, Service, Sysctls,
 };
 pub use kubeadm::{
     CaRotation, CaStage, Cluster, Endpoint, Entry, ExternalEtcd, ExtraArgs, KubeNode, KubeadmGoal,
     Peer, REGISTRY, SIGNING_CA, encryption_keys, encryption_path, node_ip,
 };
-pub use runtime::{Archive, Containerd, Images, Release, RuntimeGoal};
+pub use runtime::{Archive, Containerd, Images, Registry, Release, RuntimeGoal};
 pub use subnets::{Subnets, SubnetsError};
 pub use table::{Interruption, Kind, Lifetime, Material, Traits};
 pub use validate::{Invalid, NODES};

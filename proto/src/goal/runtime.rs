@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use super::host::Proxy;
 use crate::digest::Sha256;
 use crate::version::Version;
 
@@ -12,7 +13,22 @@ use crate::version::Version;
 #[serde(rename_all = "kebab-case")]
 pub enum RuntimeGoal {
     Containerd(Containerd),
+    Registries(Vec<Registry>),
     Images(Images),
+}
+
+/// containerd reaches a registry in this way, by a file in /etc/containerd/certs.d.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Registry {
+    /// As in the names of images, such as `registry.k8s.io`.
+    pub name: String,
+    /// The URL of the registry itself, or of its mirror.
+    pub url: String,
+    pub authority_pem: Option<String>,
+    /// When the file with the credentials was modified, in seconds since 1970. The credentials are
+    /// in the material of the operation; a digest would allow guessing them.
+    pub credentials_of_s: Option<u64>,
 }
 
 /// containerd is configured for the kubelet (/etc/containerd/config.toml) and runs with that file.
@@ -25,6 +41,9 @@ pub struct Containerd {
     pub systemd_cgroup: bool,
     /// For machines whose containerd lacks `CAP_SYS_RESOURCE`.
     pub restrict_oom_score_adj: bool,
+    /// For pulls of images.
+    #[serde(default)]
+    pub proxy: Proxy,
 }
 
 /// The images that the node needs are in containerd.

@@ -95,6 +95,8 @@ pub enum Material {
     CertificateKey,
     /// The password of the repositories with backups.
     BackupPassword,
+    /// The user names and passwords for registries.
+    RegistryCredentials,
 }
 
 /// How long a goal has to be satisfied.
@@ -220,6 +222,15 @@ macro_rules! table {
 
 table! {
     Host(HostGoal) {
+        Inspected "inspected"
+            => text("removing leftovers of a former cluster", "the machine is suitable for Kubernetes")
+                .by_hand("ip route show && cat /etc/resolv.conf").within_s(60);
+        Proxy "proxy"
+            => text("configuring the proxy", "only downloads use a proxy")
+                .by_hand("systemctl show-environment").within_s(60);
+        HookRun "hook-run" named |hook| hook.point.as_str(),
+            => text("running /etc/quorate/hooks/{}", "the hook {} has succeeded")
+                .by_hand("ls -l /etc/quorate/hooks/{}").within_s(660);
         Hosts "hosts"
             => text("updating /etc/hosts", "/etc/hosts is up to date")
                 .by_hand("cat /etc/hosts").within_s(60);
@@ -269,6 +280,9 @@ table! {
             => text("configuring containerd", "containerd is configured")
                 .by_hand("containerd config dump")
                 .interrupts(Interruption::Containerd);
+        Registries "registries"
+            => text("configuring registries", "registries are configured")
+                .by_hand("ls -R /etc/containerd").within_s(60).with(Material::RegistryCredentials);
         Images "images"
             => text("fetching images", "images are present")
                 .by_hand("ctr --namespace k8s.io images list").within_s(1_800)
@@ -467,6 +481,9 @@ table! {
         ClusterDns "cluster-dns"
             => text("waiting for cluster DNS", "cluster DNS is answering")
                 .by_hand("kubectl -n kube-system get endpointslices").within_s(300).awaited();
+        PodNetwork "pod-network"
+            => text("waiting for the pod network", "the pod network reaches all nodes")
+                .by_hand("ip route show").awaited();
         DnsSpread "dns-spread"
             => text("spreading CoreDNS over nodes", "CoreDNS is running on several nodes")
                 .by_hand("kubectl -n kube-system get pods -l k8s-app=kube-dns -o wide")

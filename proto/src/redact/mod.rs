@@ -54,6 +54,7 @@ impl Redactor {
         let half = token.split_once('.').map_or(token, |(_, half)| half);
         let backup = material.backup_password.as_ref().map(Secret::expose);
         let values = [token, half, material.certificate_key.expose()].into_iter().chain(backup);
+        let values = values.chain(material.registry_credentials.values().map(Secret::expose));
         let forms = values.flat_map(|value| {
             let [one, two, three] = within_base64(value);
             [value.to_owned(), one, two, three]
@@ -72,11 +73,11 @@ impl Redactor {
         match finding {
             Finding::Satisfied => Finding::Satisfied,
             Finding::Drifted(drifts) => {
-                let drift = |Drift { what, found, wanted, in_use }| Drift {
-                    what: clean(what),
-                    found: clean(found),
-                    wanted: clean(wanted),
-                    in_use,
+                let drift = |drift: Drift| Drift {
+                    what: clean(drift.what),
+                    found: clean(drift.found),
+                    wanted: clean(drift.wanted),
+                    ..drift
                 };
                 Finding::Drifted(drifts.into_iter().map(drift).collect())
             }

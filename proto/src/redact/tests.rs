@@ -11,12 +11,7 @@ const KEY: &str = "c0ffee00c0ffee11c0ffee22c0ffee33c0ffee44c0ffee55c0ffee66c0ffe
 const PEM: &str = "-----BEGIN EC PRIVATE KEY-----\nMHcCAQEEIJq+fT/Zk3b0sN4vYQm5d1R8u2Xc7Ww6Lh9aPpE0KtGoAoGCCqGSM49\nAwEHoUQDQgAE5x7dQ2r+mV1k/9sYb3Jc8Tn4Lz6UwXh0aGfPq\n-----END EC PRIVATE KEY-----\n";
 
 fn redactor() -> Redactor {
-    Redactor::of(&JoinMaterial {
-        token: Secret::new(TOKEN.to_owned()),
-        certificate_key: Secret::new(KEY.to_owned()),
-        ca_pem: None,
-        backup_password: None,
-    })
+    Redactor::of(&JoinMaterial::new(Secret::new(TOKEN.to_owned()), Secret::new(KEY.to_owned())))
 }
 
 fn stream(redactor: &Redactor, chunks: &[&[u8]]) -> Vec<String> {

@@ -384,6 +384,7 @@ impl SimCluster {
             | Blocked::ForeignCluster { .. }
             | Blocked::JoinedElsewhere { .. }
             | Blocked::DataWithoutAuthority { .. }
+            | Blocked::AuthorityWithoutKey { .. }
             | Blocked::SplitEtcd { .. }
             | Blocked::EtcdInUse { .. }
             | Blocked::SameMachine { .. }

@@ -37,6 +37,7 @@ impl SimCluster {
             under_way,
             kubernetes: KubernetesFacts {
                 etcd_commit: None,
+                hooks: Vec::new(),
                 ca: node.authority.map(authority),
                 ca_key: plane && node.authority.is_some(),
                 super_admin: node.super_admin,

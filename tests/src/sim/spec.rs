@@ -5,11 +5,12 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::{IpNet, Ipv4Net};
 use quorate::spec::{
-    ClusterSpec, Kubeadm, LoadBalancer, Network, NodeSpec, PackageSettings, Plugin, Role,
+    ClusterSpec, Kubeadm, LoadBalancer, Network, NodeSpec, PackageSettings, Plugin, Registries,
+    Role,
 };
 use quorate_proto::goal::{
     ApiServerFiles, BalancerProgram, Containerd, Endpoint, EtcdRelease, HealthCheck, Manifest,
-    NodeLabels,
+    NodeLabels, Proxy,
 };
 use quorate_proto::{AGENT_PORT, NodeName, Sha256, Version};
 
@@ -36,7 +37,7 @@ pub fn sample(planes: u8, workers: u16) -> ClusterSpec {
             dns_domain: "cluster.local".to_owned(),
         },
         external_etcd: None,
-        plugin: Plugin::Manifest { manifest, images: BTreeSet::new() },
+        plugin: Plugin::Manifest { manifest, images: BTreeSet::new(), has_vxlan: true },
         load_balancer: Some(LoadBalancer {
             program: BalancerProgram::Haproxy(HealthCheck::Readyz),
             virtual_ip: None,
@@ -53,9 +54,16 @@ pub fn sample(planes: u8, workers: u16) -> ClusterSpec {
             sandbox_image: "registry.k8s.io/pause:3.10.1".to_owned(),
             systemd_cgroup: true,
             restrict_oom_score_adj: false,
+            proxy: Proxy::default(),
         },
-        packages: PackageSettings { containerd: "containerd", repository: None, kubernetes: "1.35.4-1.1".to_owned() },
+        packages: PackageSettings {
+            containerd: "containerd",
+            repository: None,
+            kubernetes: "1.35.4-1.1".to_owned(),
+        },
         images: Vec::new(),
+        proxy: Proxy::default(),
+        registries: Registries::default(),
         backups: None,
         silenced: BTreeMap::new(),
         text: String::new(),

@@ -3,6 +3,7 @@
 use quorate::spec::Role;
 use quorate_proto::goal::{
     BalancerGoal, ClusterGoal, Entry, EtcdGoal, HostGoal, Kind, KubeNode, KubeadmGoal, Material,
+    RuntimeGoal,
 };
 use quorate_proto::{Drift, Finding, Goal, NodeName, RunId};
 
@@ -66,6 +67,9 @@ impl SimCluster {
             }
             Goal::Kubeadm(KubeadmGoal::ApiServerReady, _) => self.serves(node),
             Goal::Kubeadm(KubeadmGoal::ControllersReady, _) => self.runs_api_server(node),
+            // The simulated machines are new, and need neither a proxy nor a mirror.
+            Goal::Host(HostGoal::Inspected(_) | HostGoal::Proxy(_))
+            | Goal::Runtime(RuntimeGoal::Registries(_)) => true,
             Goal::Host(HostGoal::Rebooted(reboot)) => self.has_rebooted(node, reboot),
             Goal::Host(_)
             | Goal::Runtime(_)
@@ -94,7 +98,7 @@ impl SimCluster {
             }
             Goal::Cluster(ClusterGoal::NodeDrained(drain)) => self.node(&drain.node).drained,
             Goal::Cluster(ClusterGoal::NodeReturned(node)) => !self.node(node).drained,
-            Goal::Cluster(ClusterGoal::RemovedApisUnused(_)) => true,
+            Goal::Cluster(ClusterGoal::RemovedApisUnused(_) | ClusterGoal::PodNetwork(_)) => true,
             Goal::Cluster(ClusterGoal::KubeletServing(kubelet)) => {
                 self.has_applied(&kubelet.node, kind)
             }
@@ -229,9 +233,10 @@ impl SimCluster {
             Goal::Kubeadm(phase, kube) => {
                 let signs = *phase == KubeadmGoal::KubeletCertificate;
                 let admitted = match goal.material() {
-                    Material::None | Material::CertificateKey | Material::BackupPassword => {
-                        !signs || self.api_answers()
-                    }
+                    Material::None
+                    | Material::CertificateKey
+                    | Material::BackupPassword
+                    | Material::RegistryCredentials => !signs || self.api_answers(),
                     Material::Token | Material::TokenAndCertificates => self.may_join(material),
                 };
                 if !admitted {

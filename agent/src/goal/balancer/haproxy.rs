@@ -17,9 +17,10 @@ use async_trait::async_trait;
 use quorate_proto::goal::{Backend, HealthCheck, LoadBalancer};
 use quorate_proto::{NodeName, Sha256};
 
-use super::{Balancer, Config, WRITTEN, validate};
+use super::{Balancer, Config, WRITTEN, other_services, validate};
 use crate::goal::Work;
 use crate::host::{Command, Host, Result};
+use quorate_proto::Finding;
 
 /// The path in kubeadm's guide for highly available clusters. Not every distribution has a folder
 /// /run/haproxy.
@@ -43,6 +44,31 @@ impl Balancer for HaProxy {
         let description = format!("quorate {}", Sha256::of(body.as_bytes()));
         let text = format!("{WRITTEN}global\n    description \"{description}\"\n{body}");
         Config { text, description }
+    }
+
+    async fn refusal(&self, host: &dyn Host, port: u16) -> Result<Option<Finding>> {
+        const DEFAULTS: &str = "/etc/default/haproxy";
+        let defaults = host.text(DEFAULTS).await?.unwrap_or_default();
+        let is_other = |line: &&str| line.starts_with("CONFIG=") && !line.contains(self.path());
+        if let Some(line) = defaults.lines().find(is_other) {
+            let why =
+                format!("HAProxy reads another file, by {line} in {DEFAULTS}: remove the line");
+            return Ok(Finding::refused([why]));
+        }
+        other_services::refusal(host, self.path(), |text| {
+            // Its own statistics are no service.
+            let sections = text.split("\nlisten").flat_map(|part| part.split("\nfrontend"));
+            let forwards = |line: &str| {
+                let keyword = line.split_whitespace().next().unwrap_or_default();
+                ["server", "default_backend", "use_backend"].contains(&keyword)
+            };
+            let sections = sections.filter(|section| {
+                let own = section.split("\nbackend").next().unwrap_or_default();
+                !own.contains("stats uri") || own.lines().any(forwards)
+            });
+            sections.flat_map(|it| other_services::at_other_ports(it, "bind", port)).collect()
+        })
+        .await
     }
 
     async fn validate(&self, host: &dyn Host, work: &Work<'_>, config: &Config) -> Result<()> {

@@ -20,6 +20,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(super) async fn check(host: &dyn Host, goal: &LoadBalancer) -> Result<Finding> {
     let balancer = program(goal.program);
+    let service = ServiceState::of(host, balancer.unit()).await?;
+    let refusal = balancer.refusal(host, goal.port).await?;
+    if let Some(refusal) = refusal.or_else(|| Finding::refused(service.masked())) {
+        return Ok(refusal);
+    }
     let mut drifts = Vec::new();
     let wanted = balancer.config(goal);
     let servers = goal.backends.len();
@@ -31,7 +36,6 @@ pub(super) async fn check(host: &dyn Host, goal: &LoadBalancer) -> Result<Findin
     for former in former(host, balancer).await? {
         drifts.push(Drift::new(format!("service {former}"), "in use", "replaced"));
     }
-    let service = ServiceState::of(host, balancer.unit()).await?;
     drifts.extend(service.drifts());
     if drifts.is_empty() && !balancer.runs(host, &wanted).await? {
         let what = format!("service {}", balancer.unit());
@@ -53,7 +57,7 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &LoadBalancer)
     let wanted = balancer.config(goal);
     if host.text(balancer.path()).await?.as_deref() != Some(&wanted.text) {
         balancer.validate(host, work, &wanted).await?;
-        host.write(balancer.path(), wanted.text.as_bytes(), 0o644).await?;
+        own_file::put(host, balancer.path(), &wanted.text).await?;
     }
     own_file::put(host, &drop_in_path(balancer.unit()), &balancer.drop_in()).await?;
     reload_units(host).await?;

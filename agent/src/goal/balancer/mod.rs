@@ -6,14 +6,15 @@ mod balancer_answers;
 mod haproxy;
 mod load_balancer;
 mod nginx;
+mod other_services;
 mod selinux;
 mod virtual_ip;
 
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
-use quorate_proto::Secret;
 use quorate_proto::goal::{BalancerGoal, BalancerProgram, HealthCheck, LoadBalancer};
+use quorate_proto::{Finding, Secret};
 
 use self::haproxy::HaProxy;
 use self::nginx::Nginx;
@@ -94,6 +95,9 @@ pub(in crate::goal) trait Balancer: Sync {
     }
 
     fn config(&self, goal: &LoadBalancer) -> Config;
+
+    /// Returns a refusal if the program serves something else than this port of the cluster.
+    async fn refusal(&self, host: &dyn Host, port: u16) -> Result<Option<Finding>>;
 
     /// Validates a configuration.
     ///

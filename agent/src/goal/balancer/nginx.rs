@@ -10,11 +10,11 @@
 use std::net::SocketAddr;
 
 use async_trait::async_trait;
-use quorate_proto::Sha256;
 use quorate_proto::goal::{Backend, LoadBalancer};
+use quorate_proto::{Finding, Sha256};
 
-use super::{Balancer, Config, WRITTEN, validate};
-use crate::goal::Work;
+use super::{Balancer, Config, WRITTEN, other_services, validate};
+use crate::goal::{Work, own_file};
 use crate::host::{Command, Host, Result};
 
 const SOCKET: &str = "/run/nginx-quorate.sock";
@@ -41,6 +41,27 @@ impl Balancer for Nginx {
     fn config(&self, goal: &LoadBalancer) -> Config {
         let description = format!("quorate {}", Sha256::of(body(goal, "").as_bytes()));
         Config { text: format!("{WRITTEN}{}", body(goal, &description)), description }
+    }
+
+    async fn refusal(&self, host: &dyn Host, port: u16) -> Result<Option<Finding>> {
+        if host.text(self.path()).await?.is_some_and(|text| own_file::is_own(&text)) {
+            return Ok(None);
+        }
+        let mut paths = vec![self.path().to_owned()];
+        for folder in ["/etc/nginx/conf.d", "/etc/nginx/sites-enabled"] {
+            let names = host.list(folder).await?.into_iter();
+            paths.extend(names.map(|name| format!("{folder}/{name}")));
+        }
+        for path in paths {
+            let refusal = other_services::refusal(host, &path, |text| {
+                let is_welcome = path.contains("/default") && is_page_of_welcome(text);
+                other_services::at_other_ports(if is_welcome { "" } else { text }, "listen", port)
+            });
+            if let Some(refusal) = refusal.await? {
+                return Ok(Some(refusal));
+            }
+        }
+        Ok(None)
     }
 
     async fn validate(&self, host: &dyn Host, work: &Work<'_>, config: &Config) -> Result<()> {
@@ -102,6 +123,18 @@ stream {{
 }}
 "
     )
+}
+
+/// Whether a site is like that of the packages: without TLS, an application or own pages.
+fn is_page_of_welcome(site: &str) -> bool {
+    site.lines().all(|line| match Vec::from_iter(line.split_whitespace())[..] {
+        ["root", folder] => ["/var/www/html;", "/usr/share/nginx/html;"].contains(&folder),
+        [directive, ..] => {
+            directive.starts_with('#')
+                || !(directive.ends_with("_pass") || directive.starts_with("ssl_"))
+        }
+        [] => true,
+    })
 }
 
 #[cfg(test)]

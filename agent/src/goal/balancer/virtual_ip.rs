@@ -15,7 +15,7 @@ use quorate_proto::goal::VirtualIp;
 use quorate_proto::{ActivityKind, Drift, Finding};
 use serde::Deserialize;
 
-use super::{WRITTEN, drop_in_path, validate};
+use super::{WRITTEN, drop_in_path, other_services, validate};
 use crate::goal::host::service_running::{ServiceState, reload_units, systemctl};
 use crate::goal::{Work, own_file, pending_restart};
 use crate::host::{Command, Host, HostError, Result};
@@ -28,6 +28,12 @@ pub(super) async fn check(host: &dyn Host, goal: &VirtualIp) -> Result<Finding> 
         Err(HostError::Refused(why)) => return Ok(Finding::Refused { why }),
         interfaces => interfaces?,
     };
+    let refusal = other_services::refusal(host, CONFIG, |text| {
+        other_services::other_addresses(text, goal.address)
+    });
+    if let Some(refusal) = refusal.await? {
+        return Ok(refusal);
+    }
     let summary = format!("{} on {}", goal.address, interfaces.address);
     let differs = own_file::drift(host, CONFIG, &config(goal, &interfaces), summary).await?;
     let service = ServiceState::of(host, UNIT).await?;
@@ -60,7 +66,7 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &VirtualIp) ->
         let test = Command::new(UNIT, &["--config-test", "--use-file={dir}/keepalived.conf"]);
         validate(host, work, test, "keepalived.conf", &wanted).await?;
         pending_restart::record(host, &service).await?;
-        host.write(CONFIG, wanted.as_bytes(), 0o644).await?;
+        own_file::put(host, CONFIG, &wanted).await?;
     }
     own_file::put(host, &drop_in_path(UNIT), &drop_in()).await?;
     reload_units(host).await?;

@@ -20,6 +20,7 @@ mod node_removed;
 mod node_returned;
 mod node_scheduling;
 mod nodes_ready;
+mod pod_network;
 pub(crate) mod read;
 mod removed_apis;
 mod rollout;
@@ -43,6 +44,7 @@ modules!(ClusterGoal {
     ClusterGoal::SystemPodsReady => system_pods(),
     ClusterGoal::EndpointReady(node) => endpoint(node),
     ClusterGoal::ClusterDns(node) => dns(node),
+    ClusterGoal::PodNetwork(goal) => pod_network(goal),
     ClusterGoal::DnsSpread => dns_spread(),
     ClusterGoal::NodeRemoved(removal) => node_removed(removal),
     ClusterGoal::SecretsEncrypted(key) => secrets_encrypted(*key),

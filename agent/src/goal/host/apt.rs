@@ -8,6 +8,7 @@ use quorate_proto::goal::{DebRepository, Package, PackageSource};
 use quorate_proto::{ActivityKind, Secret};
 
 use super::package_manager::{PackageManager, SourceFile, State, Versions};
+use super::proxy;
 use crate::goal::Work;
 use crate::host::{Command, Host, HostError, Profile, Result, Unit};
 
@@ -17,9 +18,16 @@ const DEADLINE: Duration = Duration::from_secs(1800);
 /// packages either.
 const LISTS_DEADLINE: Duration = Duration::from_secs(600);
 
-const CONTAINERD: &str = "containerd";
-/// Docker's package of containerd, which replaces that of the distribution.
-const DOCKERS: &str = "containerd.io";
+/// After a boot, automatic upgrades hold the locks for some minutes.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// Releases whose apt is older than 2.4, and so reads no key within a source: ID and `VERSION_ID`.
+const TOO_OLD: [(&str, &str); 4] =
+    [("debian", "10"), ("debian", "11"), ("ubuntu", "18.04"), ("ubuntu", "20.04")];
+
+/// The packages of containerd, of the distribution and of Docker. One replaces the other, so an
+/// installed one is used whichever is requested.
+const RUNTIMES: [&str; 2] = ["containerd", "containerd.io"];
 
 pub(super) struct Apt;
 
@@ -28,13 +36,17 @@ impl PackageManager for Apt {
     async fn states(&self, host: &dyn Host, of: &[Package]) -> Result<BTreeMap<String, State>> {
         let format = "--showformat=${Package}\\t${Version}\\t${db:Status-Abbrev}\\n";
         let names = of.iter().map(|package| package.name.as_str());
-        let names = names.chain(of.iter().any(|it| it.name == CONTAINERD).then_some(DOCKERS));
+        let runtime = of.iter().find(|package| RUNTIMES.contains(&package.name.as_str()));
+        let names = names.chain(RUNTIMES.into_iter().filter(|_| runtime.is_some()));
         let args: Vec<&str> = ["--show", format, "--"].into_iter().chain(names).collect();
         // Status 1 means that a package is unknown. The output then lacks it.
         let output = host.run(&Command::new("dpkg-query", &args)).await?;
         let mut states = parse_states(&output.stdout);
-        if let Some(dockers) = states.remove(DOCKERS).filter(|state| state.installed) {
-            states.insert(CONTAINERD.to_owned(), dockers);
+        let installed =
+            RUNTIMES.iter().find(|name| states.get(**name).is_some_and(|it| it.installed));
+        if let Some((wanted, state)) = runtime.zip(installed.and_then(|name| states.remove(*name)))
+        {
+            states.insert(wanted.name.clone(), state);
         }
         Ok(states)
     }
@@ -60,7 +72,7 @@ impl PackageManager for Apt {
             Ok(()) | Err(HostError::Failed { .. }) => {}
             Err(error) => return Err(error),
         }
-        let command = apt_get(&["--fix-broken", "install"]);
+        let command = with_sources(host, apt_get(&["--fix-broken", "install"])).await?;
         run(host, &Unit::new(Profile::Packages, command), work).await?;
         Ok(true)
     }
@@ -73,12 +85,18 @@ impl PackageManager for Apt {
     async fn versions(&self, host: &dyn Host, of: &[&Package]) -> Result<Versions> {
         let names = of.iter().map(|package| package.name.as_str());
         let args: Vec<&str> = ["madison", "--"].into_iter().chain(names).collect();
-        Ok(parse_madison(&host.run(&Command::new("apt-cache", &args)).await?.stdout))
+        let command = with_sources(host, Command::new("apt-cache", &args)).await?;
+        Ok(parse_madison(&host.run(&command).await?.stdout))
     }
 
     async fn refresh(&self, host: &dyn Host, work: &Work<'_>) -> Result<()> {
         work.progress.doing(ActivityKind::Packages, "apt-get update");
-        run(host, &Unit::new(Profile::Packages, apt_get(&["update"])), work).await
+        run(
+            host,
+            &Unit::new(Profile::Packages, with_sources(host, apt_get(&["update"])).await?),
+            work,
+        )
+        .await
     }
 
     async fn install(&self, host: &dyn Host, missing: &[&Package], work: &Work<'_>) -> Result<()> {
@@ -91,18 +109,33 @@ impl PackageManager for Apt {
         let mut args =
             vec!["--no-install-recommends", "--allow-change-held-packages", "install", "--"];
         args.extend(names.iter().map(String::as_str));
-        run(host, &Unit::new(Profile::Packages, apt_get(&args)), work).await
+        run(host, &Unit::new(Profile::Packages, with_sources(host, apt_get(&args)).await?), work)
+            .await
     }
 
-    async fn hold(&self, host: &dyn Host, names: &[&str], _work: &Work<'_>) -> Result<()> {
+    async fn hold(&self, host: &dyn Host, names: &[&str], work: &Work<'_>) -> Result<()> {
         let args: Vec<&str> = std::iter::once(&"hold").chain(names).copied().collect();
-        host.output_of(&Command::new("apt-mark", &args)).await.map(drop)
+        run(host, &Unit::new(Profile::Packages, Command::new("apt-mark", &args)), work).await
+    }
+
+    async fn rejects_source(&self, host: &dyn Host) -> Result<Option<String>> {
+        let release = host.text("/etc/os-release").await?.unwrap_or_default().replace('"', "");
+        let has = |line: String| release.lines().any(|found| found == line);
+        let mut old = TOO_OLD.iter();
+        let old = old.find(|(id, it)| has(format!("ID={id}")) && has(format!("VERSION_ID={it}")));
+        Ok(old.map(|(id, version)| {
+            format!(
+                "apt of {id} {version} cannot read the source that quorate writes: use Debian 12, \
+                 Ubuntu 22.04 or newer"
+            )
+        }))
     }
 
     /// apt rejects a repository that two files have with different keys.
     async fn has_other_source(&self, host: &dyn Host, file: &SourceFile) -> Result<bool> {
         let own = file.path();
-        let files = host.list(file.folder).await?.into_iter();
+        let is_read = |name: &String| name.ends_with(".list") || name.ends_with(".sources");
+        let files = host.list(file.folder).await?.into_iter().filter(is_read);
         let files = files.map(|name| format!("{}/{name}", file.folder));
         for path in files.chain(["/etc/apt/sources.list".to_owned()]).filter(|path| *path != own) {
             let text = host.text(&path).await?.unwrap_or_default();
@@ -212,6 +245,17 @@ fn apt_get(args: &[&str]) -> Command {
     command
 }
 
+/// Restricts a command to the source of a bundle, if the node has one: it reaches no others.
+async fn with_sources(host: &dyn Host, mut command: Command) -> Result<Command> {
+    let bundle = format!("/etc/apt/sources.list.d/{}.sources", PackageSource::BUNDLE);
+    if host.read(&bundle).await?.is_some() {
+        let list = format!("Dir::Etc::SourceList={bundle}");
+        let options = [&list, "Dir::Etc::SourceParts=-", "APT::Get::List-Cleanup=0"];
+        command.args.splice(..0, options.map(|option| format!("--option={option}")));
+    }
+    Ok(command)
+}
+
 fn environment() -> Vec<(String, String)> {
     let set = [
         ("DEBIAN_FRONTEND", "noninteractive"),
@@ -223,9 +267,26 @@ fn environment() -> Vec<(String, String)> {
 /// Runs apt or dpkg.
 ///
 /// # Errors
-/// `NotYet` if another program has locked the package database, and `Refused` with the names of the
-/// packages that apt would have to remove.
+/// `NotYet` if another program keeps the package database locked, and `Refused` with the names of
+/// the packages that apt would have to remove.
 async fn run(host: &dyn Host, unit: &Unit, work: &Work<'_>) -> Result<()> {
+    let mut unit = unit.clone();
+    unit.command.env.extend(proxy::variables(host).await?);
+    let started_ms = host.uptime_ms();
+    // apt itself waits only for the locks of dpkg, and not for that of its lists.
+    loop {
+        let result = run_once(host, &unit, work).await;
+        let waited = Duration::from_millis(host.uptime_ms().saturating_sub(started_ms));
+        if !matches!(result, Err(HostError::NotYet(_))) || waited >= LOCK_TIMEOUT {
+            return result;
+        }
+        let activity = "waiting for another program that uses the package database";
+        work.progress.doing(ActivityKind::Packages, activity);
+        host.pause(Duration::from_secs(5)).await;
+    }
+}
+
+async fn run_once(host: &dyn Host, unit: &Unit, work: &Work<'_>) -> Result<()> {
     match host.run_unit(unit, work.progress).await {
         Err(HostError::Failed { output, .. }) if output.iter().any(|line| is_lock_error(line)) => {
             let line =

@@ -12,6 +12,7 @@ use quorate_proto::Secret;
 use quorate_proto::goal::{Package, PackageSource};
 
 use super::package_manager::{PackageManager, SourceFile, State, Versions};
+use super::proxy;
 use crate::goal::Work;
 use crate::host::{Command, Host, Profile, Result, Unit};
 
@@ -72,7 +73,7 @@ impl PackageManager for Dnf {
         let names = of.iter().map(|package| package.name.as_str());
         let query = ["--quiet", "repoquery", "--showduplicates", EXCLUDED, format, "--"];
         let args: Vec<&str> = query.into_iter().chain(names).collect();
-        let listed = host.run(&Command::new("dnf", &args).within(DEADLINE)).await?.stdout;
+        let listed = host.run(&dnf(host, &args).await?).await?.stdout;
         Ok(of.iter().map(|package| (package.name.clone(), versions(package, &listed))).collect())
     }
 
@@ -105,19 +106,27 @@ impl PackageManager for Dnf {
         }
         unlock(host, names).await?;
         let args: Vec<&str> = ["versionlock", "add", "--"].iter().chain(names).copied().collect();
-        host.output_of(&Command::new("dnf", &args).within(DEADLINE)).await.map(drop)
+        host.output_of(&dnf(host, &args).await?).await.map(drop)
+    }
+
+    async fn is_as_packaged(&self, host: &dyn Host, path: &str) -> Result<bool> {
+        let verified = host.run(&Command::new("rpm", &["--verify", "--file", "--", path])).await?;
+        // It names changed files, and one that belongs to no package.
+        Ok(!verified.stdout.contains(path))
     }
 
     fn source_file(&self, source: &PackageSource) -> Option<SourceFile> {
         let (name, repository) = (&source.name, source.rpm.as_ref()?);
         let key = format!("/etc/pki/rpm-gpg/quorate-{name}");
         let url = &repository.url;
+        // Many vendors have signed the packages of a bundle. Its signed list has their digests.
+        let checks_packages = u8::from(name != PackageSource::BUNDLE);
         Some(SourceFile {
             folder: "/etc/yum.repos.d",
             name: format!("{name}.repo"),
             text: format!(
                 "# Written by quorate: changes are overwritten.\n[{name}]\nname={name}\n\
-                 baseurl={url}\nenabled=1\ngpgcheck=1\nrepo_gpgcheck=1\ngpgkey=file://{key}\n\
+                 baseurl={url}\nenabled=1\ngpgcheck={checks_packages}\nrepo_gpgcheck=1\ngpgkey=file://{key}\n\
                  exclude=kubelet kubeadm kubectl cri-tools kubernetes-cni\n"
             ),
             url: url.clone(),
@@ -230,9 +239,21 @@ async fn unlock<'a>(host: &dyn Host, names: &[&'a str]) -> Result<Vec<&'a str>> 
     if !locked.is_empty() {
         let args: Vec<&str> =
             ["versionlock", "delete", "--"].iter().chain(&locked).copied().collect();
-        host.output_of(&Command::new("dnf", &args).within(DEADLINE)).await?;
+        host.output_of(&dnf(host, &args).await?).await?;
     }
     Ok(locked)
+}
+
+/// Returns a command with the proxy. A node with the repository of a bundle reaches no others.
+async fn dnf(host: &dyn Host, args: &[&str]) -> Result<Command> {
+    let mut command = Command::new("dnf", args).within(DEADLINE);
+    command.env = proxy::variables(host).await?;
+    let bundle = PackageSource::BUNDLE;
+    let names_one = args.iter().any(|arg| arg.starts_with("--repo="));
+    if !names_one && host.read(&format!("/etc/yum.repos.d/{bundle}.repo")).await?.is_some() {
+        command.args.insert(0, format!("--repo={bundle}"));
+    }
+    Ok(command)
 }
 
 /// Runs dnf without questions. It waits while another one is running.
@@ -245,7 +266,7 @@ async fn run(
     let shown = args.iter().filter(|arg| !arg.starts_with('-')).copied().collect::<Vec<_>>();
     work.progress.doing(ActivityKind::Packages, format!("dnf {}", shown.join(" ")));
     let args: Vec<&str> = ["--assumeyes", "--quiet"].iter().chain(args).copied().collect();
-    let unit = Unit::new(Profile::Packages, Command::new("dnf", &args).within(DEADLINE));
+    let unit = Unit::new(Profile::Packages, dnf(host, &args).await?);
     host.run_unit(&unit.with_files(files), work.progress).await
 }
 

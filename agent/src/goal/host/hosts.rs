@@ -9,22 +9,61 @@ use std::net::IpAddr;
 use quorate_proto::goal::Hosts;
 use quorate_proto::{ActivityKind, Drift, Finding};
 
-use crate::goal::{Work, own_file};
+use super::mounts;
+use crate::goal::Work;
+use crate::goal::own_file::{self, Shared, WRITTEN};
 use crate::host::{Host, Result};
 use crate::hosts_file::{BEGIN, END, PATH, entry, split};
 
 /// Prefix of an administrator's line that quorate disabled.
 const SET_ASIDE: &str = "# quorate set aside: ";
 
+const CLOUD_INIT: &str = "/etc/cloud/cloud.cfg";
+/// It sorts after the files of distributions and clouds.
+const CLOUD_INIT_OWN: &str = "/etc/cloud/cloud.cfg.d/zz-quorate.cfg";
+
 pub(super) async fn check(host: &dyn Host, goal: &Hosts) -> Result<Finding> {
-    let found = host.text(PATH).await?.unwrap_or_default();
-    Ok(Finding::from_drifts(drifts(goal, &found)))
+    let file = Shared::read(host, PATH).await?;
+    let mut drifts = drifts(goal, &file.text);
+    if !drifts.is_empty() {
+        drifts.extend(file.announcement());
+        if mounts::of(host).await?.iter().any(|mount| mount.path == PATH) {
+            let why = format!("{PATH} is a mount, which cannot be replaced: run `umount {PATH}`");
+            return Ok(Finding::Refused { why });
+        }
+    }
+    if let Some(path) = managed_by_cloud_init(host).await? {
+        let found = format!("cloud-init overwrites {PATH} at each boot");
+        let wanted = format!("turned off in {CLOUD_INIT_OWN}");
+        drifts.push(Drift::new(format!("manage_etc_hosts in {path}"), found, wanted).foreign());
+    }
+    Ok(Finding::from_drifts(drifts))
 }
 
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &Hosts) -> Result<()> {
     work.progress.doing(ActivityKind::Own, "adding the nodes to /etc/hosts");
-    let found = host.text(PATH).await?.unwrap_or_default();
-    own_file::put(host, PATH, &rewrite(goal, &found)).await
+    if managed_by_cloud_init(host).await?.is_some() {
+        own_file::put(host, CLOUD_INIT_OWN, &format!("{WRITTEN}manage_etc_hosts: false\n")).await?;
+    }
+    let file = Shared::read(host, PATH).await?;
+    file.write(host, &rewrite(goal, &file.text)).await
+}
+
+/// Returns the file that lets cloud-init write /etc/hosts, unless quorate has overridden it.
+async fn managed_by_cloud_init(host: &dyn Host) -> Result<Option<String>> {
+    let names = host.list(&format!("{CLOUD_INIT}.d")).await?;
+    let names = names.iter().filter(|name| name.ends_with(".cfg"));
+    let paths: Vec<String> = names.map(|name| format!("{CLOUD_INIT}.d/{name}")).collect();
+    if paths.iter().any(|path| path == CLOUD_INIT_OWN) {
+        return Ok(None);
+    }
+    for path in paths.into_iter().rev().chain([CLOUD_INIT.to_owned()]) {
+        let text = host.text(&path).await?.unwrap_or_default();
+        if let Some(value) = text.lines().find_map(|line| line.strip_prefix("manage_etc_hosts:")) {
+            return Ok((!value.trim().to_lowercase().starts_with("false")).then_some(path));
+        }
+    }
+    Ok(None)
 }
 
 /// Returns all differences between the file and the goal.
@@ -41,7 +80,7 @@ fn drifts(goal: &Hosts, found: &str) -> Vec<Drift> {
     }
     for line in rest.iter().filter(|line| without_conflicts(goal, line).is_some()) {
         let what = format!("{PATH}: a line that gives a node another address");
-        drifts.push(Drift::new(what, line.trim(), "set aside as a comment"));
+        drifts.push(Drift::new(what, line.trim(), "set aside as a comment").foreign());
     }
     if drifts.is_empty() && found != rewrite(goal, found) {
         let what = format!("{PATH}: quorate's block");

@@ -8,32 +8,55 @@ use std::collections::BTreeSet;
 use quorate_proto::goal::KernelModules;
 use quorate_proto::{ActivityKind, Drift, Finding};
 
-use crate::goal::{Work, own_file};
+use super::boot_file::BootFile;
+use crate::goal::Work;
 use crate::host::{Command, Host, Result};
-
-const CONFIG: &str = "/etc/modules-load.d/k8s.conf";
 
 pub(super) async fn check(host: &dyn Host, goal: &KernelModules) -> Result<Finding> {
     let missing = missing(host, &goal.modules).await?;
+    if let Some(refused) = Finding::refused(unavailable(host, &missing).await?) {
+        return Ok(refused);
+    }
     let mut drifts: Vec<Drift> =
         missing.into_iter().map(|name| Drift::new(name, "not loaded", "loaded")).collect();
     let summary = goal.modules.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
-    drifts.extend(own_file::drift(host, CONFIG, &config(goal), summary).await?);
+    drifts.extend(config(goal).drifts(host, false, &summary).await?);
     Ok(Finding::from_drifts(drifts))
 }
 
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &KernelModules) -> Result<()> {
     work.progress.doing(ActivityKind::Own, "loading kernel modules");
-    own_file::put(host, CONFIG, &config(goal)).await?;
+    config(goal).put(host, false).await?;
     for name in missing(host, &goal.modules).await? {
         host.output_of(&Command::new("modprobe", &["--", name])).await?;
     }
     Ok(())
 }
 
-fn config(goal: &KernelModules) -> String {
-    let modules = goal.modules.iter().map(|module| format!("{module}\n"));
-    "# Written by quorate: changes are overwritten.\n".to_owned() + &modules.collect::<String>()
+fn config(goal: &KernelModules) -> BootFile {
+    BootFile { folder: "/etc/modules-load.d", lines: goal.modules.iter().cloned().collect() }
+}
+
+async fn release(host: &dyn Host) -> Result<String> {
+    Ok(host.text("/proc/sys/kernel/osrelease").await?.unwrap_or_default().trim().to_owned())
+}
+
+/// Returns a reason for each of these modules that is not installed.
+async fn unavailable(host: &dyn Host, missing: &[&str]) -> Result<Vec<String>> {
+    if missing.is_empty() {
+        return Ok(Vec::new());
+    }
+    let release = release(host).await?;
+    let list = host.text(&format!("/lib/modules/{release}/modules.dep")).await?.unwrap_or_default();
+    let paths = || list.lines().filter_map(|line| line.split(':').next());
+    let lacking = missing.iter().filter(|name| !paths().any(|path| is_module(path, name)));
+    let reason = |name| {
+        format!(
+            "the running kernel {release} has no module {name}: reboot if it was upgraded; otherwise \
+             install linux-modules-extra-{release} on Ubuntu, or kernel-modules-extra on RHEL"
+        )
+    };
+    Ok(lacking.map(reason).collect())
 }
 
 /// Returns the modules that are neither loaded nor built in.
@@ -49,8 +72,7 @@ async fn missing<'a>(host: &dyn Host, modules: &'a BTreeSet<String>) -> Result<V
     if missing.is_empty() {
         return Ok(missing);
     }
-    let release = host.text("/proc/sys/kernel/osrelease").await?.unwrap_or_default();
-    let list = format!("/lib/modules/{}/modules.builtin", release.trim());
+    let list = format!("/lib/modules/{}/modules.builtin", release(host).await?);
     let builtin = host.text(&list).await?.unwrap_or_default();
     missing.retain(|name| !builtin.lines().any(|line| is_module(line, name)));
     Ok(missing)
@@ -69,6 +91,8 @@ async fn has_feature(host: &dyn Host, module: &str) -> Result<bool> {
             Ok(host.read("/proc/sys/net/netfilter/nf_conntrack_max").await?.is_some())
         }
         "ip_vs" => Ok(!host.list("/proc/sys/net/ipv4/vs").await?.is_empty()),
+        // A container does not see this module. Its host loads it when flannel needs it.
+        "vxlan" => Ok(host.read("/run/systemd/container").await?.is_some()),
         _ => Ok(false),
     }
 }

@@ -2,14 +2,19 @@
 
 mod api_server_files;
 mod apt;
+mod boot_file;
 mod dnf;
 mod fault_survived;
 mod firewall;
+mod hook_run;
 mod hosts;
+pub(in crate::goal) mod inspected;
 mod kernel_modules;
-mod package_manager;
+mod mounts;
+pub(in crate::goal) mod package_manager;
 mod package_source;
 pub(in crate::goal) mod packages;
+pub(in crate::goal) mod proxy;
 mod rebooted;
 mod reset;
 pub(in crate::goal) mod service_running;
@@ -22,6 +27,9 @@ use quorate_proto::goal::HostGoal;
 use super::modules;
 
 modules!(HostGoal {
+    HostGoal::Inspected(goal) => inspected(goal),
+    HostGoal::Proxy(goal) => proxy(goal),
+    HostGoal::HookRun(hook) => hook_run(hook),
     HostGoal::Hosts(goal) => hosts(goal),
     HostGoal::SwapOff => swap_off(),
     HostGoal::KernelModules(goal) => kernel_modules(goal),

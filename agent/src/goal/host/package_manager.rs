@@ -14,7 +14,9 @@ use crate::host::{Command, Host, HostError, Result};
 const WITH_DNF: [&str; 2] = ["fedora", "rhel"];
 
 /// Returns the package manager of the node.
-pub(super) async fn package_manager(host: &dyn Host) -> Result<&'static dyn PackageManager> {
+pub(in crate::goal) async fn package_manager(
+    host: &dyn Host,
+) -> Result<&'static dyn PackageManager> {
     let release = host.text("/etc/os-release").await?.unwrap_or_default();
     let id = |line| str::strip_prefix(line, "ID=").or_else(|| line.strip_prefix("ID_LIKE="));
     let mut ids = release.lines().filter_map(id).flat_map(|ids| ids.trim_matches('"').split(' '));
@@ -35,7 +37,7 @@ pub(super) async fn package_manager(host: &dyn Host) -> Result<&'static dyn Pack
 
 /// The state of a known package.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct State {
+pub(in crate::goal) struct State {
     pub version: String,
     /// Unpacked and configured.
     pub installed: bool,
@@ -46,7 +48,7 @@ pub(super) struct State {
 pub(super) type Versions = BTreeMap<String, Vec<String>>;
 
 #[async_trait]
-pub(super) trait PackageManager: Sync {
+pub(in crate::goal) trait PackageManager: Sync {
     /// Returns the states of the known packages among these.
     async fn states(&self, host: &dyn Host, of: &[Package]) -> Result<BTreeMap<String, State>>;
 
@@ -72,6 +74,17 @@ pub(super) trait PackageManager: Sync {
     /// Excludes packages from upgrades of the system.
     async fn hold(&self, host: &dyn Host, names: &[&str], work: &Work<'_>) -> Result<()>;
 
+    /// Returns whether a file is as its package has installed it. Only rpm packages have samples
+    /// that could be taken for settings of the administrator.
+    async fn is_as_packaged(&self, _host: &dyn Host, _path: &str) -> Result<bool> {
+        Ok(false)
+    }
+
+    /// Returns why the node cannot use the file of [`Self::source_file`].
+    async fn rejects_source(&self, _host: &dyn Host) -> Result<Option<String>> {
+        Ok(None)
+    }
+
     /// Returns whether another file has the repository, and may not be repeated.
     async fn has_other_source(&self, _host: &dyn Host, _file: &SourceFile) -> Result<bool> {
         Ok(false)
@@ -92,7 +105,7 @@ pub(super) trait PackageManager: Sync {
 }
 
 /// The configuration file of a repository.
-pub(super) struct SourceFile {
+pub(in crate::goal) struct SourceFile {
     pub folder: &'static str,
     pub name: String,
     pub text: String,

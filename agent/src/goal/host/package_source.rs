@@ -8,7 +8,8 @@ use quorate_proto::goal::PackageSource;
 use quorate_proto::{Drift, Finding};
 
 use super::package_manager::{SourceFile, package_manager};
-use crate::goal::{Work, own_file};
+use crate::goal::Work;
+use crate::goal::own_file::{self, with_copy};
 use crate::host::{Host, Result};
 
 pub(super) async fn check(host: &dyn Host, source: &PackageSource) -> Result<Finding> {
@@ -16,25 +17,29 @@ pub(super) async fn check(host: &dyn Host, source: &PackageSource) -> Result<Fin
     let Some(file) = manager.source_file(source) else { return Ok(Finding::Satisfied) };
     if manager.has_other_source(host, &file).await? {
         let drift = Drift::new(file.path(), "another file has the same repository", "removed");
-        let exists = host.text(&file.path()).await?.is_some();
-        return Ok(Finding::from_drifts(exists.then_some(drift)));
+        return Ok(Finding::from_drifts(is_own(host, &file).await?.then_some(drift)));
     }
     if is_installed(host, &file).await? {
         return Ok(Finding::Satisfied);
     }
+    if let Some(refused) = Finding::refused(manager.rejects_source(host).await?) {
+        return Ok(refused);
+    }
     let found = host.text(&file.path()).await?;
+    let is_foreign = found.as_deref().is_some_and(|text| !own_file::is_own(text));
     let found = found.as_deref().map_or("missing", |text| {
         let url = text.lines().find_map(|line| line.strip_prefix(file.url_prefix));
         url.filter(|url| *url != file.url).unwrap_or("content differs")
     });
-    Ok(Finding::from_drifts(vec![Drift::new(file.path(), found, &file.url)]))
+    let drift = Drift::new(file.path(), found, &file.url);
+    Ok(Finding::from_drifts([if is_foreign { with_copy(drift, &file.name) } else { drift }]))
 }
 
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, source: &PackageSource) -> Result<()> {
     let manager = package_manager(host).await?;
     let Some(file) = manager.source_file(source) else { return Ok(()) };
     if manager.has_other_source(host, &file).await? {
-        return host.remove(&file.path()).await;
+        return if is_own(host, &file).await? { host.remove(&file.path()).await } else { Ok(()) };
     }
     if is_installed(host, &file).await? {
         return Ok(());
@@ -43,10 +48,30 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, source: &PackageSour
     if let Some((path, key)) = &file.key {
         own_file::put(host, path, key).await?;
     }
-    host.write(&file.path(), file.text.as_bytes(), 0o644).await
+    own_file::put(host, &file.path(), &file.text).await?;
+    if let Some(bundle) = former_bundle(&file) {
+        host.remove(&bundle).await?;
+    }
+    Ok(())
+}
+
+/// Returns the path of a bundle's file, unless this is it. It would hide all other sources.
+fn former_bundle(file: &SourceFile) -> Option<String> {
+    let (name, extension) = file.name.rsplit_once('.')?;
+    let bundle = PackageSource::BUNDLE;
+    (name != bundle).then(|| format!("{}/{bundle}.{extension}", file.folder))
+}
+
+async fn is_own(host: &dyn Host, file: &SourceFile) -> Result<bool> {
+    Ok(host.text(&file.path()).await?.is_some_and(|text| own_file::is_own(&text)))
 }
 
 async fn is_installed(host: &dyn Host, file: &SourceFile) -> Result<bool> {
+    if let Some(bundle) = former_bundle(file)
+        && host.read(&bundle).await?.is_some()
+    {
+        return Ok(false);
+    }
     if let Some((path, key)) = &file.key
         && host.text(path).await?.as_ref() != Some(key)
     {

@@ -6,18 +6,32 @@ use std::collections::BTreeMap;
 use quorate_proto::goal::{Package, Packages};
 use quorate_proto::{Drift, Finding};
 
-use super::package_manager::{PackageManager, State, package_manager};
+use super::package_manager::{PackageManager, State, Versions, package_manager};
 use crate::goal::Work;
 use crate::host::{Host, HostError, Result};
 
+/// Exists once the package lists were fetched since the boot. Those of an image name versions that
+/// mirrors no longer have.
+const REFRESHED: &str = "/run/quorate/package-lists-refreshed";
+
 pub(in crate::goal) async fn check(host: &dyn Host, goal: &Packages) -> Result<Finding> {
-    let manager = match package_manager(host).await {
-        Err(HostError::Refused(why)) => return Ok(Finding::Refused { why }),
-        manager => manager?,
+    let look = async {
+        let manager = package_manager(host).await?;
+        let states = manager.states(host, &goal.packages).await?;
+        refuse_downgrades(manager, host, &missing(goal, &states), &states).await?;
+        let drift = |package| drift(package, states.get(&package.name));
+        Ok(Finding::from_drifts(goal.packages.iter().filter_map(drift)))
     };
-    let states = manager.states(host, &goal.packages).await?;
-    let drift = |package| drift(package, states.get(&package.name));
-    Ok(Finding::from_drifts(goal.packages.iter().filter_map(drift)))
+    match look.await {
+        Err(HostError::Refused(why)) => Ok(Finding::Refused { why }),
+        finding => finding,
+    }
+}
+
+/// Returns the differences of packages, also of those that `apply` would refuse.
+pub(in crate::goal) async fn drifts(host: &dyn Host, packages: &[Package]) -> Result<Vec<Drift>> {
+    let states = package_manager(host).await?.states(host, packages).await?;
+    Ok(packages.iter().filter_map(|package| drift(package, states.get(&package.name))).collect())
 }
 
 pub(in crate::goal) async fn apply(
@@ -30,18 +44,10 @@ pub(in crate::goal) async fn apply(
     if manager.repair(host, &states, work).await? {
         states = manager.states(host, &goal.packages).await?;
     }
-    let missing = |package: &&Package| {
-        if is_only_held(package) {
-            return false;
-        }
-        let state = states.get(&package.name).filter(|state| state.installed);
-        state.is_none_or(|state| package.version.as_ref().is_some_and(|v| *v != state.version))
-    };
-    let missing: Vec<&Package> = goal.packages.iter().filter(missing).collect();
+    let missing = missing(goal, &states);
     if !missing.is_empty() {
         refuse_downgrades(manager, host, &missing, &states).await?;
-        find_versions(manager, host, &missing, work).await?;
-        manager.install(host, &missing, work).await?;
+        install(manager, host, &missing, work).await?;
         // An upgrade removes the hold.
         states = manager.states(host, &goal.packages).await?;
     }
@@ -53,6 +59,14 @@ pub(in crate::goal) async fn apply(
         return Ok(());
     }
     manager.hold(host, &hold, work).await
+}
+
+fn missing<'a>(goal: &'a Packages, states: &BTreeMap<String, State>) -> Vec<&'a Package> {
+    let is_missing = |package: &&Package| {
+        let state = states.get(&package.name).filter(|state| state.installed);
+        state.is_none_or(|state| package.version.as_ref().is_some_and(|v| *v != state.version))
+    };
+    goal.packages.iter().filter(|package| !is_only_held(package)).filter(is_missing).collect()
 }
 
 /// Whether another goal installs the package.
@@ -87,7 +101,7 @@ async fn refuse_downgrades(
         let (Some(wanted), Some(state)) = (&package.version, states.get(&package.name)) else {
             continue;
         };
-        if manager.is_newer(host, &state.version, wanted).await? {
+        if state.version != *wanted && manager.is_newer(host, &state.version, wanted).await? {
             return Err(HostError::Refused(format!(
                 "{} {} is installed and newer than the requested {wanted}, and quorate does not \
                  downgrade packages: request the installed version, or downgrade the package \
@@ -99,24 +113,43 @@ async fn refuse_downgrades(
     Ok(())
 }
 
-/// Checks that the versions can be installed. If one is unknown, the package lists are fetched
-/// once.
-async fn find_versions(
+/// Installs packages. The package lists are fetched at the first installation, for an unknown
+/// version, and after a failure.
+async fn install(
     manager: &dyn PackageManager,
     host: &dyn Host,
     missing: &[&Package],
     work: &Work<'_>,
 ) -> Result<()> {
-    let versions = manager.versions(host, missing).await?;
-    let is_known = |Package { name, version, .. }: &&Package| {
+    if host.read(REFRESHED).await?.is_some()
+        && are_known(missing, &manager.versions(host, missing).await?)
+    {
+        match manager.install(host, missing, work).await {
+            Err(HostError::Failed { .. }) => {}
+            result => return result,
+        }
+    }
+    let refreshed = manager.refresh(host, work).await;
+    let known = manager.versions(host, missing).await?;
+    match refreshed {
+        // The source of another vendor may be broken.
+        Err(HostError::Failed { .. }) if are_known(missing, &known) => {}
+        refreshed => refreshed?,
+    }
+    refuse_unknown(missing, &known)?;
+    host.write(REFRESHED, b"", 0o600).await?;
+    manager.install(host, missing, work).await
+}
+
+fn are_known(packages: &[&Package], versions: &Versions) -> bool {
+    packages.iter().all(|Package { name, version, .. }| {
         let known = versions.get(name);
         known.is_some_and(|known| version.as_ref().is_none_or(|version| known.contains(version)))
-    };
-    if missing.iter().all(is_known) {
-        return Ok(());
-    }
-    manager.refresh(host, work).await?;
-    let known = manager.versions(host, missing).await?;
+    })
+}
+
+/// Rejects a version that no source has.
+fn refuse_unknown(missing: &[&Package], known: &Versions) -> Result<()> {
     // A package without versions may be virtual.
     let pinned = missing.iter().filter_map(|package| Some((package, package.version.as_ref()?)));
     for (Package { name, .. }, wanted) in pinned {

@@ -13,6 +13,7 @@ if command -v kubeadm >/dev/null; then
 fi
 
 rm -f /var/lib/quorate-executor/watched.json /var/lib/quorate-executor/drift.json
+rm -rf /var/lib/quorate-executor/hooks
 
 # What kubeadm leaves behind.
 for link in cni0 flannel.1 flannel-v6.1 kube-ipvs0; do
@@ -28,6 +29,8 @@ if command -v nft >/dev/null; then
   for family in ip ip6; do nft delete table "$family" kube-proxy 2>/dev/null || true; done
 fi
 rm -rf /etc/cni/net.d/*flannel* /var/lib/cni /run/flannel /etc/kubernetes/files
+
+grep -ls '^# Written by quorate' /etc/containerd/certs.d/*/hosts.toml | xargs -r rm
 
 # The password is that of all repositories of the site. The local repository stays.
 stop quorate-backup.timer

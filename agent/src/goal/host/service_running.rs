@@ -12,7 +12,8 @@ use crate::host::{Command, Host, HostError, Result};
 const DEADLINE: Duration = Duration::from_secs(100);
 
 pub(super) async fn check(host: &dyn Host, service: &Service) -> Result<Finding> {
-    Ok(Finding::from_drifts(ServiceState::of(host, &service.unit).await?.drifts()))
+    let state = ServiceState::of(host, &service.unit).await?;
+    Ok(Finding::refused(state.masked()).unwrap_or_else(|| Finding::from_drifts(state.drifts())))
 }
 
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, service: &Service) -> Result<()> {
@@ -147,13 +148,20 @@ impl ServiceState {
 
     /// Enables the service without starting it.
     pub(in crate::goal) async fn enable(&self, host: &dyn Host) -> Result<()> {
-        let unit = &self.unit;
-        if self.load == "masked" {
-            return Err(HostError::Refused(format!(
-                "{unit} is masked, so it was disabled on purpose: run `systemctl unmask {unit}` if \
-                 it may run, then run the same command again"
-            )));
+        if let Some(why) = self.masked() {
+            return Err(HostError::Refused(why));
         }
-        if self.enabled() { Ok(()) } else { systemctl(host, "enable", unit).await }
+        if self.enabled() { Ok(()) } else { systemctl(host, "enable", &self.unit).await }
+    }
+
+    /// Returns the reason to refuse a masked service.
+    pub(in crate::goal) fn masked(&self) -> Option<String> {
+        let unit = &self.unit;
+        (self.load == "masked").then(|| {
+            format!(
+                "{unit} is masked, so it was disabled on purpose: run `systemctl unmask {unit}` if \
+                 it may run"
+            )
+        })
     }
 }

@@ -1,12 +1,14 @@
 //! Goal: swap is off, now and after a reboot. The kubelet does not run with swap.
 //!
 //! Swap lines in /etc/fstab become comments. An empty configuration of the zram generator turns off
-//! swap in compressed memory. Swap units of an administrator are refused and never removed.
+//! swap in compressed memory, and partitions that systemd discovers are masked. Other units that
+//! turn swap on are refused and never removed.
 
 use quorate_proto::{ActivityKind, Drift, Finding};
 
 use super::service_running::reload_units;
-use crate::goal::{Work, own_file};
+use crate::goal::Work;
+use crate::goal::own_file::{self, Shared};
 use crate::host::{Command, Host, HostError, Result};
 
 const FSTAB: &str = "/etc/fstab";
@@ -17,39 +19,49 @@ const ZRAM: &str = "/etc/systemd/zram-generator.conf";
 const ZRAM_DEFAULTS: [&str; 2] =
     ["/usr/lib/systemd/zram-generator.conf", "/usr/local/lib/systemd/zram-generator.conf"];
 const NO_ZRAM: &str = "# Written by quorate: no swap in compressed memory, for the kubelet.\n";
+/// The services of zram-tools, Ubuntu's zram-config, Raspberry Pi OS and systemd-swap.
+const SERVICES: [&str; 4] =
+    ["zramswap.service", "zram-config.service", "dphys-swapfile.service", "systemd-swap.service"];
+/// systemd creates a unit here for a partition of type swap, unless /etc/fstab has swap.
+const DISCOVERED: &str = "/run/systemd/generator.late";
 
 pub(super) async fn check(host: &dyn Host) -> Result<Finding> {
+    if let Some(refused) = Finding::refused(other_sources(host).await?) {
+        return Ok(refused);
+    }
     let on = host.text("/proc/swaps").await?.unwrap_or_default();
     let mut drifts: Vec<Drift> =
         devices(&on).map(|device| Drift::new(format!("swap on {device}"), "on", "off")).collect();
-    let fstab = host.text(FSTAB).await?.unwrap_or_default();
-    for line in fstab.lines().filter(|line| is_swap(line)) {
+    let fstab = Shared::read(host, FSTAB).await?;
+    for line in fstab.text.lines().filter(|line| is_swap(line)) {
         drifts.push(Drift::new(FSTAB, line.trim(), "no line that turns swap on"));
     }
+    drifts.extend(fstab.announcement().filter(|_| fstab.text.lines().any(is_swap)));
     if is_zram_configured(host).await? {
-        drifts.push(Drift::new("zram-generator", "swap in compressed memory", "none"));
+        drifts.extend(own_file::drift(host, ZRAM, NO_ZRAM, "no swap in compressed memory").await?);
     }
-    for unit in swap_units(host).await? {
-        drifts.push(Drift::new(format!("{UNITS}/{unit}"), "a swap unit", "none"));
-    }
+    let drift = |unit| Drift::new(unit, "turns swap on at each boot", "masked").foreign();
+    drifts.extend(discovered(host).await?.into_iter().map(drift));
     Ok(Finding::from_drifts(drifts))
 }
 
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>) -> Result<()> {
     work.progress.doing(ActivityKind::Own, "turning swap off");
-    if let Some(unit) = swap_units(host).await?.first() {
-        return Err(HostError::Refused(format!(
-            "{UNITS}/{unit} turns swap on at every boot, and quorate did not write it: run \
-             `systemctl disable --now {unit}`, remove the file, and run the same command again"
-        )));
+    if let Some(why) = other_sources(host).await?.into_iter().next() {
+        return Err(HostError::Refused(why));
     }
-    let fstab = host.text(FSTAB).await?.unwrap_or_default();
-    own_file::put(host, FSTAB, &without_swap(&fstab)).await?;
+    let fstab = Shared::read(host, FSTAB).await?;
+    fstab.write(host, &without_swap(&fstab.text)).await?;
     if is_zram_configured(host).await? {
-        host.write(ZRAM, NO_ZRAM.as_bytes(), 0o644).await?;
+        own_file::put(host, ZRAM, NO_ZRAM).await?;
     }
     // systemd created units from these lines at boot, and would turn swap on again.
     reload_units(host).await?;
+    for unit in discovered(host).await? {
+        // An empty file masks a unit.
+        host.write(&format!("{UNITS}/{unit}"), b"", 0o644).await?;
+        reload_units(host).await?;
+    }
     let on = host.text("/proc/swaps").await?.unwrap_or_default();
     if devices(&on).next().is_some() {
         // The kernel moves swapped pages back into memory, which can take minutes.
@@ -71,16 +83,40 @@ async fn is_zram_configured(host: &dyn Host) -> Result<bool> {
     Ok(false)
 }
 
-/// Returns the swap units in /etc. Masked units are empty files and do not count.
-async fn swap_units(host: &dyn Host) -> Result<Vec<String>> {
-    let mut units = Vec::new();
-    for name in host.list(UNITS).await? {
-        let path = format!("{UNITS}/{name}");
-        if name.ends_with(".swap") && host.read(&path).await?.is_some_and(|text| !text.is_empty()) {
-            units.push(name);
+async fn swap_units(host: &dyn Host, folder: &str) -> Result<Vec<String>> {
+    Ok(host.list(folder).await?.into_iter().filter(|name| name.ends_with(".swap")).collect())
+}
+
+/// Returns the units of discovered partitions that are not masked.
+async fn discovered(host: &dyn Host) -> Result<Vec<String>> {
+    let own = swap_units(host, UNITS).await?;
+    Ok(swap_units(host, DISCOVERED).await?.into_iter().filter(|it| !own.contains(it)).collect())
+}
+
+/// Returns a reason for each unit that turns swap on without /etc/fstab.
+async fn other_sources(host: &dyn Host) -> Result<Vec<String>> {
+    let mut commands = Vec::new();
+    for unit in &swap_units(host, UNITS).await? {
+        // A masked unit is empty, or a link to /dev/null, which cannot be read.
+        let text = host.read(&format!("{UNITS}/{unit}")).await.ok().flatten();
+        if text.is_some_and(|text| !text.is_empty()) {
+            let command = format!("systemctl disable --now '{unit}' && rm '{UNITS}/{unit}'");
+            commands.push((unit.clone(), command));
         }
     }
-    Ok(units)
+    for target in ["multi-user", "local-fs", "swap"] {
+        let enabled = host.list(&format!("{UNITS}/{target}.target.wants")).await?.into_iter();
+        for unit in enabled.filter(|unit| SERVICES.contains(&unit.as_str())) {
+            commands.push((unit.clone(), format!("systemctl disable --now {unit}")));
+        }
+    }
+    let reason = |(unit, command)| {
+        format!(
+            "{unit} turns swap on at each boot: run `{command}`, or set failSwapOn: false in \
+             spec.kubeadm.kubeletConfiguration"
+        )
+    };
+    Ok(commands.into_iter().map(reason).collect())
 }
 
 /// Returns the first column of /proc/swaps, without its heading.

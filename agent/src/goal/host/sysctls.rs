@@ -1,12 +1,18 @@
 //! Goal: kernel parameters have their values, now and after a reboot.
 
+use std::collections::BTreeMap;
+
 use quorate_proto::goal::Sysctls;
 use quorate_proto::{ActivityKind, Drift, Finding};
 
-use crate::goal::{Work, own_file};
+use super::boot_file::{BootFile, LAST};
+use crate::goal::Work;
 use crate::host::{Host, HostError, Result};
 
-const CONFIG: &str = "/etc/sysctl.d/k8s.conf";
+const FOLDER: &str = "/etc/sysctl.d";
+/// A file hides those of the same name in the folders before it (sysctl.d(5)).
+const FOLDERS: [&str; 4] =
+    ["/usr/lib/sysctl.d", "/usr/local/lib/sysctl.d", "/run/sysctl.d", FOLDER];
 
 pub(super) async fn check(host: &dyn Host, goal: &Sysctls) -> Result<Finding> {
     let mut drifts = Vec::new();
@@ -24,13 +30,28 @@ pub(super) async fn check(host: &dyn Host, goal: &Sysctls) -> Result<Finding> {
         }
     }
     let summary = format!("{} values", goal.values.len());
-    drifts.extend(own_file::drift(host, CONFIG, &config(goal), summary).await?);
+    let overrides = overrides(host, goal).await?;
+    let final_ones =
+        overrides.iter().filter(|it| it.is_final).map(|Override { path, line, .. }| {
+            format!(
+                "{path} sets `{line}` at boot, and Kubernetes needs another value: remove the line"
+            )
+        });
+    if let Some(refused) = Finding::refused(final_ones) {
+        return Ok(refused);
+    }
+    let files = config(goal).drifts(host, !overrides.is_empty(), &summary).await?;
+    if !files.is_empty() {
+        let drift =
+            |it: Override| Drift::new(it.path, it.line, format!("overridden by {LAST}")).foreign();
+        drifts.extend(overrides.into_iter().map(drift).chain(files));
+    }
     Ok(Finding::from_drifts(drifts))
 }
 
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &Sysctls) -> Result<()> {
     work.progress.doing(ActivityKind::Own, "setting kernel parameters");
-    own_file::put(host, CONFIG, &config(goal)).await?;
+    config(goal).put(host, !overrides(host, goal).await?.is_empty()).await?;
     for (name, value) in &goal.values {
         let path = file(name)?;
         match host.text(&path).await? {
@@ -47,10 +68,43 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &Sysctls) -> R
     Ok(())
 }
 
-fn config(goal: &Sysctls) -> String {
-    let mut text = "# Written by quorate: changes are overwritten.\n".to_owned();
-    text.extend(goal.values.iter().map(|(name, value)| format!("{name} = {value}\n")));
-    text
+fn config(goal: &Sysctls) -> BootFile {
+    let lines = goal.values.iter().map(|(name, value)| format!("{name} = {value}"));
+    BootFile { folder: FOLDER, lines: lines.collect() }
+}
+
+/// A line with another value, in a file that is read after k8s.conf.
+struct Override {
+    path: String,
+    line: String,
+    /// It is also read after the last file of quorate.
+    is_final: bool,
+}
+
+async fn overrides(host: &dyn Host, goal: &Sysctls) -> Result<Vec<Override>> {
+    let mut files = BTreeMap::new();
+    for folder in FOLDERS {
+        files.extend(host.list(folder).await?.into_iter().map(|name| (name, folder)));
+    }
+    files.retain(|name, _| name.ends_with(".conf") && name.as_str() > "k8s.conf" && name != LAST);
+    let differs = |line: &&str| {
+        let Some((name, found)) = line.split_once('=') else { return false };
+        let name = name.trim().trim_start_matches('-').replace('/', ".");
+        // Both names are the same parameter.
+        let name = name.replace("ipv4.conf.all.forwarding", "ipv4.ip_forward");
+        goal.values.get(&name).is_some_and(|wanted| !is_equal(found, wanted))
+    };
+    let mut overrides = Vec::new();
+    let paths =
+        files.iter().map(|(name, folder)| (format!("{folder}/{name}"), name.as_str() > LAST));
+    // `sysctl --system` and tuned read this file last.
+    for (path, is_final) in Vec::from_iter(paths.chain([("/etc/sysctl.conf".to_owned(), true)])) {
+        // A masked file is a link to /dev/null, which cannot be read.
+        let text = host.text(&path).await.ok().flatten().unwrap_or_default();
+        let found = |line: &str| Override { path: path.clone(), line: line.into(), is_final };
+        overrides.extend(text.lines().filter(differs).map(found));
+    }
+    Ok(overrides)
 }
 
 /// Returns the file of a parameter. As in sysctl(8), the first separator of a name, dot or slash,

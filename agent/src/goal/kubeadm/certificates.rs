@@ -66,11 +66,16 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> 
     guard::refuse_foreign_data(host, node, work.material).await?;
     let joins = node.entry != Entry::Init;
     if guard::is_pristine(host).await? {
-        let preflight = "preflight";
+        let (preflight, mut node) = ("preflight", node.clone());
+        // kubeadm requires an empty folder, but that of a disk for etcd has lost+found.
+        let ignored = &mut node.cluster.ignore_preflight_errors;
+        if host.list("/var/lib/etcd").await? == ["lost+found"] && *ignored != ["all"] {
+            ignored.push("DirAvailable--var-lib-etcd".to_owned());
+        }
         if joins {
-            phase::join(host, work, node, preflight).await?;
+            phase::join(host, work, &node, preflight).await?;
         } else {
-            phase::init(host, work, node, preflight).await?;
+            phase::init(host, work, &node, preflight).await?;
         }
     }
     if joins && !shared_drifts(host, node).await?.is_empty() {

@@ -8,7 +8,9 @@ use quorate_proto::{JoinMaterial, Sha256};
 use crate::facts;
 use crate::host::{Host, HostError, Result};
 use crate::kubeadm::kubeconfig::Kubeconfig;
-use crate::kubeadm::{ADMIN_CONF, CA, ETCD_DATA, KUBELET_CONF, pki};
+use crate::kubeadm::{ADMIN_CONF, CA, CA_KEY, ETCD_DATA, KUBELET_CONF, pki};
+
+const SERVICE_ACCOUNT_KEY: &str = "/etc/kubernetes/pki/sa.key";
 
 const REMEDY: &str = "make sure that you need no data there, run `kubeadm reset` on the node, \
                       empty /etc/kubernetes, /var/lib/etcd and /var/lib/kubelet, then run `quorate \
@@ -61,9 +63,12 @@ pub(super) async fn foreign_data(
     Ok(why.map(|why| format!("{} {why}: {REMEDY}", node.node)))
 }
 
-/// Returns whether the node has no data of any cluster.
-pub(super) async fn is_pristine(host: &dyn Host) -> Result<bool> {
-    let files = [CA, KUBELET_CONF, ADMIN_CONF];
+/// Returns whether the node has no data of any cluster. An administrator may have given it a
+/// certificate authority, but kubeadm creates the key for service accounts.
+pub(in crate::goal) async fn is_pristine(host: &dyn Host) -> Result<bool> {
+    let has_own_authority = host.read(CA_KEY).await?.is_some();
+    let files =
+        [if has_own_authority { SERVICE_ACCOUNT_KEY } else { CA }, KUBELET_CONF, ADMIN_CONF];
     for file in files {
         if host.read(file).await?.is_some() {
             return Ok(false);

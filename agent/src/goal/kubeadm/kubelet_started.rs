@@ -42,6 +42,10 @@ pub(super) async fn check(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
     if let Some(why) = guard::foreign_data(host, node, node.cluster.ca.as_ref()).await? {
         return Ok(Finding::Refused { why });
     }
+    let service = ServiceState::of(host, KUBELET).await?;
+    if let Some(refused) = Finding::refused(service.masked()) {
+        return Ok(refused);
+    }
     let mut drifts = Vec::new();
     match (host.read(KUBELET_CONFIG).await?, host.read(KUBELET_FLAGS).await?) {
         (Some(config), Some(flags)) => drifts = settings(host, node, &config, &flags).await?,
@@ -53,7 +57,7 @@ pub(super) async fn check(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
         let wanted = "a certificate, or a token to request one";
         drifts.push(Drift::new("the kubelet's identity", "none", wanted));
     }
-    drifts.extend(ServiceState::of(host, KUBELET).await?.drifts());
+    drifts.extend(service.drifts());
     if REPLACEMENT.is_pending(host).await? {
         drifts.push(Drift::new(KUBELET_CONFIG, "not tested yet", "in use").in_use());
     }
@@ -94,10 +98,7 @@ async fn settings(
     let mut drifts: Vec<Drift> = differences.map(drift).collect();
     // The hold is part of the node's preparation, and needs no restart.
     let package = Package { held: false, ..package(node) };
-    let installed = packages::check(host, &Packages { packages: vec![package] }).await?;
-    if let Finding::Drifted(found) = installed {
-        drifts.extend(found);
-    }
+    drifts.extend(packages::drifts(host, &[package]).await?);
     let place = format!("in {KUBELET_FLAGS}");
     // Only used when a node registers. Later the taints of the Node object count.
     let ignored = ["register-with-taints"];
@@ -136,10 +137,12 @@ async fn start(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<()> 
     REPLACEMENT.discard(host).await?;
     install(host, work, node).await?;
     if node.entry == Entry::Init {
-        phase::init(host, work, node, "kubelet-start").await
+        phase::init(host, work, node, "kubelet-start").await?;
     } else {
-        phase::join(host, work, node, "kubelet-start").await
+        phase::join(host, work, node, "kubelet-start").await?;
     }
+    // An error has the kubelet's journal, unlike a check that fails.
+    if ServiceState::of(host, KUBELET).await?.active() { Ok(()) } else { Err(exited()) }
 }
 
 fn package(node: &KubeNode) -> Package {
@@ -268,9 +271,12 @@ async fn wait_until_stable(host: &dyn Host, work: &Work<'_>) -> Result<()> {
     if now.active() && now.invocation == first.invocation {
         return Ok(());
     }
-    Err(HostError::WaitTimeout(
-        "the kubelet exited right after its start: see `journalctl -u kubelet`".to_owned(),
-    ))
+    Err(exited())
+}
+
+fn exited() -> HostError {
+    let fact = "the kubelet exited right after its start: see `journalctl -u kubelet`";
+    HostError::WaitTimeout(fact.to_owned())
 }
 
 #[cfg(test)]

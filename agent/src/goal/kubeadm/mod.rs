@@ -9,7 +9,7 @@ mod controllers;
 mod controllers_ready;
 pub(in crate::goal) mod crashes;
 mod encryption_config;
-mod guard;
+pub(in crate::goal) mod guard;
 mod kubeconfigs;
 mod kubelet_certificate;
 mod kubelet_client_used;

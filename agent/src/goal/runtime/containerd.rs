@@ -1,29 +1,42 @@
 //! Goal: containerd runs with the configuration that the kubelet needs.
 //!
-//! quorate overwrites the configuration as a whole. Its format depends on the installed version: 2
-//! up to containerd 1.7, 3 from 2.0.
+//! `config` has its files. They change together, and the former ones return if containerd does not
+//! start with them.
+
+pub(super) mod config;
 
 use quorate_proto::goal::Containerd;
 use quorate_proto::{ActivityKind, Drift, Finding};
 
-use crate::goal::host::service_running::{ServiceState, systemctl};
+use self::config::{CONFIG, Change, changes};
+use crate::goal::host::service_running::{ServiceState, reload_units, systemctl};
 use crate::goal::{Work, own_file, pending_restart};
 use crate::host::{Command, Host, HostError, Result};
 
-const CONFIG: &str = "/etc/containerd/config.toml";
 const UNIT: &str = "containerd";
 
 pub(super) async fn check(host: &dyn Host, goal: &Containerd) -> Result<Finding> {
-    let Some(release) = Release::installed(host).await? else {
-        let found = host.text(CONFIG).await?;
-        let found = if found.is_some() { "containerd is not installed" } else { "missing" };
-        return Ok(Finding::from_drifts(vec![Drift::new(CONFIG, found, summary(goal))]));
-    };
-    let mut drifts = Vec::new();
-    let wanted = config(goal, release);
-    let drift = own_file::drift(host, CONFIG, &wanted, summary(goal)).await?;
-    drifts.extend(drift.map(Drift::in_use));
     let service = ServiceState::of(host, UNIT).await?;
+    if let Some(refused) = Finding::refused(service.masked()) {
+        return Ok(refused);
+    }
+    let installed = Release::installed(host).await?;
+    // The file of the administrator is judged before the package is installed, too.
+    let changes = match changes(host, goal, installed.unwrap_or(Release::OLDEST)).await {
+        Err(HostError::Refused(why)) => return Ok(Finding::Refused { why }),
+        changes => changes?,
+    };
+    let drift = |change: &Change| {
+        let found = if change.former.is_some() { "content differs" } else { "missing" };
+        let wanted = if change.path == CONFIG { summary(goal) } else { change.summary.into() };
+        let mut drift = Drift::new(change.path, found, wanted);
+        if change.is_foreign() {
+            drift.wanted += ", other settings kept";
+            drift = own_file::with_copy(drift, change.path);
+        }
+        if installed.is_some() { drift.in_use() } else { drift }
+    };
+    let mut drifts: Vec<Drift> = changes.iter().map(drift).collect();
     if !service.active() {
         drifts.push(Drift::new("service containerd", "not active", "active"));
     } else if drifts.is_empty() && pending_restart::is_due(host, &service).await? {
@@ -37,29 +50,60 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &Containerd) -
     work.progress.doing(ActivityKind::Own, "configuring containerd");
     let Some(release) = Release::installed(host).await? else {
         return Err(HostError::Refused(
-            "containerd is not installed: add its package to spec.packages".to_owned(),
+            "containerd is not installed: run `quorate apply`, which installs it".to_owned(),
         ));
     };
     let service = ServiceState::of(host, UNIT).await?;
-    let wanted = config(goal, release);
-    let former = host.text(CONFIG).await?;
-    if former.as_deref() != Some(&wanted) {
+    let changes = changes(host, goal, release).await?;
+    if !changes.is_empty() {
         pending_restart::record(host, &service).await?;
-        host.write(CONFIG, wanted.as_bytes(), 0o644).await?;
+    }
+    for change in &changes {
+        if change.is_foreign() {
+            own_file::copy(host, change.path).await?;
+        }
+        write(host, change.path, change.wanted.as_deref()).await?;
     }
     if service.active() && !pending_restart::is_due(host, &service).await? {
         return Ok(());
     }
     work.progress.doing(ActivityKind::Own, "restarting containerd");
-    match (systemctl(host, "restart", UNIT).await, former) {
+    match restart(host).await {
         // Pods must not lose their container runtime because of a setting.
-        (Err(error @ HostError::Failed { .. }), Some(former)) if former != wanted => {
-            host.write(CONFIG, former.as_bytes(), 0o644).await?;
+        Err(error @ (HostError::Failed { .. } | HostError::Refused(_))) if !changes.is_empty() => {
+            for change in changes.iter().rev() {
+                write(host, change.path, change.former.as_deref()).await?;
+            }
+            reload_units(host).await?;
             systemctl(host, "restart", UNIT).await?;
             Err(error)
         }
-        (restarted, _) => restarted,
+        restarted => restarted,
     }
+}
+
+/// The configuration may have passwords of registries; systemd warns of private drop-ins.
+async fn write(host: &dyn Host, path: &str, text: Option<&str>) -> Result<()> {
+    let mode = if path.starts_with("/etc/containerd/") { 0o600 } else { 0o644 };
+    match text {
+        Some(text) => host.write(path, text.as_bytes(), mode).await,
+        None => host.remove(path).await,
+    }
+}
+
+async fn restart(host: &dyn Host) -> Result<()> {
+    reload_units(host).await?;
+    systemctl(host, "restart", UNIT).await?;
+    // containerd also runs if its CRI has rejected the configuration.
+    let plugin =
+        host.run(&Command::new("ctr", &["plugins", "ls", "--detailed", "id==cri"])).await?;
+    let error = plugin.stdout.lines().find_map(|line| line.trim().strip_prefix("Message:"));
+    error.map_or(Ok(()), |error| {
+        Err(HostError::Refused(format!(
+            "containerd rejects {CONFIG} ({}): correct it",
+            error.trim()
+        )))
+    })
 }
 
 fn summary(goal: &Containerd) -> String {
@@ -75,6 +119,9 @@ struct Release {
 }
 
 impl Release {
+    /// The first release with the CRI that kubelets need.
+    const OLDEST: Self = Self { major: 1, minor: 6 };
+
     /// Returns the version of the installed containerd; `None` if it is not installed.
     async fn installed(host: &dyn Host) -> Result<Option<Self>> {
         let command = Command::new(UNIT, &["--version"]);
@@ -100,71 +147,6 @@ impl Release {
     }
 }
 
-fn config(goal: &Containerd, release: Release) -> String {
-    let sandbox = toml_string(&goal.sandbox_image);
-    let Containerd { systemd_cgroup, restrict_oom_score_adj, .. } = goal;
-    if release.major < 2 {
-        return format!(
-            r#"# Written by quorate: changes to this file are overwritten.
-version = 2
-
-[plugins."io.containerd.grpc.v1.cri"]
-  sandbox_image = {sandbox}
-  restrict_oom_score_adj = {restrict_oom_score_adj}
-
-  [plugins."io.containerd.grpc.v1.cri".cni]
-    bin_dir = "/opt/cni/bin"
-    conf_dir = "/etc/cni/net.d"
-
-  [plugins."io.containerd.grpc.v1.cri".registry]
-    config_path = "/etc/containerd/certs.d"
-
-  [plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc]
-    runtime_type = "io.containerd.runc.v2"
-
-    [plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc.options]
-      SystemdCgroup = {systemd_cgroup}
-"#
-        );
-    }
-    // 2.1 accepts a list as well, and 2.3 accepts only a list.
-    let bin_dir = if release >= (Release { major: 2, minor: 1 }) {
-        r#"bin_dirs = ["/opt/cni/bin"]"#
-    } else {
-        r#"bin_dir = "/opt/cni/bin""#
-    };
-    format!(
-        r#"# Written by quorate: changes to this file are overwritten.
-version = 3
-
-[plugins."io.containerd.cri.v1.images"]
-  [plugins."io.containerd.cri.v1.images".pinned_images]
-    sandbox = {sandbox}
-
-  [plugins."io.containerd.cri.v1.images".registry]
-    config_path = "/etc/containerd/certs.d"
-
-[plugins."io.containerd.cri.v1.runtime"]
-  restrict_oom_score_adj = {restrict_oom_score_adj}
-
-  [plugins."io.containerd.cri.v1.runtime".cni]
-    {bin_dir}
-    conf_dir = "/etc/cni/net.d"
-
-  [plugins."io.containerd.cri.v1.runtime".containerd.runtimes.runc]
-    runtime_type = "io.containerd.runc.v2"
-
-    [plugins."io.containerd.cri.v1.runtime".containerd.runtimes.runc.options]
-      SystemdCgroup = {systemd_cgroup}
-"#
-    )
-}
-
-/// Returns a string in TOML: JSON strings are valid there.
-fn toml_string(text: &str) -> String {
-    serde_json::Value::from(text).to_string()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -178,18 +160,5 @@ mod tests {
         let upstream = "containerd github.com/containerd/containerd/v2 v2.1.0-rc.1 061792f\n";
         assert_eq!(read(upstream), Some((2, 1)));
         assert_eq!(read("containerd: command not understood"), None);
-    }
-
-    #[test]
-    fn config_format_depends_on_version() {
-        let goal = Containerd {
-            sandbox_image: "registry.k8s.io/pause:3.10.1".to_owned(),
-            systemd_cgroup: true,
-            restrict_oom_score_adj: false,
-        };
-        let versions = [(1, 6), (1, 7), (2, 0), (2, 2)].map(|(major, minor)| {
-            format!("containerd {major}.{minor}:\n{}", config(&goal, Release { major, minor }))
-        });
-        insta::assert_snapshot!(versions.join("\n"));
     }
 }

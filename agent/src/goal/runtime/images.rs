@@ -9,11 +9,11 @@ use std::time::Duration;
 use quorate_proto::goal::{Archive, Images};
 use quorate_proto::{ActivityKind, Drift, Finding};
 
-use super::image_names;
+use super::{image_names, registries};
 use crate::goal::{Work, archive};
 use crate::host::{Command, Host, HostError, Profile, Result, Unit};
 
-/// Half an hour: an image has some hundred megabytes, and the registry may be slow.
+/// Half an hour: an image has some hundred megabytes, and the disk may be slow.
 const DEADLINE: Duration = Duration::from_secs(1800);
 
 pub(super) async fn check(host: &dyn Host, goal: &Images) -> Result<Finding> {
@@ -37,7 +37,8 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &Images) -> Re
     let lacking = missing(goal, host).await?;
     if goal.archives.is_empty() {
         for name in lacking {
-            pull(host, &name, work).await?;
+            work.progress.doing(ActivityKind::Images, format!("pulling {name}"));
+            host.pull_image(&name, registries::credentials(host, &name).await?.as_ref()).await?;
         }
         return Ok(());
     }
@@ -108,15 +109,6 @@ async fn import(host: &dyn Host, archive: &Archive, work: &Work<'_>) -> Result<(
     let command = Command::new("ctr", &args).within(DEADLINE);
     host.run_unit(&Unit::new(Profile::Client, command), work.progress).await?;
     host.remove(&path).await
-}
-
-async fn pull(host: &dyn Host, name: &str, work: &Work<'_>) -> Result<()> {
-    work.progress.doing(ActivityKind::Images, format!("pulling {name}"));
-    // The kubelet's pulls find their mirrors in the same folder.
-    let mirrors = "--hosts-dir=/etc/containerd/certs.d";
-    let args = ["--namespace=k8s.io", "images", "pull", mirrors, name];
-    let command = Command::new("ctr", &args).within(DEADLINE);
-    host.run_unit(&Unit::new(Profile::Client, command), work.progress).await
 }
 
 #[cfg(test)]

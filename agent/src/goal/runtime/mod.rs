@@ -3,6 +3,7 @@
 mod containerd;
 mod image_names;
 mod images;
+mod registries;
 
 use quorate_proto::goal::RuntimeGoal;
 
@@ -10,5 +11,6 @@ use super::modules;
 
 modules!(RuntimeGoal {
     RuntimeGoal::Containerd(goal) => containerd(goal),
+    RuntimeGoal::Registries(goal) => registries(goal),
     RuntimeGoal::Images(goal) => images(goal),
 });

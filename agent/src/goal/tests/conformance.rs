@@ -10,15 +10,16 @@ use quorate_proto::goal::{
     ApiServerFiles, Archive, Backend, BackupPlan, BackupRequest, Backups, BalancerGoal,
     BalancerProgram, ConfigFile, Containerd, DebRepository, EtcdGoal, Firewall, HealthCheck,
     HostGoal, Hosts, Images, KernelModules, Kind, LoadBalancer, Package, PackageSource, Packages,
-    Release, RestorePlan, RuntimeGoal, Selinux, Service, Sysctls, VirtualIp,
+    Proxy, Release, RestorePlan, RuntimeGoal, Selinux, Service, Sysctls, VirtualIp,
 };
 use quorate_proto::{
     Finding, Goal, NodeName, Restore, RestoreRecord, RestoreSource, RestoreStage, Sha256,
 };
 use tokio::sync::mpsc;
 
-use super::etcd;
+use super::{etcd, foreign};
 use crate::goal::balancer;
+use crate::goal::host::inspected;
 use crate::goal::{Work, cluster, of};
 use crate::host::HostError;
 use crate::host::fake::FakeHost;
@@ -37,6 +38,10 @@ fn samples() -> Vec<Sample> {
     let node = || FakeHost::with_packages(&["containerd", "kubeadm", "kubelet"]);
     let sample = |goal, host| Sample { goal, host, waits: false };
     vec![
+        sample(inspected::tests::goal(), inspected::tests::used),
+        sample(foreign::proxy(), FakeHost::bare),
+        sample(foreign::hook(0), FakeHost::bare),
+        sample(foreign::registries(None), FakeHost::bare),
         sample(hosts(), FakeHost::bare),
         sample(Goal::Host(HostGoal::SwapOff), FakeHost::bare),
         sample(Goal::Host(HostGoal::SwapOff), zram),
@@ -225,7 +230,7 @@ pub(in crate::goal) async fn apply(goal: &Goal, host: &FakeHost) -> Result<(), H
     of(goal).apply(host, &Work { progress: &progress, material: None }).await
 }
 
-fn hosts() -> Goal {
+pub(super) fn hosts() -> Goal {
     let entry = |name: &str, address: &str| (name.try_into().unwrap(), address.parse().unwrap());
     let entries = [entry("cp-1", "10.0.0.1"), entry("cp-2", "10.0.0.2")];
     Goal::Host(HostGoal::Hosts(Hosts { entries: entries.into_iter().collect() }))
@@ -320,7 +325,7 @@ fn kernel_modules() -> Goal {
     Goal::Host(HostGoal::KernelModules(KernelModules { modules: modules.into() }))
 }
 
-fn sysctls() -> Goal {
+pub(super) fn sysctls() -> Goal {
     let values = ["net.bridge.bridge-nf-call-iptables", "net.ipv4.ip_forward"];
     let values = values.map(|name| (name.to_owned(), "1".to_owned()));
     Goal::Host(HostGoal::Sysctls(Sysctls { values: values.into() }))
@@ -362,11 +367,12 @@ fn packages() -> Goal {
     Goal::Host(HostGoal::Packages(Packages { packages }))
 }
 
-fn containerd() -> Goal {
+pub(super) fn containerd() -> Goal {
     Goal::Runtime(RuntimeGoal::Containerd(Containerd {
         sandbox_image: "registry.k8s.io/pause:3.10.1".to_owned(),
         systemd_cgroup: true,
         restrict_oom_score_adj: false,
+        proxy: Proxy::default(),
     }))
 }
 
@@ -430,7 +436,7 @@ fn zram() -> FakeHost {
     host
 }
 
-fn with_modules() -> FakeHost {
+pub(super) fn with_modules() -> FakeHost {
     let host = FakeHost::bare();
     host.state().put("/proc/sys/net/bridge/bridge-nf-call-iptables", "0\n");
     host

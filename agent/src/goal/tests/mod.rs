@@ -2,6 +2,8 @@
 
 mod conformance;
 mod etcd;
+mod foreign;
 mod refusals;
 
 pub(in crate::goal) use conformance::{apply, balanced, balancer_of, virtual_ip};
+pub(super) use foreign::{copies, shown};

@@ -44,7 +44,7 @@ async fn conflicting_package_is_not_installed() {
     host.state().apt.conflicts.insert("kubelet".to_owned(), "containerd".to_owned());
     let error = apply(&package("kubelet", "1.35.4-1.1"), &host).await.unwrap_err();
     assert_snapshot!(refusal(error));
-    assert_eq!(host.history(), ["apt-get update"]);
+    assert_eq!(host.history(), ["apt-get update", "writing /run/quorate/package-lists-refreshed"]);
     assert!(host.state().apt.installed("containerd").is_some());
 }
 

@@ -20,6 +20,10 @@ pub struct Apt {
     pub conflicts: BTreeMap<String, String>,
     /// Another program has locked the package database.
     pub locked: bool,
+    /// The package lists name files that the mirror no longer has.
+    pub stale: bool,
+    /// The source of another vendor fails.
+    pub has_broken_source: bool,
     known: BTreeMap<String, Vec<String>>,
     installed: BTreeMap<String, Installed>,
 }
@@ -152,6 +156,10 @@ fn update(state: &mut State, args: &[&str]) -> Result<Output, HostError> {
     }
     state.change("apt-get update")?;
     state.apt.known = state.apt.offered.clone();
+    state.apt.stale = false;
+    if state.apt.has_broken_source {
+        return Ok(failed(100, "E: The repository 'http://vendor' is not signed.\n"));
+    }
     Ok(printed("Reading package lists...\n"))
 }
 
@@ -159,6 +167,9 @@ fn get(state: &mut State, args: &[&str], operands: &[&str]) -> Result<Output, Ho
     if state.files.contains_key(JOURNAL) {
         let message = "E: dpkg was interrupted, you must manually run 'dpkg --configure -a'\n";
         return Ok(failed(100, message));
+    }
+    if state.apt.stale {
+        return Ok(failed(100, "E: Failed to fetch http://mirror/a.deb  404  Not Found\n"));
     }
     let gone: Vec<String> = operands
         .iter()

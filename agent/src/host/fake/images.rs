@@ -30,6 +30,11 @@ pub(super) fn run(state: &mut State, program: &str, args: &[&str]) -> Result<Out
         _ if !state.systemd.active("containerd") => {
             Ok(failed(1, "ctr: failed to dial \"/run/containerd/containerd.sock\"\n"))
         }
+        (_, ["plugins", ..])
+            if state.text("/etc/containerd/config.toml").contains("systemd_cgroup") =>
+        {
+            Ok(printed("Error:\n\tMessage:\tinvalid plugin config\n"))
+        }
         (_, ["--namespace=k8s.io", "images", "ls", "--quiet"]) => {
             let names: Vec<&str> = state.images.held.iter().map(String::as_str).collect();
             Ok(printed(names.join("\n")))
@@ -38,11 +43,6 @@ pub(super) fn run(state: &mut State, program: &str, args: &[&str]) -> Result<Out
             let names = state.text(path);
             state.change(format!("importing {path}"))?;
             state.images.held.extend(names.lines().map(str::to_owned));
-            Ok(printed(""))
-        }
-        (_, ["--namespace=k8s.io", "images", "pull", _, name]) => {
-            state.change(format!("pulling {name}"))?;
-            state.images.held.insert((*name).to_owned());
             Ok(printed(""))
         }
         (_, ["--namespace=k8s.io", "images", "mount" | "unmount", ..]) => Ok(printed("")),

@@ -9,7 +9,7 @@ mod etcd;
 pub mod haproxy;
 pub mod images;
 mod kernel;
-mod network;
+pub mod network;
 mod nginx;
 pub mod restic;
 mod selinux;
@@ -27,8 +27,8 @@ use quorate_proto::{EtcdFacts, Machine, Secret, Sha256};
 
 use self::cluster::Cluster;
 use super::{
-    ApiAnswer, ApiRequest, Clock, Command, Commands, Dns, Etcd, Files, Host, HostError, KubeApi,
-    MemberChange, Output, Process, Tcp, TlsServer, Unit, Units, UnixLine,
+    ApiAnswer, ApiRequest, Clock, Command, Commands, Cri, Dns, Etcd, Files, Host, HostError,
+    KubeApi, MemberChange, Output, Process, Tcp, TlsServer, Unit, Units, UnixLine,
 };
 use crate::kubeadm::manifest::{self, StaticPod};
 use crate::kubeadm::{CA_KEY, KUBELET_FLAGS, kubelet_flags};
@@ -61,6 +61,8 @@ pub struct State {
     pub pages: BTreeMap<(SocketAddr, String), String>,
     /// Addresses of network cards in the local network.
     pub neighbours: BTreeMap<IpAddr, String>,
+    /// Addresses whose packets are dropped.
+    pub silent: Vec<IpAddr>,
     pub cluster: Cluster,
     /// The name of the node in kubeadm's configuration.
     pub node: String,
@@ -200,7 +202,12 @@ impl State {
             "ctr" | "curl" => images::run(self, &command.program, &args),
             "haproxy" => Ok(haproxy::validate(self, &args)),
             "env" => Ok(nginx::validate(self, &args)),
-            "ip" => Ok(network::run(self, &args)),
+            "ip" => network::run(self, &args),
+            "iptables-save" => Ok(printed(self.text(network::RULES))),
+            "iptables-restore" => network::restore(self, command),
+            hook if hook.starts_with("/etc/quorate/hooks/") => {
+                self.change(hook).map(|()| printed(""))
+            }
             "ss" => Ok(printed(self.text(network::LISTENING))),
             "ufw" => network::ufw(self, &args),
             "semanage" | "setsebool" => selinux::run(self, &command.program, &args),
@@ -464,6 +471,16 @@ impl Clock for FakeHost {
 }
 
 #[async_trait]
+impl Cri for FakeHost {
+    async fn pull_image(&self, name: &str, _: Option<&Secret>) -> Result<(), HostError> {
+        let mut state = self.state();
+        state.change(format!("pulling {name}"))?;
+        state.images.held.insert(name.to_owned());
+        Ok(())
+    }
+}
+
+#[async_trait]
 impl KubeApi for FakeHost {
     async fn api(&self, request: &ApiRequest) -> Result<ApiAnswer, HostError> {
         cluster::api(&mut self.state(), request)
@@ -496,6 +513,9 @@ impl Dns for FakeHost {
 impl Tcp for FakeHost {
     async fn port_state(&self, server: SocketAddr) -> PortState {
         let listens = self.state().pages.keys().any(|(at, _)| *at == server);
+        if self.state().silent.contains(&server.ip()) {
+            return PortState::Unreachable;
+        }
         if listens { PortState::Open } else { PortState::Refused }
     }
 

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::{State, failed, printed};
-use crate::host::{HostError, Output};
+use crate::host::{Command, HostError, Output};
 
 /// The file with the output of `ss`.
 pub(super) const LISTENING: &str = "/fake/listening";
@@ -11,9 +11,30 @@ pub(super) const LISTENING: &str = "/fake/listening";
 /// The file with another address of the machine.
 const ADDRESS: &str = "/fake/address";
 
-/// Runs `ip -json address` and `ip -json neighbour`.
-pub(super) fn run(state: &State, args: &[&str]) -> Output {
-    match args {
+/// The file with the output of `iptables-save`.
+pub const RULES: &str = "/fake/iptables";
+/// The file with the routes of flannel, as JSON.
+pub const ROUTES: &str = "/fake/routes";
+/// A machine with this file has no default route.
+pub const ISOLATED: &str = "/fake/isolated";
+
+/// Runs `iptables-restore`.
+pub(super) fn restore(state: &mut State, command: &Command) -> Result<Output, HostError> {
+    state.change("iptables-restore")?;
+    state.put(RULES, command.stdin.as_ref().map_or("", |rules| rules.expose()));
+    Ok(printed(""))
+}
+
+/// Runs `ip`.
+pub(super) fn run(state: &mut State, args: &[&str]) -> Result<Output, HostError> {
+    Ok(match args {
+        ["link", "delete", name] => {
+            state.change(format!("deleting {name}"))?;
+            state.files.remove(&format!("/sys/class/net/{name}"));
+            printed("")
+        }
+        ["route", "get", _] => failed(i32::from(state.files.contains_key(ISOLATED)), ""),
+        ["-json", "route", ..] => printed(state.text(ROUTES)),
         ["-json", "address"] => {
             let mut addresses = vec![json!({"local": "10.0.0.9", "prefixlen": 24})];
             let more = state.text(ADDRESS);
@@ -26,7 +47,7 @@ pub(super) fn run(state: &State, args: &[&str]) -> Output {
             printed(json!(entries.collect::<Vec<_>>()).to_string())
         }
         _ => failed(255, format!("ip: {args:?} is not modelled\n")),
-    }
+    })
 }
 
 const UFW_RULES: &str = "/etc/ufw/user.rules";

@@ -16,6 +16,8 @@ pub struct Systemd {
     pub no_ntp_server: bool,
     /// The new workers of services fail at a reload.
     pub no_reloads: bool,
+    /// The variables that all units inherit, one in each line.
+    pub environment: String,
     /// The journal of all units.
     pub journal: String,
     invocations: u32,
@@ -26,6 +28,7 @@ pub struct Systemd {
 pub struct Service {
     pub active: bool,
     pub enabled: bool,
+    pub masked: bool,
     /// It is of type oneshot.
     pub ends: bool,
     /// Content of its configuration file at its start or last reload.
@@ -94,6 +97,7 @@ pub(super) fn run(state: &mut State, args: &[&str]) -> Result<Output, HostError>
             etcd::reload(state);
             return Ok(printed(""));
         }
+        ["show-environment"] => return Ok(printed(&state.systemd.environment)),
         ["show", ..] => return Ok(printed(show(&state.systemd, &name))),
         ["reboot"] => {
             state.change("rebooting")?;
@@ -186,8 +190,9 @@ fn show(systemd: &Systemd, name: &str) -> String {
         return "LoadState=not-found\nActiveState=inactive\nUnitFileState=\nInvocationID=\n".into();
     };
     format!(
-        "Type={}\nLoadState=loaded\nActiveState={}\nUnitFileState={}\nInvocationID={:032x}\n",
+        "Type={}\nLoadState={}\nActiveState={}\nUnitFileState={}\nInvocationID={:032x}\n",
         if service.ends { "oneshot" } else { "notify" },
+        if service.masked { "masked" } else { "loaded" },
         if service.active { "active" } else { "inactive" },
         if service.enabled { "enabled" } else { "disabled" },
         service.invocation,

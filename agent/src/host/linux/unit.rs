@@ -13,8 +13,10 @@ use quorate_proto::{Redactor, Secret};
 use tokio::{task, time};
 
 use super::output::{Forwarder, Lines};
-use super::{LinuxHost, command, files};
-use crate::host::{Command, Commands as _, Files as _, HostError, Profile, Result, Unit};
+use super::{LinuxHost, PATH, command, files};
+use crate::host::{
+    Command, Commands as _, Files as _, HostError, PROXY_VARIABLES, Profile, Result, Unit,
+};
 use crate::progress::Progress;
 
 /// It must not match the agent's own unit, quorate-agent.service.
@@ -128,9 +130,15 @@ fn systemd_run(name: &str, unit: &Unit) -> Command {
         format!("--property=StandardOutput=append:{folder}/output"),
         format!("--property=StandardError=append:{folder}/output"),
         format!("--property=RuntimeMaxSec={}", unit.command.deadline.as_secs()),
-        "--setenv=LANG=C.UTF-8".to_owned(),
+        format!("--setenv=PATH={PATH}"),
         "--setenv=HOME=/root".to_owned(),
+        "--setenv=LC_ALL=C.UTF-8".to_owned(),
     ];
+    // Units inherit the DefaultEnvironment of systemd. Goals read English messages, and kubeadm
+    // would copy a proxy into the static pods.
+    let is_set = |name: &&str| unit.command.env.iter().any(|(own, _)| own == name);
+    let inherited = ["LANGUAGE"].into_iter().chain(PROXY_VARIABLES).filter(|name| !is_set(name));
+    args.push(format!("--property=UnsetEnvironment={}", Vec::from_iter(inherited).join(" ")));
     // With the dash, systemd also runs the next command if this one fails.
     let afterwards =
         unit.afterwards.iter().map(|line| format!("-{}", line.replace("{dir}", &folder)));
@@ -159,7 +167,7 @@ fn restrictions(profile: Profile) -> impl Iterator<Item = &'static str> {
         Profile::Kubeadm => &["NoNewPrivileges=yes", "ProtectHome=yes", "PrivateTmp=yes"],
         // Maintainer scripts may use anything. dpkg gets time to complete its current step.
         Profile::Packages => &["KillMode=mixed", "TimeoutStopSec=120"],
-        Profile::Reset | Profile::Fault => &[],
+        Profile::Reset | Profile::Fault | Profile::Hook => &[],
         Profile::Client => &["NoNewPrivileges=yes", "ProtectHome=read-only"],
     };
     EVERY.iter().chain(more).copied()
@@ -287,6 +295,16 @@ mod tests {
         let deadline = "1h 30min 5s".to_owned();
         let timed_out = Some(End::TimedOut { deadline });
         assert_eq!(state("failed", "timeout", "2", "15"), timed_out);
+    }
+
+    #[test]
+    fn unit_inherits_no_proxy() {
+        let mut command = Command::new("curl", &[]);
+        command.env.push(("https_proxy".to_owned(), "http://proxy:3128".to_owned()));
+        let args = systemd_run("x.service", &Unit::new(Profile::Client, command)).args;
+        let unset = args.iter().find_map(|it| it.strip_prefix("--property=UnsetEnvironment="));
+        let unset: Vec<&str> = unset.unwrap().split(' ').collect();
+        assert!(unset.contains(&"http_proxy") && !unset.contains(&"https_proxy"), "{unset:?}");
     }
 
     #[test]

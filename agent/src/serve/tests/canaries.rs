@@ -104,8 +104,7 @@ async fn secrets_are_in_no_output_log_or_file() {
     let term = Term { number: 1, run: RunId("r".to_owned()) };
     let secret = |text: &str| Secret::new(text.to_owned());
     let (token, certificate_key) = (secret(TOKEN), secret(KEY));
-    let material =
-        Some(JoinMaterial { token, certificate_key, ca_pem: None, backup_password: None });
+    let material = Some(JoinMaterial::new(token, certificate_key));
     let request = |operation: &str| {
         let (operation, goal) = (OperationId(operation.to_owned()), Goal::Host(HostGoal::SwapOff));
         let (term, material) = (term.clone(), material.clone());

@@ -11,7 +11,7 @@ use tokio::sync::Semaphore;
 
 use super::*;
 use crate::host::{
-    ApiAnswer, ApiRequest, Clock, Command, Commands, Dns, Etcd, Files, KubeApi, MemberChange,
+    ApiAnswer, ApiRequest, Clock, Command, Commands, Cri, Dns, Etcd, Files, KubeApi, MemberChange,
     Output, Process, Tcp, TlsServer, Unit, Units, UnixLine,
 };
 
@@ -177,6 +177,13 @@ impl Etcd for TestHost {
 
     async fn save_etcd(&self, _: &str) -> Result<(), HostError> {
         Err(HostError::NotYet("no etcd here".to_owned()))
+    }
+}
+
+#[async_trait]
+impl Cri for TestHost {
+    async fn pull_image(&self, _name: &str, _: Option<&Secret>) -> Result<(), HostError> {
+        Err(HostError::NotYet("no runtime here".to_owned()))
     }
 }
 

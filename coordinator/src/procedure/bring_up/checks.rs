@@ -1,24 +1,20 @@
 //! The last steps of a bring-up: labels of nodes, and checks of the whole cluster.
 
-use quorate_proto::goal::{BalancerGoal, ClusterGoal, EtcdGoal, Kind, KubeadmGoal};
+use quorate_proto::goal::{BalancerGoal, ClusterGoal, EtcdGoal, Kind, KubeadmGoal, PodNetwork};
 use quorate_proto::{Goal, NodeName, StepId};
 
 use super::{BringUpSteps, ClusterSteps, ControlPlane};
 use crate::plan::{Blocked, Observed};
 use crate::procedure::balancers::drain_backend;
-use crate::procedure::kubelets;
+use crate::procedure::{join, kubelets};
 use crate::spec::{NodeSpec, Role};
-
-/// The annotation with which kubeadm up to 1.32 finds the container runtime of a node.
-const CRI_SOCKET: [&str; 2] =
-    ["kubeadm.alpha.kubernetes.io/cri-socket", "unix:///run/containerd/containerd.sock"];
 
 impl BringUpSteps<'_> {
     /// Adds the steps that need all nodes, and the checks of the whole cluster.
     pub(super) fn finish_cluster(&mut self, steps: &ClusterSteps<'_>, observed: &Observed) {
         self.check_etcd(steps);
         let nodes = self.check_nodes(steps, observed);
-        self.check_dns(steps, nodes);
+        self.check_dns(steps, nodes, observed);
     }
 
     /// Writes all Secrets again when each API server encrypts them with the specified key.
@@ -99,12 +95,13 @@ impl BringUpSteps<'_> {
             let after = [ready.clone(), kubeconfigs, pods, plane.serving.clone()];
             self.builder.add(node, healthy, &after);
         }
-        self.label_nodes(std::slice::from_ref(&ready));
+        let nodes: Vec<&NodeSpec> = self.spec.kubernetes_nodes().collect();
+        join::finish(&mut self.builder, self.spec, observed, &nodes, &ready);
         let left_out = left_out.into_iter().map(|(_, joined)| joined.clone());
         std::iter::once(ready).chain(left_out).collect()
     }
 
-    fn check_dns(&mut self, steps: &ClusterSteps<'_>, mut nodes: Vec<StepId>) {
+    fn check_dns(&mut self, steps: &ClusterSteps<'_>, mut nodes: Vec<StepId>, observed: &Observed) {
         let primary = &self.primary.name;
         nodes.extend(steps.network.iter().cloned());
         let pods = Goal::Cluster(ClusterGoal::SystemPodsReady);
@@ -113,26 +110,22 @@ impl BringUpSteps<'_> {
         // for the addons, too.
         let mut after = steps.network.clone();
         after.push(pods);
+        if self.spec.has_vxlan() {
+            // Another step shows that a node is down.
+            let nodes = self.spec.kubernetes_nodes().map(|node| node.name.clone());
+            let nodes = nodes.filter(|node| observed.why_unreachable(node).is_none()).collect();
+            let network = PodNetwork { nodes, port: kubelets::port(self.spec) };
+            after.push(self.builder.add(
+                primary,
+                Goal::Cluster(ClusterGoal::PodNetwork(network)),
+                &after,
+            ));
+        }
         // All pods of CoreDNS may be on the node that was Ready first.
         let spread = Goal::Cluster(ClusterGoal::DnsSpread);
         after.push(self.builder.add(primary, spread, &after));
         let kube = self.builder.kube(self.primary, self.state.entry(primary));
         self.builder.add(primary, Goal::Cluster(ClusterGoal::ClusterDns(kube)), &after);
-    }
-
-    fn label_nodes(&mut self, after: &[StepId]) {
-        let labels = |node: &NodeSpec| {
-            let mut labels = node.labels.clone();
-            if self.spec.version.minor < 33 {
-                // `kubeadm upgrade` needs it, and an interrupted join may lack it.
-                let (name, socket) = CRI_SOCKET.map(str::to_owned).into();
-                labels.annotations.insert(name, socket);
-            }
-            (node.name.clone(), labels)
-        };
-        let labels = self.spec.kubernetes_nodes().map(labels).collect();
-        let labels = Goal::Cluster(ClusterGoal::NodeLabels(labels));
-        self.builder.add(&self.primary.name, labels, after);
     }
 
     /// Lets load balancers send no new connections to an API server before a step stops it.

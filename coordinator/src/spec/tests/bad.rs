@@ -365,7 +365,7 @@ fn overrides_are_checked() {
         (kubeadm("kubeletConfiguration: {cgroupDriver: cgroupfs}"), "spec.containerd.systemdCgroup"),
         (with("  containerd: {systemdCgroup: false}\n"), "spec.containerd.systemdCgroup"),
         (kubeadm("kubeletConfiguration: {featureGates: {ControlPlaneKubeletLocalMode: true}}"), "spec.kubeadm.kubeletConfiguration.featureGates.ControlPlaneKubeletLocalMode"),
-        (kubeadm("extraArgs: {apiServer: {feature-gates: 'A=true,ControlPlaneKubeletLocalMode=true'}}").replace("v1.35.4", "v1.36.1"), "spec.kubeadm.extraArgs.apiServer.feature-gates"),
+        (kubeadm("extraArgs: {apiServer: {feature-gates: 'AllBeta=true,ControlPlaneKubeletLocalMode=true'}}").replace("v1.35.4", "v1.36.1"), "spec.kubeadm.extraArgs.apiServer.feature-gates"),
         (kubeadm("extraArgs: {scheduler: {feature-gates: 'MemoryManager=true,PodIndexLabel=true'}}"), "spec.kubeadm.extraArgs.scheduler.feature-gates"),
         (kubeadm("extraArgs: {kubelet: {cloud-config: /etc/cloud.conf}}"), "spec.kubeadm.extraArgs.kubelet.cloud-config"),
         (kubeadm("kubeProxyConfiguration: {clusterCIDR: x}"), "spec.kubeadm.kubeProxyConfiguration.clusterCIDR"),

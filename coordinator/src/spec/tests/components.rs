@@ -33,9 +33,54 @@ fn invalid_setting_of_a_component_is_an_error() {
         (flag("scheduler: {config: /etc/scheduler.yaml}"), "spec.kubeadm.extraArgs.scheduler.config"),
         (flag("kubelet: {node-labels: gpu}"), "spec.kubeadm.extraArgs.kubelet.node-labels"),
         (flag("kubelet: {register-with-taints: 'a:Never'}"), "spec.kubeadm.extraArgs.kubelet.register-with-taints"),
+        (kubelet("systemReserved: {memory: 1GB}"), "spec.kubeadm.kubeletConfiguration.systemReserved"),
+        (kubelet("containerLogMaxFiles: 1"), "spec.kubeadm.kubeletConfiguration.containerLogMaxFiles"),
+        (kubelet("cpuManagerPolicy: static"), "spec.kubeadm.kubeletConfiguration.cpuManagerPolicy"),
+        (kubelet("enforceNodeAllocatable: [pods, kube-reserved]"), "spec.kubeadm.kubeletConfiguration.enforceNodeAllocatable"),
+        (kubelet("shutdownGracePeriodCriticalPods: 1m"), "spec.kubeadm.kubeletConfiguration.shutdownGracePeriodCriticalPods"),
+        (kubelet("featureGates: {NodeSwap: false}"), "spec.kubeadm.kubeletConfiguration.featureGates.NodeSwap"),
+        (kubelet("authentication: {anonymous: {enabled: true}}"), "spec.kubeadm.kubeletConfiguration.authentication"),
+        (kubelet("registerWithTaints: [{key: a, effect: Never}]"), "spec.kubeadm.kubeletConfiguration.registerWithTaints"),
+        (kubeadm("kubeProxyConfiguration: {metricsBindAddress: ':10249'}"), "spec.kubeadm.kubeProxyConfiguration.metricsBindAddress"),
+        (flag("kubelet: {eviction-hard: 'memory.available<500MB'}"), "spec.kubeadm.extraArgs.kubelet.eviction-hard"),
+        (flag("kubelet: {healthz-port: 10249}"), "spec.kubeadm.extraArgs.kubelet.healthz-port"),
+        (flag("kubelet: {cgroup_driver: cgroupfs}"), "spec.kubeadm.extraArgs.kubelet.cgroup_driver"),
+        (flag("apiServer: {enable-admission-plugins: 'NodeRestriction,SecurityContextDeny'}"), "spec.kubeadm.extraArgs.apiServer.enable-admission-plugins"),
+        (flag("apiServer: {oidc-issuer-url: 'https://a'}"), "spec.kubeadm.extraArgs.apiServer.oidc-issuer-url"),
+        (flag("apiServer: {audit-log-path: audit.log}"), "spec.kubeadm.extraArgs.apiServer.audit-log-path"),
+        (flag("scheduler: {tls-min-version: 1.2}"), "spec.kubeadm.extraArgs.scheduler.tls-min-version"),
+        (flag("controllerManager: {cloud-provider: aws}"), "spec.kubeadm.extraArgs.controllerManager.cloud-provider"),
+        (flag("controllerManager: {node-cidr-mask-size-ipv6: 64}"), "spec.kubeadm.extraArgs.controllerManager.node-cidr-mask-size-ipv6"),
+        (flag("etcd: {quota-backend-bytes: 8GB}"), "spec.kubeadm.extraArgs.etcd.quota-backend-bytes"),
+        (flag("etcd: {heartbeat-interval: 500}"), "spec.kubeadm.extraArgs.etcd.heartbeat-interval"),
+        (flag("etcd: {listen-metrics-urls: 'http://0.0.0.0:2379'}"), "spec.kubeadm.extraArgs.etcd.listen-metrics-urls"),
+        (with("  containerd: {sandboxImage: 'a.b/pause@3.10'}\n"), "spec.containerd.sandboxImage"),
         (flag(&format!("etcd: {twice}")), "spec.kubeadm.extraArgs.etcd"),
         (swapped("{plugin:", "{podSubnet: 169.254.0.0/16, plugin:"), "spec.network.podSubnet"),
     ]));
+}
+
+#[test]
+fn usual_settings_of_components_are_valid() {
+    let text = with(
+        "  kubeadm:
+    imageRepository: '[fd00::5]:5000/k8s'
+    kubeletConfiguration:
+      authentication: {anonymous: {enabled: false}, webhook: {enabled: true}}
+      cpuManagerPolicy: static
+      kubeReserved: {cpu: 500m, memory: 1.5Gi, pid: '1000'}
+      evictionSoft: {memory.available: 7.5%}
+      evictionSoftGracePeriod: {memory.available: 1m30s}
+      featureGates: {NodeSwap: true}
+      registerWithTaints: [{key: a.b/c, value: d, effect: NoSchedule}]
+    extraArgs:
+      apiServer: {runtime-config: api/all=true, enable-admission-plugins: AlwaysPullImages}
+      etcd: {client-cert-auth: true, listen-metrics-urls: 'http://0.0.0.0:2381'}
+      kubelet: {eviction-hard: 'nodefs.available<1Gi', fail-swap-on: false}
+",
+    );
+    let loaded = parsed(&text).map_err(|problems| problems.render(false)).unwrap();
+    assert_eq!(loaded.spec.kubeadm.of_kubelet("failSwapOn").unwrap(), "false");
 }
 
 #[test]
@@ -48,14 +93,17 @@ fn flag_can_have_several_values() {
 
 #[test]
 fn addresses_have_one_spelling() {
-    let text = kubeadm("certSANs: ['2001:DB8:0::1']").replace("host: 10.0.0.10", "host: '::ffff:10.0.0.10'");
+    let text = kubeadm("certSANs: ['2001:DB8:0::1']")
+        .replace("host: 10.0.0.10", "host: '::ffff:10.0.0.10'");
     let spec = parsed(&text).unwrap().spec;
     assert_eq!([&spec.kubeadm.cert_sans[0], &spec.endpoint.host], ["2001:db8::1", "10.0.0.10"]);
 }
 
 #[test]
 fn only_an_empty_list_removes_the_taint() {
-    for (taints, untainted) in [("", false), (", taints: []", true), (", taints: ['a:NoExecute']", false)] {
+    for (taints, untainted) in
+        [("", false), (", taints: []", true), (", taints: ['a:NoExecute']", false)]
+    {
         let text = swapped("[control-plane]", &format!("[control-plane]{taints}"));
         assert_eq!(parsed(&text).unwrap().spec.nodes[1].labels.untainted, untainted, "{taints}");
     }

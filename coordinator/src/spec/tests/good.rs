@@ -51,7 +51,12 @@ fn repository_follows_the_minor_version() {
         "  packages: {repository: {url: 'https://x/v{minor}/deb/', keyFile: key.asc}}\n";
     fs::write(&path, with(repository)).unwrap();
     let url = |version: Option<&str>| {
-        let spec = load_as(&path, version.map(|it| it.parse().unwrap())).unwrap().spec;
+        let spec = load_as(
+            &path,
+            version.map_or(Variant::AsWritten, |it| Variant::Version(it.parse().unwrap())),
+        )
+        .unwrap()
+        .spec;
         let url = spec.packages.repository.unwrap().deb.unwrap().url;
         (spec.version.to_string(), url)
     };
@@ -98,7 +103,7 @@ fn flannel_manifest_has_specified_settings() {
         "{plugin: {flannel: {}}}",
         &format!("{{podSubnet: 10.8.0.0/16, plugin: {plugin}}}"),
     );
-    let Plugin::Manifest { manifest, images } = parsed(&text).unwrap().spec.plugin else {
+    let Plugin::Manifest { manifest, images, .. } = parsed(&text).unwrap().spec.plugin else {
         panic!("no manifest");
     };
     let documents = yaml::documents(&manifest.yaml).unwrap();
@@ -163,7 +168,7 @@ fn choices_have_short_and_long_forms() {
     assert_eq!(meaning(&swapped("{flannel: {}}", "flannel")), meaning(GOOD));
     assert_eq!(parsed(&swapped("{flannel: {}}", "none")).unwrap().spec.plugin, Plugin::None);
     let own = "{manifest: {file: calico.yaml, images: ['quay.io/calico/node:v3.31.0']}}";
-    let Plugin::Manifest { manifest, images } =
+    let Plugin::Manifest { manifest, images, .. } =
         parsed(&swapped("{flannel: {}}", own)).unwrap().spec.plugin
     else {
         panic!("no manifest");
@@ -261,6 +266,9 @@ fn leaves_below(root: &Value, schema: &Value, path: &str, leaves: &mut BTreeSet<
     let forms = ["anyOf", "oneOf", "allOf"].into_iter().filter_map(|key| schema[key].as_array());
     for form in target.into_iter().chain(forms.flatten()) {
         leaves_below(root, form, path, leaves);
+    }
+    if schema["additionalProperties"]["type"] == "string" {
+        leaves.insert(path.to_owned());
     }
     if schema["items"].is_object() {
         leaves_below(root, &schema["items"], &format!("{path}[]"), leaves);

@@ -2,6 +2,7 @@
 
 mod bad;
 mod components;
+mod downloads;
 mod good;
 
 use std::fs;

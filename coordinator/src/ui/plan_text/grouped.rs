@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use quorate_proto::NodeName;
+use quorate_proto::{Drift, NodeName};
 
-use super::{doing, drifts, shown};
+use super::{change, doing, drifts, shown};
 use crate::plan::{DesiredSteps, Plan, Step};
 use crate::spec::{ClusterSpec, NodeSpec};
 use crate::ui::plural;
@@ -14,26 +14,39 @@ const FEW: usize = 4;
 
 /// A step with the nodes on which it is pending, in the order of the specification.
 #[derive(Default)]
-struct Group {
+struct Group<'a> {
     doing: String,
-    nodes: BTreeMap<usize, Vec<String>>,
+    nodes: BTreeMap<usize, &'a [Drift]>,
 }
 
-impl Group {
-    fn text(&self) -> String {
+impl Group<'_> {
+    fn text(&self, spec: &ClusterSpec) -> String {
         let Self { doing, nodes } = self;
-        let counts = || nodes.values().map(Vec::len);
+        let counts = || nodes.values().map(|drifts| drifts.len());
         let (least, most) =
             (counts().min().unwrap_or_default(), counts().max().unwrap_or_default());
-        let mut all = nodes.values();
-        let first = all.next().map(Vec::as_slice).unwrap_or_default();
+        let mut all = nodes.values().copied();
+        let first = all.next().unwrap_or_default();
         if nodes.len() == 1 || (most <= FEW && all.all(|other| other == first)) {
             return format!("  {doing}\n{}", shown(first));
         }
         let differences = plural(most, "difference");
         let differences =
             if least == most { differences } else { format!("{least} to {differences}") };
-        format!("  {doing}: {differences} on each\n")
+        format!("  {doing}: {differences} on each\n{}", self.foreign(spec))
+    }
+
+    /// Returns each difference that concerns something of the administrator, with its nodes.
+    fn foreign(&self, spec: &ClusterSpec) -> String {
+        let mut changes: BTreeMap<String, Vec<usize>> = BTreeMap::new();
+        for (place, drifts) in &self.nodes {
+            for drift in drifts.iter().filter(|drift| drift.foreign) {
+                changes.entry(change(drift)).or_default().push(*place);
+            }
+        }
+        let line =
+            |(change, nodes): (_, Vec<_>)| format!("      {}: {change}\n", ranges(spec, &nodes));
+        changes.into_iter().map(line).collect()
     }
 }
 
@@ -51,16 +64,16 @@ pub fn commands(spec: &ClusterSpec, desired: &DesiredSteps) -> String {
         let command = command.replace("PORT", &spec.api_port.to_string());
         format!("{}\n    {command}", step.goal.done())
     };
-    by_nodes(spec, lasting.map(|step| (&step.id.node, text(step), Vec::new())))
+    by_nodes(spec, lasting.map(|step| (&step.id.node, text(step), &[][..])))
 }
 
 /// Returns each text once, below the names of its nodes, with the differences on them.
 fn by_nodes<'a>(
     spec: &ClusterSpec,
-    items: impl Iterator<Item = (&'a NodeName, String, Vec<String>)>,
+    items: impl Iterator<Item = (&'a NodeName, String, &'a [Drift])>,
 ) -> String {
     let places = places(spec);
-    let mut groups: Vec<Group> = Vec::new();
+    let mut groups: Vec<Group<'_>> = Vec::new();
     let mut known: BTreeMap<String, usize> = BTreeMap::new();
     for (node, doing, drifts) in items {
         let Some(place) = places.get(node) else { continue };
@@ -79,7 +92,7 @@ fn by_nodes<'a>(
         if nodes != above {
             text.extend(["\n", &named(spec, &nodes), "\n"]);
         }
-        text += &group.text();
+        text += &group.text(spec);
         above = nodes;
     }
     text
@@ -157,7 +170,7 @@ mod tests {
 
     use insta::assert_snapshot;
     use quorate_proto::goal::{HostGoal, KernelModules, Sysctls};
-    use quorate_proto::{Drift, Finding, Goal, StepId};
+    use quorate_proto::{Finding, Goal, StepId};
 
     use super::*;
     use crate::plan::{ConcurrencyGroup, PendingStep};
@@ -175,7 +188,7 @@ mod tests {
     fn pending(node: &str, goal: Goal, drifts: &[&str]) -> PendingStep {
         let id = StepId { node: node.try_into().unwrap(), goal: goal.id() };
         let restarts = goal.interrupts().map(|what| what.to_string());
-        let drift = |what: &&str| Drift::new(*what, "off", "on");
+        let drift = |what: &&str| Drift { foreign: *what == "e", ..Drift::new(*what, "off", "on") };
         let finding = Finding::Drifted(drifts.iter().map(drift).collect());
         let (after, group) = (Vec::new(), ConcurrencyGroup::Unlimited);
         let (transient, restores) = (false, false);

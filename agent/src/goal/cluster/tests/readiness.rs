@@ -46,3 +46,20 @@ async fn wait_names_first_unready_nodes() {
     texts.push(why);
     assert_snapshot!(texts.join("\n"));
 }
+
+pub(super) fn pod_network() -> Goal {
+    let nodes = [sample::name("worker-1")].into();
+    Goal::Cluster(ClusterGoal::PodNetwork(quorate_proto::goal::PodNetwork { nodes, port: 10250 }))
+}
+
+#[tokio::test]
+async fn node_that_drops_vxlan_is_named() {
+    let host = initialised().await;
+    host.state().put(crate::host::fake::network::ROUTES, r#"[{"gateway": "10.244.1.0"}]"#);
+    let node =
+        serde_json::json!({"metadata": {"name": "worker-1"}, "spec": {"podCIDR": "10.244.1.0/24"}});
+    host.state().cluster.shared().objects.insert("/api/v1/nodes/worker-1".to_owned(), node);
+    assert_eq!(crate::goal::tests::shown(&pod_network(), &host).await, "");
+    host.state().silent.push([10, 244, 1, 0].into());
+    insta::assert_snapshot!(crate::goal::tests::shown(&pod_network(), &host).await);
+}

@@ -79,6 +79,9 @@
     "podSubnet": "10.244.0.0/16",
     "serviceSubnet": "10.96.0.0/12"
   },
+  "proxy": {
+    "disabled": false
+  },
   "scheduler": {
     "extraArgs": []
   }

@@ -1,0 +1,53 @@
+//! Goal: packets pass through the VXLAN of flannel. A node whose firewall drops them is Ready, and
+//! so are its pods.
+
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use quorate_proto::diagnosis::PortState;
+use quorate_proto::goal::PodNetwork;
+use quorate_proto::{Drift, Finding};
+use serde_json::Value;
+
+use super::read;
+use crate::goal::{Work, wait};
+use crate::host::{Command, Host, Result};
+
+/// flannel adds the routes of a new node within seconds.
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// Simultaneous connections.
+const BATCH: usize = 256;
+
+pub(super) async fn check(host: &dyn Host, goal: &PodNetwork) -> Result<Finding> {
+    // The gateway of each route is the first address in the pod subnet of a node.
+    let routes = Command::new("ip", &["-json", "route", "show", "dev", "flannel.1"]);
+    let routes: Vec<Value> =
+        serde_json::from_str(&host.run(&routes).await?.stdout).unwrap_or_default();
+    let gateways = routes.iter().filter_map(|route| read::text(route, "/gateway").parse().ok());
+    let gateways: Vec<IpAddr> = gateways.collect();
+    let mut silent = Vec::new();
+    for batch in gateways.chunks(BATCH) {
+        let probes = batch.iter().map(|at| host.port_state(SocketAddr::new(*at, goal.port)));
+        let states = join_all(probes).await.into_iter().zip(batch);
+        let lost = states.filter(|(state, _)| *state == PortState::Unreachable);
+        silent.extend(lost.map(|(_, gateway)| format!("{gateway}/")));
+    }
+    if silent.is_empty() {
+        return Ok(Finding::Satisfied);
+    }
+    let drift = |node: &Value| {
+        let (name, subnet) =
+            (read::text(node, "/metadata/name"), read::text(node, "/spec/podCIDR"));
+        let is_lost = goal.nodes.iter().any(|node| node.as_str() == name)
+            && silent.iter().any(|gateway| subnet.starts_with(gateway));
+        let found = "unreachable, as if a firewall dropped the UDP port of flannel";
+        is_lost.then(|| Drift::new(format!("pod network of {name}"), found, "reachable"))
+    };
+    Ok(Finding::from_drifts(read::list(host, "/api/v1/nodes").await?.iter().filter_map(drift)))
+}
+
+pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &PodNetwork) -> Result<()> {
+    wait::until(|| check(host, goal), host, work, "the pod network reaches all nodes", TIMEOUT)
+        .await
+}

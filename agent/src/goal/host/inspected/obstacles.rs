@@ -1,0 +1,199 @@
+//! Reasons why a machine cannot be a node as it is, each with its remedy.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use quorate_proto::goal::Inspection;
+
+use super::leftovers::{is_of_kubernetes, saved_rules};
+use super::{cni_files, kubelet_flags};
+use crate::goal::host::mounts;
+use crate::goal::read;
+use crate::host::{Command, Host, Result};
+use crate::kubeadm::{CA, MANIFESTS, manifest};
+
+/// Folders with programs: of the network plugin, of containers, and in volumes.
+const EXECUTED: [&str; 3] = ["/opt/cni/bin", "/var/lib/containerd", "/var/lib/kubelet"];
+/// kubeadm selects it on nodes that run systemd-resolved.
+const OF_RESOLVED: &str = "/run/systemd/resolve/resolv.conf";
+const RESOLV_CONF: &str = "/etc/resolv.conf";
+
+/// Returns what would fail the join of a new node, or its first pods.
+pub(super) async fn of_new(host: &dyn Host, goal: &Inspection) -> Result<Vec<String>> {
+    let mut found = network(host, goal).await?;
+    found.extend(name_servers(host, goal).await?);
+    let mounts = mounts::of(host).await?;
+    for folder in EXECUTED {
+        if let Some(mount) = mounts::with(&mounts, folder).filter(|mount| mount.is_noexec) {
+            found.push(format!(
+                "programs in {folder} cannot run, because {0} is mounted with noexec: run `mount -o \
+                 remount,exec {0}`, and remove the option from /etc/fstab",
+                mount.path
+            ));
+        }
+    }
+    found.extend(other_units(host).await?);
+    found.extend(other_kubernetes(host).await?);
+    found.extend(rejected_forwarding(host).await?);
+    found.extend(flags(host, goal, kubelet_flags::drop_ins(host).await?).await?);
+    if host.text(CA).await?.is_some_and(|pem| pem.matches("BEGIN CERTIFICATE").count() > 1) {
+        found.push(format!(
+            "{CA} has several certificates, and the controller manager accepts one: keep only that \
+             of ca.key"
+        ));
+    }
+    Ok(found)
+}
+
+/// Returns what makes a node run with other settings than those of quorate.
+pub(super) async fn of_joined(host: &dyn Host, goal: &Inspection) -> Result<Vec<String>> {
+    let mut files = kubelet_flags::drop_ins(host).await?;
+    files.extend(kubelet_flags::DEFAULTS.map(str::to_owned));
+    let mut found = flags(host, goal, files).await?;
+    found.extend(repeated_pods(host).await?);
+    if goal.plugin.as_deref() == Some("flannel")
+        && let Some(first) = cni_files(host).await?.first()
+        // flannel may be writing its own file.
+        && !first.contains("flannel")
+    {
+        let text = host.text(first).await?.unwrap_or_default();
+        // Multus calls the plugin of the next file.
+        if !text.contains("flannel") && !text.contains("multus") {
+            found.push(format!(
+                "containerd connects pods by {first}, and not to flannel: run `mv {first} /root`"
+            ));
+        }
+    }
+    Ok(found)
+}
+
+async fn network(host: &dyn Host, goal: &Inspection) -> Result<Vec<String>> {
+    let own = host.machine().await?.addresses;
+    let foreign = goal.addresses.iter().filter(|address| !own.contains(address));
+    let own = Vec::from_iter(own.iter().map(IpAddr::to_string)).join(", ");
+    let reason = |address| {
+        format!("no interface has the address {address}: write one of {own} into cluster.yaml")
+    };
+    let mut found: Vec<String> = foreign.map(reason).collect();
+    let service = goal.service.to_string();
+    if host.run(&Command::new("ip", &["route", "get", &service])).await?.status != 0 {
+        found.push(format!(
+            "there is no route to Services such as {service}, and the kernel needs one before \
+             kube-proxy redirects them: add a default route, which need not lead anywhere: `ip \
+             route add default dev INTERFACE`"
+        ));
+    }
+    Ok(found)
+}
+
+/// CoreDNS forwards to these servers. It exits without one, and if it reaches itself.
+async fn name_servers(host: &dyn Host, goal: &Inspection) -> Result<Option<String>> {
+    let Some(mut path) = goal.resolv_conf.as_deref() else { return Ok(None) };
+    if path == RESOLV_CONF && host.read(OF_RESOLVED).await?.is_some() {
+        path = OF_RESOLVED;
+    }
+    let text = host.text(path).await?.unwrap_or_default();
+    let servers = text.lines().filter_map(|line| line.strip_prefix("nameserver"));
+    let servers: Vec<&str> = servers.filter_map(|rest| rest.split_whitespace().next()).collect();
+    let is_local = |server: &&&str| server.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+    let fact = match servers.iter().find(is_local) {
+        Some(local) => format!("has the name server {local}, at which CoreDNS would ask itself"),
+        None if servers.is_empty() => "has no name server, which CoreDNS needs".to_owned(),
+        None => return Ok(None),
+    };
+    Ok(Some(format!(
+        "{path} {fact}: write the address of another machine there, or name another file in \
+         spec.kubeadm.kubeletConfiguration.resolvConf"
+    )))
+}
+
+/// An installation from archives has units that hide those of the packages.
+async fn other_units(host: &dyn Host) -> Result<Vec<String>> {
+    let mut found = Vec::new();
+    for program in ["containerd", "kubelet"] {
+        let [own, local] =
+            ["/etc", "/usr/local/lib"].map(|it| format!("{it}/systemd/system/{program}.service"));
+        let drop_ins =
+            host.list(&format!("{own}.d")).await?.into_iter().filter(|it| it.ends_with(".conf"));
+        for path in Vec::from_iter(drop_ins.map(|name| format!("{own}.d/{name}")))
+            .into_iter()
+            .chain([own, local])
+        {
+            // A masked unit is a link to /dev/null, which cannot be read.
+            let text = host.text(&path).await.ok().flatten().unwrap_or_default();
+            let mut commands = text.lines().filter_map(|line| line.strip_prefix("ExecStart="));
+            let started = commands.find_map(|command| command.split_whitespace().next());
+            if let Some(other) = started.filter(|it| *it != format!("/usr/bin/{program}")) {
+                found.push(format!(
+                    "{path} starts {other} instead of the program of the package: run `systemctl \
+                     disable --now {program} && mv {path} /root`"
+                ));
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// The files of k3s and others are elsewhere, and their network would be taken for leftovers.
+async fn other_kubernetes(host: &dyn Host) -> Result<Vec<String>> {
+    const SERVICES: [&str; 5] = ["k0scontroller", "k0sworker", "k3s", "rke2", "snap.microk8s"];
+    let mut units = host.list("/etc/systemd/system/multi-user.target.wants").await?;
+    units.retain(|unit| SERVICES.iter().any(|start| unit.starts_with(start)));
+    let reason =
+        |unit| format!("{unit} runs another Kubernetes: uninstall it, or use another machine");
+    Ok(units.first().map(reason).into_iter().collect())
+}
+
+/// Some images of clouds have this rule. Network plugins add theirs after it.
+async fn rejected_forwarding(host: &dyn Host) -> Result<Option<String>> {
+    let rules = saved_rules(host, "iptables").await?;
+    let mut forwarding = rules.lines().filter_map(|line| line.strip_prefix("-A FORWARD "));
+    let first = forwarding.find(|rule| !is_of_kubernetes(rule));
+    let blocks = |rule: &&str| rule.starts_with("-j REJECT") || rule.starts_with("-j DROP");
+    Ok(first.filter(blocks).map(|rule| {
+        format!(
+            "iptables blocks all packets of pods: run `iptables -D FORWARD {rule}`, and remove the \
+             rule from its file, such as /etc/iptables/rules.v4"
+        )
+    }))
+}
+
+async fn flags(host: &dyn Host, goal: &Inspection, files: Vec<String>) -> Result<Vec<String>> {
+    let mut found = Vec::new();
+    for path in files {
+        let text = host.text(&path).await.ok().flatten().unwrap_or_default();
+        found.extend(kubelet_flags::conflicting(&text, goal).into_iter().map(|flag| {
+            format!(
+                "{path} gives the kubelet {flag}, which contradicts cluster.yaml or its version of \
+                 Kubernetes: remove the flag"
+            )
+        }));
+    }
+    Ok(found)
+}
+
+/// The kubelet reads every file whose name does not begin with a dot, and runs one of two pods with
+/// the same name. If it sees one of the files disappear, it stops that pod.
+async fn repeated_pods(host: &dyn Host) -> Result<Vec<String>> {
+    let of_kubeadm = manifest::COMPONENTS.map(|name| (name.to_owned(), manifest::path(name)));
+    let mut files = BTreeMap::from(of_kubeadm);
+    let mut found = Vec::new();
+    for name in host.list(MANIFESTS).await?.iter().filter(|name| !name.starts_with('.')) {
+        let path = format!("{MANIFESTS}/{name}");
+        if files.values().any(|known| *known == path) {
+            continue;
+        }
+        // The kubelet skips folders.
+        let Ok(Some(content)) = host.read(&path).await else { continue };
+        let pod = read::text(&manifest::yaml(&content), "/metadata/name").to_owned();
+        if let Some(first) = files.get(&pod) {
+            found.push(format!(
+                "{path} defines the pod {pod} of {first}, and the kubelet may run either: run \
+                 `systemctl stop kubelet && mv {path} /root; systemctl start kubelet`"
+            ));
+        } else if !pod.is_empty() {
+            files.insert(pod, path);
+        }
+    }
+    Ok(found)
+}

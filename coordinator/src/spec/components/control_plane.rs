@@ -1,0 +1,151 @@
+//! Rules for the flags of static pods and etcd.
+
+use std::net::IpAddr;
+
+use quorate_proto::Version;
+use quorate_proto::goal::{ApiServerFiles, Arguments};
+
+use super::Rule::{Each, OneOf};
+use super::{CLOUD_PROVIDER, Rule, Setting, Settings, TLS, items};
+use crate::spec::file;
+use crate::spec::kubeadm::EXTRA_ARGS;
+use crate::spec::reference::check_admission_plugin;
+use crate::spec::report::Report;
+
+/// The folders that kubeadm mounts into the API server and the controller manager
+/// (cmd/kubeadm/app/phases/controlplane/volumes.go).
+const CERTIFICATES: [&str; 7] = [
+    "/etc/kubernetes/pki",
+    "/etc/ca-certificates",
+    "/etc/pki/ca-trust",
+    "/etc/pki/tls/certs",
+    "/etc/ssl/certs",
+    "/usr/local/share/ca-certificates",
+    "/usr/share/ca-certificates",
+];
+const API_SERVER: [(&str, Rule); 5] = [
+    (
+        "audit-log-path",
+        Each(is_log, "write - or a file in a folder for logs: /var/log/kubernetes/audit.log"),
+    ),
+    (
+        "authorization-mode",
+        OneOf(&["AlwaysAllow", "AlwaysDeny", "ABAC", "Webhook", "RBAC", "Node"]),
+    ),
+    (
+        "bind-address",
+        Each(
+            |text| text.parse().is_ok_and(|address: IpAddr| !address.is_loopback()),
+            "remove it: load balancers and nodes have to reach the API server",
+        ),
+    ),
+    ("oidc-issuer-url", Each(|url| url.starts_with("https://"), "write a URL with https")),
+    (
+        "service-node-port-range",
+        Each(|it| it.split(['-', '+']).all(|it| it.parse::<u16>().is_ok()), "write FIRST-LAST"),
+    ),
+];
+const NUMBER: Rule = Each(
+    |text| text.parse::<u64>().is_ok(),
+    "write a number of bytes or milliseconds, without a unit",
+);
+const ETCD: [(&str, Rule); 4] = [
+    ("election-timeout", NUMBER),
+    ("heartbeat-interval", NUMBER),
+    ("max-request-bytes", NUMBER),
+    ("quota-backend-bytes", NUMBER),
+];
+
+pub(super) fn check(spec: &file::Spec, version: Version, report: &mut Report) {
+    let arguments = &spec.kubeadm.extra_args;
+    let of_api_server = [&[ApiServerFiles::MOUNT][..], &CERTIFICATES].concat();
+    let of_manager = [&CERTIFICATES[..], &["/etc/kubernetes/controller-manager.conf"]].concat();
+    for (component, arguments, volumes) in [
+        ("apiServer", &arguments.api_server, &of_api_server[..]),
+        ("controllerManager", &arguments.controller_manager, &of_manager),
+        ("scheduler", &arguments.scheduler, &["/etc/kubernetes/scheduler.conf"]),
+    ] {
+        mounted(component, arguments, volumes, report);
+        let settings = Settings::of_flags(component, arguments);
+        settings.follow(&TLS, report);
+        if version.minor > 30 {
+            settings.follow(&[CLOUD_PROVIDER], report);
+        }
+    }
+    api_server(&Settings::of_flags("apiServer", &arguments.api_server), version, report);
+    etcd(&Settings::of_flags("etcd", &arguments.etcd), report);
+    if !matches!(spec.etcd, Some(file::Etcd::Set(_))) {
+        mounted("etcd", &arguments.etcd, &["/etc/kubernetes/pki/etcd", "/var/lib/etcd"], report);
+    }
+}
+
+fn api_server(settings: &Settings<'_>, version: Version, report: &mut Report) {
+    settings.follow(&API_SERVER, report);
+    for flag in ["enable-admission-plugins", "disable-admission-plugins"] {
+        let Some(Setting { path, text }) = settings.get(flag) else { continue };
+        items(&text).for_each(|name| check_admission_plugin(&path, name, version, report));
+    }
+    let modes = settings.text("authorization-mode");
+    for (flag, applies, needed) in [
+        ("oidc-issuer-url", true, "oidc-client-id"),
+        ("oidc-client-id", true, "oidc-issuer-url"),
+        ("authorization-mode", modes.contains("Webhook"), "authorization-webhook-config-file"),
+        ("authorization-mode", modes.contains("ABAC"), "authorization-policy-file"),
+    ] {
+        if applies && !settings.has(needed) {
+            settings.reject(flag, &format!("{flag} needs {needed}"), "add that flag", report);
+        }
+    }
+    for (flag, file) in [
+        ("oidc-issuer-url", "authentication-config"),
+        ("authorization-mode", "authorization-config"),
+    ] {
+        if settings.has(file) {
+            settings.reject(flag, &format!("{file} is set too"), "remove one of them", report);
+        }
+    }
+}
+
+fn etcd(settings: &Settings<'_>, report: &mut Report) {
+    settings.follow(&ETCD, report);
+    let heartbeat = settings.integer("heartbeat-interval", 100);
+    if settings.integer("election-timeout", 1000) < heartbeat.saturating_mul(5) {
+        let is_set = settings.has("election-timeout");
+        let flag = if is_set { "election-timeout" } else { "heartbeat-interval" };
+        let message = "election-timeout is less than five times heartbeat-interval";
+        settings.reject(flag, message, "set both; their defaults are 1000 and 100", report);
+    }
+}
+
+/// Whether the folder of an audit log can become a volume of the API server.
+fn is_log(path: &str) -> bool {
+    let (folder, name) = path.rsplit_once('/').unwrap_or_default();
+    let is_taken =
+        ["/dev", ApiServerFiles::MOUNT].iter().chain(&CERTIFICATES).any(|it| *it == folder);
+    path == "-" || (folder.starts_with('/') && !name.is_empty() && !is_taken)
+}
+
+/// Reports files that the pod of a component does not have.
+fn mounted(component: &str, arguments: &Arguments, volumes: &[&str], report: &mut Report) {
+    let names_file = |name: &str| {
+        let ends = ["file", "config", "certificate", "authority", "-key", "-manifest"];
+        (ends.iter().any(|end| name.ends_with(end)) || name.contains("filepath"))
+            && name != "runtime-config"
+    };
+    let is_mounted = |file: &str| {
+        let inside = |volume: &&str| file == *volume || file.starts_with(&format!("{volume}/"));
+        file.is_empty() || (volumes.iter().any(inside) && !file.contains("/../"))
+    };
+    for (name, file) in arguments.iter().filter(|(name, it)| names_file(name) && !is_mounted(it)) {
+        let hint = match volumes {
+            [ApiServerFiles::MOUNT, secrets, ..] => format!(
+                "add the file to spec.kubeadm.files and write {}/NAME; copy a file with secrets to \
+                 {secrets} on each control plane",
+                ApiServerFiles::MOUNT
+            ),
+            _ => format!("its pod has only {}", volumes.join(", ")),
+        };
+        let message = format!("{file} is not mounted into the pod, which would not start");
+        report.error(&format!("{EXTRA_ARGS}.{component}.{name}"), message, hint);
+    }
+}

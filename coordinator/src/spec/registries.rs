@@ -1,0 +1,94 @@
+//! Checks the registries, and reads their authorities and credentials.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+
+use quorate_proto::{Secret, goal};
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use super::cluster::Registries;
+use super::companion::{LARGEST, read};
+use super::report::Report;
+use super::{images, packages};
+
+/// How containerd reaches a registry.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[schemars(extend("x-hints" = {
+    "username": "write USER:PASSWORD into a file, and name it in credentialsFile",
+    "password": "write USER:PASSWORD into a file, and name it in credentialsFile",
+}))]
+pub(super) struct Registry {
+    /// The URL of a mirror, which is asked first. Default: none.
+    mirror: Option<String>,
+    /// Path of the certificate authority of the mirror or the registry, relative to this file.
+    ca_file: Option<String>,
+    /// Path of a private file with USER:PASSWORD, relative to this file.
+    credentials_file: Option<String>,
+}
+
+pub(super) fn registries(
+    file: &BTreeMap<String, Registry>,
+    folder: &Path,
+    report: &mut Report,
+) -> Registries {
+    let mut all = Registries::default();
+    for (name, Registry { mirror, ca_file, credentials_file }) in file {
+        let path = format!("spec.registries.{name}");
+        if !images::is_registry(name) {
+            let hint = "write it as in the names of images, such as registry.k8s.io";
+            report.error(&path, format!("{name:?} is not a registry"), hint);
+        }
+        let url = url(name, mirror.as_deref(), &format!("{path}.mirror"), report);
+        let authority_pem = ca_file.as_ref().and_then(|file| {
+            let hint = "write the path of a certificate in PEM, relative to this file";
+            report.parsed(&format!("{path}.caFile"), authority(&folder.join(file)), hint)
+        });
+        let credentials = credentials_file.as_ref().and_then(|file| {
+            let path = format!("{path}.credentialsFile");
+            if url.starts_with("http://") {
+                report.warn(&path, "the password is sent without TLS", "use https and caFile");
+            }
+            let hint = "write one line USER:PASSWORD into it, and run `chmod 600` for it";
+            report.parsed(&path, credentials(&folder.join(file)), hint)
+        });
+        let (secret, credentials_of_s) = credentials.unzip();
+        all.credentials.extend(secret.map(|secret| (name.clone(), secret)));
+        all.hosts.push(goal::Registry { name: name.clone(), url, authority_pem, credentials_of_s });
+    }
+    all
+}
+
+fn url(name: &str, mirror: Option<&str>, path: &str, report: &mut Report) -> String {
+    let Some(mirror) = mirror.map(|mirror| mirror.trim_end_matches('/')) else {
+        let host = if name == "docker.io" { "registry-1.docker.io" } else { name };
+        return format!("https://{host}");
+    };
+    packages::url(path, mirror, &["http", "https"], report);
+    mirror.to_owned()
+}
+
+fn authority(file: &Path) -> Result<String, String> {
+    let pem = read(file, LARGEST).map_err(|error| error.to_string())?;
+    if pem.contains("PRIVATE KEY") || !pem.contains("-----BEGIN CERTIFICATE-----") {
+        return Err(format!("{} has no certificate, or also a private key", file.display()));
+    }
+    Ok(pem)
+}
+
+/// Returns the credentials, and when they were modified.
+fn credentials(file: &Path) -> Result<(Secret, u64), String> {
+    let text = Secret::new(read(file, LARGEST).map_err(|error| error.to_string())?);
+    let metadata = fs::metadata(file).map_err(|error| error.to_string())?;
+    if metadata.mode() & 0o077 != 0 {
+        return Err(format!("other users can read {}", file.display()));
+    }
+    let line = text.expose().trim_end_matches(['\r', '\n']);
+    if !line.contains(':') || line.contains(char::is_control) {
+        return Err(format!("{} has another format", file.display()));
+    }
+    Ok((Secret::new(line.to_owned()), metadata.mtime().unsigned_abs()))
+}
