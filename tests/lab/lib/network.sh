@@ -39,8 +39,9 @@ web_up() {
     # Each minor version has an address of its own, as at pkgs.k8s.io.
     for version in "$KUBERNETES" "${NEXT[@]}"; do ln -sfn . "$www/${version%.*}"; done
     for archive in "$QUORATE_CACHE"/etcd-v*.tar.gz; do ln -sfn "$(readlink -e "$archive")" "$www/${archive##*/}"; done
-    # Exists once a node with rpm packages was started.
+    # They exist once a node with rpm packages, or with Debian 13, was started.
     ln -sfn "$QUORATE_CACHE/rpm" "$www/rpm"
+    ln -sfn "$QUORATE_CACHE/apt-$DEBIAN_13" "$www/$DEBIAN_13"
     # Exists if `lab up` was given a package of the agent.
     ln -sfn "$QUORATE_LAB/agent/repository" "$www/agent"
     start_server web busybox httpd -f -p "$GATEWAY:$HTTP_PORT" -h "$www"
@@ -59,8 +60,8 @@ names_up() {
 }
 
 servers_down() {
-    stop_server web
-    stop_server names
+    local name
+    for name in web names outside-web proxy tokens registry; do stop_server "$name"; done
 }
 
 # Sets the addresses of the node's interface from outside, so that the new node needs no network

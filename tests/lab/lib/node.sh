@@ -18,10 +18,13 @@ in_node() {
 
 # Creates the node's folders at the first boot, and mounts its root if it is not mounted.
 node_prepare() {
-    local name=$1 packages=debian folder lower
-    [[ $name != rpm-* ]] || packages=rpm
+    local name=$1 folder lower
     folder=$(node_folder "$name")
-    lower=$(cached "$packages-$DEBIAN")/root
+    case $name in
+    rpm-*) lower=$(cached "rpm-$DEBIAN")/root ;;
+    *-13) lower=$(cached "debian-$DEBIAN_13")/root ;;
+    *) lower=$(cached "debian-$DEBIAN")/root ;;
+    esac
     if [[ ! -d $folder/upper ]]; then
         mkdir -p "$folder"/{upper,work,root,containerd,etcd,kubelet}
         chmod 755 "$folder/upper"
@@ -29,6 +32,7 @@ node_prepare() {
         tr -d - </proc/sys/kernel/random/uuid >"$folder/upper/etc/machine-id"
         echo "$name" >"$folder/upper/etc/hostname"
         echo '127.0.0.1 localhost' >"$folder/upper/etc/hosts"
+        if [[ $name == *-13 ]]; then add_debian_13_source "$folder/upper"; fi
     fi
     mountpoint -q "$folder/root" || mount -t overlay "quorate-lab-$name" \
         -o "lowerdir=$lower,upperdir=$folder/upper,workdir=$folder/work" "$folder/root"
@@ -62,12 +66,13 @@ node_launch() {
     (
         enter_cgroups "$name" "$BASHPID"
         # Allows keyrings, BPF programs and mounts, because nodes run containers themselves.
+        # Since version 256 systemd boots on cgroup v1 only with the last argument.
         SYSTEMD_NSPAWN_API_VFS_WRITABLE=1 exec setsid systemd-nspawn --quiet --register=no --keep-unit \
             --directory="$folder/root" --machine="$name" --hostname="$name" --network-bridge="$BRIDGE" \
             --capability=all --system-call-filter='@keyring bpf perf_event_open @mount @module' \
             --bind=/dev/kmsg --bind="$folder/containerd:/var/lib/containerd" --bind="$folder/etcd:/var/lib/etcd" \
             --bind="$folder/kubelet:/var/lib/kubelet" --resolv-conf=off --timezone=off --link-journal=no \
-            --boot --console=pipe
+            --boot --console=pipe SYSTEMD_CGROUP_ENABLE_LEGACY_FORCE=1
     ) </dev/null >>"$folder/console.log" 2>&1 9>&- &
     disown
     remember_process "$!" "$folder/nspawn.pid"

@@ -46,3 +46,14 @@ root_settle() {
 make_root() {
     artefact "debian-$DEBIAN" root_debian "$DEBIAN" "$ROOT_PACKAGES" "${NODE_PACKAGES[@]}"
 }
+
+make_debian_13() {
+    artefact "debian-$DEBIAN_13" root_debian "$DEBIAN_13" "$ROOT_PACKAGES" "${NODE_PACKAGES[@]}"
+    artefact "apt-$DEBIAN_13" deb_repository "$(cached key)" "$(cached "debian-$DEBIAN_13")"
+}
+
+# add_debian_13_source ROOT: its packages are newer than those beside the lab's Kubernetes.
+add_debian_13_source() {
+    install -D -m 644 "$(cached key)/key.asc" "$1/etc/apt/keyrings/debian.asc"
+    echo "deb [signed-by=/etc/apt/keyrings/debian.asc] http://$GATEWAY:$HTTP_PORT/$DEBIAN_13/ /" >"$1/etc/apt/sources.list"
+}

@@ -71,7 +71,8 @@ rpm_repository() {
 }
 
 make_rpms() {
-    command -v createrepo_c >/dev/null || apt-get install --yes --no-install-recommends createrepo-c >/dev/null
+    # `quorate bundle create` needs the last two.
+    TOOLS=$'createrepo_c createrepo-c\ndnf dnf\nrpm2archive rpm2cpio' install_missing
     artefact "rpm-$DEBIAN" rpm_root "$DEBIAN" "$ROOT_PACKAGES,dnf,dnf-plugins-core,rpm,firewalld,netbase"
     artefact rpm rpm_repository "$(cached key)" "$(cached "debian-$DEBIAN")" "${KUBERNETES#v}" \
         "$(cached "kubelet-$KUBERNETES.deb")" "$(cached "kubernetes-cni-$CNI_PACKAGE.deb")" \

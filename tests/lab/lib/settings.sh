@@ -41,6 +41,8 @@ PACKAGE_REVISION=1.1
 CNI_PACKAGE=1.8.0-1.1
 
 DEBIAN=bookworm
+# Of the nodes whose names end in -13.
+DEBIAN_13=trixie
 KUBE_PROGRAMS=(kubeadm kubelet kubectl kube-apiserver kube-controller-manager kube-scheduler kube-proxy)
 
 BRIDGE=qlab0
@@ -65,4 +67,7 @@ etcd-3 10.77.0.33 spare
 etcd-4 10.77.0.34 spare
 etcd-5 10.77.0.35 spare
 etcd-6 10.77.0.36 spare
-rpm-1 10.77.0.41 spare'
+rpm-1 10.77.0.41 spare
+lb-13 10.77.0.51 spare
+cp-13 10.77.0.52 spare
+worker-13 10.77.0.53 spare'

@@ -48,15 +48,19 @@ impl Cluster {
     /// Brings up a cluster of these nodes, with an edited sample of cluster.yaml. The spare nodes
     /// are only enrolled.
     pub(crate) fn of(nodes: &[&str], spare: &[&str], edits: &[(&str, &str)]) -> Option<Self> {
-        let lab = lab()?;
-        lab.start_bare(&[nodes, spare].concat());
-        let spec = fs::read_to_string(lab.specify(nodes)).unwrap();
-        let cluster = Self { lab };
-        fs::write(cluster.spec(), spec).unwrap();
+        let cluster = Self::bare(nodes, spare)?;
         cluster.edit(edits);
         cluster.must(&["apply"]);
         cluster.is_as_specified();
         cluster.lab.write_kubeconfig(&cluster.spec());
+        Some(cluster)
+    }
+
+    /// Starts and enrols new nodes, and writes their cluster.yaml without the spare ones.
+    pub(crate) fn bare(nodes: &[&str], spare: &[&str]) -> Option<Self> {
+        let cluster = Self { lab: lab()? };
+        cluster.lab.start_bare(&[nodes, spare].concat());
+        fs::copy(cluster.lab.specify(nodes), cluster.spec()).unwrap();
         Some(cluster)
     }
 

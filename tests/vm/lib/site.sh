@@ -54,10 +54,28 @@ spec:
 YAML
 }
 
-# Starts the enrolment service, which ends when the machine is enrolled.
-serve() {
-    "$QUORATE_BIN/quorate" serve --state "$VM/site" --listen "$GATEWAY:7444" --until-enrolled "$NODE" >"$VM/serve.log" 2>&1 &
+# A cluster of the lab in the machine's network. Its specification has the machine as a worker.
+lab_cluster_up() {
+    ip link set lo up
+    ln -s "$QUORATE_LAB/site" "$VM/site"
+    "$LAB/lab" up --agent "$QUORATE_AGENT" lb-1 cp-1 >/dev/null
+    "$LAB/enrol" lb-1 cp-1 >/dev/null
+    sed -i -e '/name: "worker-/d' -e 's/cp-\[1-3\]/cp-1/' -e 's/\[11-13\]/11/' -e 's/^  etcd: stacked/&\n  timeSync: none/' "$SPEC"
+    quorate apply >"$VM/apply.log" 2>&1 || fail "the lab's cluster does not come up: $(tail -n 20 "$VM/apply.log")"
+    sed -i "/name: \"cp-1/a\\  - {name: $NODE, address: $ADDRESS, roles: [worker]}" "$SPEC"
+    ip tuntap add dev tap0 mode tap
+    ip link set tap0 master "$BRIDGE" up
+    step 'a cluster runs in the lab'
 }
+
+# serve [ARGUMENT...]: starts the enrolment service, which ends when the machine is enrolled.
+serve() {
+    "$QUORATE_BIN/quorate" serve --state "$VM/site" --listen "$GATEWAY:7444" --until-enrolled "$NODE" "$@" >"$VM/serve.log" 2>&1 &
+    # shellcheck disable=SC2034  # first-boot waits for it
+    SERVER=$!
+}
+
+has_ended() { ! kill -0 "$1"; }
 
 # Writes the sample of packaging/cloud-init with the values of this site. The token is never an
 # argument of a command.

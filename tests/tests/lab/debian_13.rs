@@ -1,0 +1,24 @@
+//! Nodes with Debian 13, at first alone, then beside nodes with Debian 12.
+
+use std::fs;
+
+use crate::cluster::Cluster;
+
+#[test]
+fn nodes_with_debian_13_and_12_share_a_cluster() {
+    let (newer, older) = (["lb-13", "cp-13", "worker-13"], ["cp-1", "cp-2", "worker-1"]);
+    let endpoint = [("host: 10.77.0.10", "host: 10.77.0.51")];
+    let Some(cluster) = Cluster::of(&newer, &older, &endpoint) else { return };
+    assert!(cluster.in_node("lb-13", "haproxy -v").contains("version 3.0"));
+
+    fs::copy(cluster.lab.specify(&[newer, older].concat()), cluster.spec()).unwrap();
+    cluster.edit(&endpoint);
+    cluster.must(&["apply"]);
+    cluster.is_as_specified();
+    let nodes = cluster.kubectl(&["get", "nodes", "--output=wide"]);
+    for (runtime, count) in [("containerd://1.7", 2), ("containerd://1.6", 3)] {
+        assert_eq!(nodes.matches(runtime).count(), count, "{nodes}");
+    }
+    cluster.lab.booting(&["cp-13"], || cluster.must(&["node", "maintain", "cp-13", "--reboot"]));
+    cluster.is_as_specified();
+}

@@ -1,0 +1,112 @@
+//! Nodes without a way out: they install from a bundle, and a worker joins by itself, with hooks.
+
+use std::fs;
+use std::io::{BufRead as _, BufReader, Read as _};
+use std::process::{Child, ChildStdout, Command, Stdio};
+
+use quorate_tests::lab::text;
+
+use crate::cluster::Cluster;
+
+const CONTROL_PLANE: &str = "roles: [control-plane]}\n";
+const WORKER: &str = "  - {name: worker-1, address: 10.77.0.21, roles: [worker]}\n";
+/// Only the bundle's port can be reached on the lab's host.
+const NO_WAY_OUT: &str = "ip rule add to 10.77.0.1 ipproto 6 dport 8080 prohibit";
+const HOOKS: &str = r#"mkdir -p /etc/quorate/hooks && cd /etc/quorate/hooks
+for name in before-join after-join before-drain before-uncordon; do
+    printf '#!/bin/sh\ntest ! -e /root/fail && echo %s >>/root/hooks\n' $name >$name
+    chmod 755 $name
+done"#;
+
+#[test]
+fn cluster_comes_up_from_bundle_and_worker_joins() {
+    let Some(cluster) = Cluster::bare(&["lb-1", "cp-1"], &[]) else { return };
+    cluster.lab.lab(&["up", "worker-1"]);
+    let quorate = |args: &[&str]| quorate(&cluster, args);
+    let _bundle = apply_from_bundle(&cluster, &["lb-1", "cp-1", "worker-1"]);
+
+    cluster.edit(&[(CONTROL_PLANE, &format!("{CONTROL_PLANE}{WORKER}"))]);
+    cluster.in_node("worker-1", HOOKS);
+    let token = quorate(&["node", "token", "worker-1", "--approve", "auto"]).output().unwrap();
+    let file = cluster.lab.site.join("token");
+    fs::write(&file, token.stdout).unwrap();
+    cluster.lab.copy(&file, "worker-1", "/run/token");
+    let serve = "serve -f cluster.yaml --join --listen 10.77.0.1:7444 --until-enrolled worker-1";
+    let serve = Server::start(quorate(&Vec::from_iter(serve.split(' '))));
+    let enrol = "chmod 600 /run/token \
+                 && quorate-agent enrol --coordinator 10.77.0.1:7444 --token-file /run/token \
+                 && systemctl enable --now quorate-agent";
+    cluster.in_node("worker-1", enrol);
+    serve.succeeds();
+    cluster.is_as_specified();
+    assert_eq!(cluster.in_node("worker-1", "cat /root/hooks"), "before-join\nafter-join\n");
+
+    cluster.lab.write_kubeconfig(&cluster.spec());
+    cluster.in_node("worker-1", "rm /root/hooks; touch /root/fail");
+    let failed = cluster.quorate(&["node", "drain", "worker-1"]);
+    assert!(!failed.status.success() && text(&failed).contains("before-drain"));
+    assert!(!cluster.kubectl(&["get", "node", "worker-1"]).contains("SchedulingDisabled"));
+    cluster.in_node("worker-1", "rm /root/fail");
+    cluster
+        .lab
+        .booting(&["worker-1"], || cluster.must(&["node", "maintain", "worker-1", "--reboot"]));
+    assert_eq!(cluster.in_node("worker-1", "cat /root/hooks"), "before-drain\nbefore-uncordon\n");
+}
+
+#[test]
+fn node_with_dnf_comes_up_from_bundle() {
+    let Some(cluster) = Cluster::bare(&["lb-1", "rpm-1"], &[]) else { return };
+    let rpm =
+        "  packages:\n    rpmRepository: {url: 'http://10.77.0.1:8080/rpm/', keyFile: key.asc}\n";
+    cluster.edit(&[("  packages:\n", rpm)]);
+    apply_from_bundle(&cluster, &["lb-1", "rpm-1"]);
+}
+
+fn quorate(cluster: &Cluster, args: &[&str]) -> Command {
+    let mut command = Command::new(cluster.lab.program("quorate"));
+    command.args(args).current_dir(&cluster.lab.site).env("QUORATE_STATE", &cluster.lab.site);
+    command
+}
+
+/// Creates and serves a bundle, closes the way out of these nodes, and brings the cluster up.
+fn apply_from_bundle(cluster: &Cluster, nodes: &[&str]) -> Server {
+    let created = quorate(cluster, &["bundle", "create"]).output().unwrap();
+    println!("{}", text(&created));
+    assert!(created.status.success());
+    let server =
+        Server::start(quorate(cluster, &["bundle", "serve", "--listen", "10.77.0.1:7447"]));
+    for node in nodes {
+        cluster.in_node(node, NO_WAY_OUT);
+    }
+    cluster
+        .edit(&[("  etcd: stacked", "  etcd: stacked\n  bundle: {url: 'http://10.77.0.1:7447'}")]);
+    cluster.must(&["apply"]);
+    cluster.is_as_specified();
+    server
+}
+
+/// A command that listens. It is killed at the end of the test.
+struct Server(Child, BufReader<ChildStdout>);
+
+impl Server {
+    /// Returns after the first line, which the command prints when it listens.
+    fn start(mut command: Command) -> Self {
+        let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
+        let mut output = BufReader::new(child.stdout.take().unwrap());
+        assert_ne!(output.read_line(&mut String::new()).unwrap(), 0, "{command:?} has exited");
+        Self(child, output)
+    }
+
+    fn succeeds(mut self) {
+        let mut output = String::new();
+        self.1.read_to_string(&mut output).unwrap();
+        println!("{output}");
+        assert!(self.0.wait().unwrap().success());
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        self.0.kill().and_then(|()| self.0.wait()).ok();
+    }
+}
