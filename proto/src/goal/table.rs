@@ -483,7 +483,7 @@ table! {
                 .by_hand("kubectl -n kube-system get endpointslices").within_s(300).awaited();
         PodNetwork "pod-network"
             => text("waiting for the pod network", "the pod network reaches all nodes")
-                .by_hand("ip route show").awaited();
+                .by_hand("ip route show").within_s(300).awaited();
         DnsSpread "dns-spread"
             => text("spreading CoreDNS over nodes", "CoreDNS is running on several nodes")
                 .by_hand("kubectl -n kube-system get pods -l k8s-app=kube-dns -o wide")

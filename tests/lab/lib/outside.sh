@@ -59,12 +59,12 @@ YAML
 # Prints one token for all images. As at Docker Hub, the registry itself accepts no password.
 registry_token() {
     local access signed
-    openssl req -x509 -newkey rsa:2048 -nodes -days 2 -subj /CN=tokens -keyout tokens.key -out tokens.pem 2>/dev/null
+    openssl req -x509 -newkey rsa:2048 -nodes -days 2 -subj /CN=tokens -keyout tokens-key.pem -out tokens.pem 2>/dev/null
     access=$(sed -E 's|.*names: \["[^/]*/([^:]*):.*|{"type":"repository","name":"\1","actions":["pull","push"]}|' \
         "$(cached images)/images.yaml" | paste -sd ,)
     signed=$(printf '{"alg":"RS256","x5c":["%s"]}' "$(grep -v -e ----- tokens.pem | tr -d '\n')" | in_base64).
     signed+=$(printf '{"iss":"lab","aud":"lab","exp":%s,"access":[%s]}' "$(date +%s -d tomorrow)" "$access" | in_base64)
-    printf '%s.%s' "$signed" "$(printf %s "$signed" | openssl dgst -sha256 -sign tokens.key | in_base64)"
+    printf '%s.%s' "$signed" "$(printf %s "$signed" | openssl dgst -sha256 -sign tokens-key.pem | in_base64)"
 }
 
 in_base64() { basenc --base64url --wrap=0 | tr -d =; }

@@ -60,6 +60,8 @@ rpm_repository() {
     rpm_pack "$out" "$secret" containerd.io 1.6.20 containerd "$debs"/{containerd,runc}_*.deb
     rpm_pack "$out" "$secret" conntrack-tools 1.4.7 conntrack "$debs"/{conntrack,libnetfilter-conntrack3,libnfnetlink0}_*.deb
     rpm_pack "$out" "$secret" iptables-nft 1.8.9 iptables "$debs"/{iptables,libip6tc2,libnftnl11}_*.deb
+    # The root file system has the program.
+    rpm_pack "$out" "$secret" curl 7.88 ''
     rpm_pack "$out" "$secret" ethtool 6.1 '' "$debs"/ethtool_*.deb
     rpm_pack "$out" "$secret" restic 0.14.0 '' "$debs"/restic_*.deb
     rpm_pack "$out" "$secret" socat 1.7 '' "$debs"/{socat,libwrap0}_*.deb

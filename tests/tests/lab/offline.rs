@@ -55,11 +55,15 @@ fn cluster_comes_up_from_bundle_and_worker_joins() {
 
 #[test]
 fn node_with_dnf_comes_up_from_bundle() {
-    let Some(cluster) = Cluster::bare(&["lb-1", "rpm-1"], &[]) else { return };
+    let Some(cluster) = Cluster::bare(&["rpm-1"], &[]) else { return };
     let rpm =
         "  packages:\n    rpmRepository: {url: 'http://10.77.0.1:8080/rpm/', keyFile: key.asc}\n";
-    cluster.edit(&[("  packages:\n", rpm)]);
-    apply_from_bundle(&cluster, &["lb-1", "rpm-1"]);
+    cluster.edit(&[
+        ("  packages:\n", rpm),
+        ("host: 10.77.0.10", "host: 10.77.0.41"),
+        ("loadBalancer: haproxy", "timeSync: none"),
+    ]);
+    apply_from_bundle(&cluster, &["rpm-1"]);
 }
 
 fn quorate(cluster: &Cluster, args: &[&str]) -> Command {

@@ -14,16 +14,19 @@ use super::read;
 use crate::goal::{Work, wait};
 use crate::host::{Command, Host, Result};
 
-/// flannel adds the routes of a new node within seconds.
-const TIMEOUT: Duration = Duration::from_secs(30);
+/// flannel adds the routes of a new node within seconds. After a reboot its pod may wait a minute.
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// Simultaneous connections.
 const BATCH: usize = 256;
 
 pub(super) async fn check(host: &dyn Host, goal: &PodNetwork) -> Result<Finding> {
     // The gateway of each route is the first address in the pod subnet of a node.
     let routes = Command::new("ip", &["-json", "route", "show", "dev", "flannel.1"]);
-    let routes: Vec<Value> =
-        serde_json::from_str(&host.run(&routes).await?.stdout).unwrap_or_default();
+    let routes = host.run(&routes).await?;
+    if routes.status != 0 {
+        return Ok(Finding::from_drifts([Drift::new("interface flannel.1", "missing", "present")]));
+    }
+    let routes: Vec<Value> = serde_json::from_str(&routes.stdout).unwrap_or_default();
     let gateways = routes.iter().filter_map(|route| read::text(route, "/gateway").parse().ok());
     let gateways: Vec<IpAddr> = gateways.collect();
     let mut silent = Vec::new();

@@ -10,6 +10,7 @@ use quorate_proto::goal::KubeNode;
 use quorate_proto::{Drift, Finding};
 
 use super::crashes::Starts;
+use crate::goal::host::service_running::systemctl;
 use crate::goal::replacement::Replacement;
 use crate::goal::{Work, wait};
 use crate::host::{Host, Result};
@@ -68,8 +69,14 @@ pub(in crate::goal) async fn start(
             Ok(Finding::from_drifts(unstarted.map(drift)))
         };
         if wait::until(started, host, work, &what, START_TIME).await.is_ok() {
-            break;
+            return Ok(());
         }
+    }
+    // A kubelet that has not reached an API server since its start keeps the former pod forever
+    // (`deletePod` in pkg/kubelet/kubelet.go). That of a control plane asks only its own.
+    let waiting = unstarted(host, node, manifests, before).await?;
+    if waiting.iter().any(|path| manifest::component(path) == "kube-apiserver") {
+        systemctl(host, "restart", "kubelet").await?;
     }
     Ok(())
 }

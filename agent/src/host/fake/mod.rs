@@ -34,6 +34,9 @@ use crate::kubeadm::manifest::{self, StaticPod};
 use crate::kubeadm::{CA_KEY, KUBELET_FLAGS, kubelet_flags};
 use crate::progress::Progress;
 
+/// With this file the kubelet has not reached an API server, and replaces no static pod.
+pub const KUBELET_WITHOUT_API: &str = "/fake/kubelet-without-api";
+
 /// The kubelet notices the end of a static pod that late.
 const SUCCESSOR_DELAY_MS: u64 = 10_000;
 
@@ -369,6 +372,9 @@ impl Files for FakeHost {
     async fn recreate(&self, path: &str) -> Result<(), HostError> {
         let mut state = self.state();
         state.change(format!("recreating {path}"))?;
+        if state.files.contains_key(KUBELET_WITHOUT_API) {
+            return Ok(());
+        }
         let (component, now_ms) = (manifest::component(path), state.uptime_ms);
         let pod = state.started.entry(component.to_owned());
         pod.and_modify(|started| started.1 = now_ms);

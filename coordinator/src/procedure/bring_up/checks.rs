@@ -110,16 +110,14 @@ impl BringUpSteps<'_> {
         // for the addons, too.
         let mut after = steps.network.clone();
         after.push(pods);
-        if self.spec.has_vxlan() {
+        // With IPv6 alone flannel has another interface, which is not checked.
+        if self.spec.has_vxlan() && self.spec.network.pod_subnet.first.addr().is_ipv4() {
             // Another step shows that a node is down.
             let nodes = self.spec.kubernetes_nodes().map(|node| node.name.clone());
             let nodes = nodes.filter(|node| observed.why_unreachable(node).is_none()).collect();
             let network = PodNetwork { nodes, port: kubelets::port(self.spec) };
-            after.push(self.builder.add(
-                primary,
-                Goal::Cluster(ClusterGoal::PodNetwork(network)),
-                &after,
-            ));
+            let network = Goal::Cluster(ClusterGoal::PodNetwork(network));
+            after.push(self.builder.add(primary, network, &after));
         }
         // All pods of CoreDNS may be on the node that was Ready first.
         let spread = Goal::Cluster(ClusterGoal::DnsSpread);

@@ -343,6 +343,20 @@ async fn changed_static_pod_starts_without_delay() {
 }
 
 #[tokio::test]
+async fn kubelet_that_keeps_the_former_pod_is_restarted() {
+    for is_stuck in [false, true] {
+        let host = initialised().await;
+        if is_stuck {
+            host.state().put(crate::host::fake::KUBELET_WITHOUT_API, "");
+        }
+        let starts = || host.history().iter().filter(|it| it.ends_with(" kubelet")).count();
+        let before = starts();
+        apply_alone(&with_argument("v"), &host).await.unwrap();
+        assert_eq!(starts() - before, usize::from(is_stuck));
+    }
+}
+
+#[tokio::test]
 async fn former_api_server_is_not_awaited() {
     let host = initialised().await;
     let former = host.processes("kube-apiserver").await.unwrap().remove(0);
