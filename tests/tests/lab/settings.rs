@@ -16,7 +16,8 @@ const OTHER_PAUSE: &str = "registry.k8s.io/pause:3.10.1-other";
 const FLANNEL: &str = "ghcr.io/flannel-io/flannel:v0.28.4";
 const OTHER_FLANNEL: &str = "ghcr.io/flannel-io/flannel:v0.28.4-other";
 const SAN: &str = "api.lab.example";
-const ARGUMENTS: &str = "      apiServer: {tls-min-version: NoSuchVersion}\n";
+/// `quorate spec check` accepts this value, and the API server does not.
+const ARGUMENTS: &str = "      apiServer: {runtime-config: NoSuchVersion=true}\n";
 const OTHER_ARGUMENTS: &str = "      apiServer: {event-ttl: 2h, audit-log-path: /var/log/kubernetes/audit.log, \
                                audit-policy-file: /etc/kubernetes/files/audit-policy.yaml}\n";
 const POLICY: &str = "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: [{level: Metadata}]\n";
