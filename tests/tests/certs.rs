@@ -3,7 +3,7 @@
 use insta::assert_snapshot;
 use quorate::plan::{Blocked, DesiredSteps, Observed, Plan, Step};
 use quorate::procedure::{Procedure, Renewal};
-use quorate_proto::goal::{ClusterGoal, Kind};
+use quorate_proto::goal::{ClusterGoal, Kind, Kubelet, PodNetwork};
 use quorate_proto::{Drift, Finding, Goal, StepId};
 use quorate_tests::sim::{SimCluster, name, sample};
 
@@ -67,6 +67,25 @@ fn each_kubelet_is_certified_after_its_restart() {
         }
     });
     assert_snapshot!(order(&plan));
+}
+
+#[test]
+fn port_flag_of_kubelets_overrides_its_field() {
+    let mut spec = sample(1, 0);
+    spec.kubeadm.kubelet_configuration.insert("serverTLSBootstrap".to_owned(), true.into());
+    spec.kubeadm.kubelet_configuration.insert("port".to_owned(), 10251.into());
+    spec.kubeadm.extra_args.kubelet.set("port", "10252");
+    let ports = plan::bare(spec).steps.into_iter().filter_map(|step| {
+        let Goal::Cluster(
+            ClusterGoal::KubeletServing(Kubelet { port, .. })
+            | ClusterGoal::PodNetwork(PodNetwork { port, .. }),
+        ) = step.goal
+        else {
+            return None;
+        };
+        Some(port)
+    });
+    assert_eq!(Vec::from_iter(ports), [10252, 10252]);
 }
 
 /// Without these rights the primary control plane could only wait, and not grant them.

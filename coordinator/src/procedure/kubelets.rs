@@ -27,6 +27,5 @@ pub(super) fn requesting(spec: &ClusterSpec) -> Vec<Kubelet> {
 
 /// Returns the port of all kubelets.
 pub(super) fn port(spec: &ClusterSpec) -> u16 {
-    let port = spec.kubeadm.kubelet_configuration.get("port").and_then(Value::as_u64);
-    port.and_then(|port| u16::try_from(port).ok()).unwrap_or(PORT)
+    spec.kubeadm.of_kubelet("port").and_then(|port| port.parse().ok()).unwrap_or(PORT)
 }
