@@ -6,6 +6,7 @@ pub mod backup;
 pub mod caller;
 pub mod cli;
 mod clients;
+mod cni;
 pub mod daemon;
 pub mod drift;
 pub mod enrol;

@@ -18,18 +18,17 @@ use serde_json::Value;
 use super::etcd::{self, EtcdMetrics, whole};
 use super::logs;
 use super::servers::{Servers, readiness};
-use crate::facts;
 use crate::failure::redacted;
 use crate::goal::{backends, read};
 use crate::host::{Command, Host, HostError, Result, within};
 use crate::kubeadm::MANIFESTS;
 use crate::kubeadm::manifest::{self, COMPONENTS};
+use crate::{cni, facts};
 
 const SERVICES: [&str; 7] =
     ["containerd", "kubelet", "etcd", "haproxy", "nginx", "keepalived", "quorate-executor"];
 const FOLDERS: [&str; 5] =
     ["/", "/var/lib/etcd", "/var/lib/containerd", "/var/lib/kubelet", "/var/log"];
-const CNI: &str = "/etc/cni/net.d";
 /// The names of the interfaces of pods begin like this.
 const OF_PODS: [&str; 3] = ["veth", "cali", "lxc"];
 /// Leases alone make an idle cluster write several times within this time.
@@ -83,8 +82,7 @@ async fn of_machine(host: &dyn Host) -> Evidence {
         components.retain(|service| service.name != name);
         components.push(Component { name: name.to_owned(), state, log });
     }
-    let mut cni = or_note(host.list(CNI).await, &mut missing);
-    cni.retain(|file| [".conf", ".conflist", ".json"].iter().any(|end| file.ends_with(end)));
+    let cni = or_note(cni::configurations(host).await, &mut missing);
     Evidence {
         components,
         manifests,

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use quorate_proto::goal::{DebRepository, Package, PackageSource};
 use quorate_proto::{ActivityKind, Secret};
 
-use super::package_manager::{PackageManager, SourceFile, State, Versions};
+use super::package_manager::{PackageManager, SourceFile, State, Versions, os_release};
 use super::proxy;
 use crate::goal::Work;
 use crate::host::{Command, Host, HostError, Profile, Result, Unit};
@@ -119,11 +119,8 @@ impl PackageManager for Apt {
     }
 
     async fn rejects_source(&self, host: &dyn Host) -> Result<Option<String>> {
-        let release = host.text("/etc/os-release").await?.unwrap_or_default().replace('"', "");
-        let has = |line: String| release.lines().any(|found| found == line);
-        let mut old = TOO_OLD.iter();
-        let old = old.find(|(id, it)| has(format!("ID={id}")) && has(format!("VERSION_ID={it}")));
-        Ok(old.map(|(id, version)| {
+        let [id, version] = os_release(host, ["ID", "VERSION_ID"]).await?;
+        Ok(TOO_OLD.contains(&(&id, &version)).then(|| {
             format!(
                 "apt of {id} {version} cannot read the source that quorate writes: use Debian 12, \
                  Ubuntu 22.04 or newer"

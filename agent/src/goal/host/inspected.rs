@@ -12,11 +12,10 @@ pub(in crate::goal) mod tests;
 use quorate_proto::goal::Inspection;
 use quorate_proto::{ActivityKind, Finding};
 
+use crate::cni;
 use crate::goal::Work;
 use crate::goal::kubeadm::guard::is_pristine;
 use crate::host::{Host, Result};
-
-const CNI: &str = "/etc/cni/net.d";
 
 pub(super) async fn check(host: &dyn Host, goal: &Inspection) -> Result<Finding> {
     if !is_pristine(host).await? {
@@ -41,7 +40,6 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &Inspection) -
 
 /// Returns the paths of the files that configure networks. containerd uses the first one.
 async fn cni_files(host: &dyn Host) -> Result<Vec<String>> {
-    let mut names = host.list(CNI).await?;
-    names.retain(|name| [".conf", ".conflist", ".json"].iter().any(|end| name.ends_with(end)));
-    Ok(names.iter().map(|name| format!("{CNI}/{name}")).collect())
+    let names = cni::configurations(host).await?;
+    Ok(names.iter().map(|name| format!("{}/{name}", cni::FOLDER)).collect())
 }

@@ -17,10 +17,8 @@ const WITH_DNF: [&str; 2] = ["fedora", "rhel"];
 pub(in crate::goal) async fn package_manager(
     host: &dyn Host,
 ) -> Result<&'static dyn PackageManager> {
-    let release = host.text("/etc/os-release").await?.unwrap_or_default();
-    let id = |line| str::strip_prefix(line, "ID=").or_else(|| line.strip_prefix("ID_LIKE="));
-    let mut ids = release.lines().filter_map(id).flat_map(|ids| ids.trim_matches('"').split(' '));
-    if !ids.any(|id| WITH_DNF.contains(&id)) {
+    let ids = os_release(host, ["ID", "ID_LIKE"]).await?;
+    if !ids.iter().flat_map(|ids| ids.split(' ')).any(|id| WITH_DNF.contains(&id)) {
         return Ok(&Apt);
     }
     // Its options and the format of its locks are different.
@@ -33,6 +31,18 @@ pub(in crate::goal) async fn package_manager(
         ));
     }
     Ok(&Dnf)
+}
+
+/// Returns fields of /etc/os-release without their quotes. Missing ones are empty.
+pub(super) async fn os_release<const N: usize>(
+    host: &dyn Host,
+    names: [&str; N],
+) -> Result<[String; N]> {
+    let text = host.text("/etc/os-release").await?.unwrap_or_default();
+    Ok(names.map(|name| {
+        let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
+        value.unwrap_or_default().trim_matches(['"', '\'']).to_owned()
+    }))
 }
 
 /// The state of a known package.

@@ -3,8 +3,6 @@
 
 use quorate_proto::goal::Inspection;
 
-use crate::host::{Host, Result};
-
 /// The files with `KUBELET_EXTRA_ARGS`, of deb and of rpm packages.
 pub(super) const DEFAULTS: [&str; 2] = ["/etc/default/kubelet", "/etc/sysconfig/kubelet"];
 /// Flags of old guides, which Kubernetes has removed before the oldest supported version.
@@ -20,13 +18,6 @@ const LONG_REMOVED: [&str; 10] = [
     "logtostderr",
     "network-plugin",
 ];
-const DROP_INS: &str = "/etc/systemd/system/kubelet.service.d";
-
-/// Returns the paths of the drop-ins for the kubelet's unit.
-pub(super) async fn drop_ins(host: &dyn Host) -> Result<Vec<String>> {
-    let names = host.list(DROP_INS).await?.into_iter().filter(|name| name.ends_with(".conf"));
-    Ok(names.map(|name| format!("{DROP_INS}/{name}")).collect())
-}
 
 /// Returns the flags of a file that contradict the specification, as they are written there.
 pub(super) fn conflicting<'a>(text: &'a str, goal: &Inspection) -> Vec<&'a str> {

@@ -35,7 +35,7 @@ pub(super) async fn of_new(host: &dyn Host, goal: &Inspection) -> Result<Vec<Str
     found.extend(other_units(host).await?);
     found.extend(other_kubernetes(host).await?);
     found.extend(rejected_forwarding(host).await?);
-    found.extend(flags(host, goal, kubelet_flags::drop_ins(host).await?).await?);
+    found.extend(flags(host, goal, drop_ins(host, "kubelet").await?).await?);
     if host.text(CA).await?.is_some_and(|pem| pem.matches("BEGIN CERTIFICATE").count() > 1) {
         found.push(format!(
             "{CA} has several certificates, and the controller manager accepts one: keep only that \
@@ -47,7 +47,7 @@ pub(super) async fn of_new(host: &dyn Host, goal: &Inspection) -> Result<Vec<Str
 
 /// Returns what makes a node run with other settings than those of quorate.
 pub(super) async fn of_joined(host: &dyn Host, goal: &Inspection) -> Result<Vec<String>> {
-    let mut files = kubelet_flags::drop_ins(host).await?;
+    let mut files = drop_ins(host, "kubelet").await?;
     files.extend(kubelet_flags::DEFAULTS.map(str::to_owned));
     let mut found = flags(host, goal, files).await?;
     found.extend(repeated_pods(host).await?);
@@ -107,18 +107,20 @@ async fn name_servers(host: &dyn Host, goal: &Inspection) -> Result<Option<Strin
     )))
 }
 
+/// Returns the paths of the administrator's drop-ins for a service.
+async fn drop_ins(host: &dyn Host, service: &str) -> Result<Vec<String>> {
+    let folder = format!("/etc/systemd/system/{service}.service.d");
+    let names = host.list(&folder).await?.into_iter().filter(|name| name.ends_with(".conf"));
+    Ok(names.map(|name| format!("{folder}/{name}")).collect())
+}
+
 /// An installation from archives has units that hide those of the packages.
 async fn other_units(host: &dyn Host) -> Result<Vec<String>> {
     let mut found = Vec::new();
     for program in ["containerd", "kubelet"] {
-        let [own, local] =
+        let units =
             ["/etc", "/usr/local/lib"].map(|it| format!("{it}/systemd/system/{program}.service"));
-        let drop_ins =
-            host.list(&format!("{own}.d")).await?.into_iter().filter(|it| it.ends_with(".conf"));
-        for path in Vec::from_iter(drop_ins.map(|name| format!("{own}.d/{name}")))
-            .into_iter()
-            .chain([own, local])
-        {
+        for path in drop_ins(host, program).await?.into_iter().chain(units) {
             // A masked unit is a link to /dev/null, which cannot be read.
             let text = host.text(&path).await.ok().flatten().unwrap_or_default();
             let mut commands = text.lines().filter_map(|line| line.strip_prefix("ExecStart="));
