@@ -62,7 +62,7 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &Containerd) -
         if change.is_foreign() {
             own_file::copy(host, change.path).await?;
         }
-        write(host, change.path, change.wanted.as_deref()).await?;
+        write(host, change.path, change.wanted.as_ref().map(String::as_bytes)).await?;
     }
     if service.active() && !pending_restart::is_due(host, &service).await? {
         return Ok(());
@@ -83,10 +83,10 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &Containerd) -
 }
 
 /// The configuration may have passwords of registries; systemd warns of private drop-ins.
-async fn write(host: &dyn Host, path: &str, text: Option<&str>) -> Result<()> {
+async fn write(host: &dyn Host, path: &str, content: Option<&[u8]>) -> Result<()> {
     let mode = if path.starts_with("/etc/containerd/") { 0o600 } else { 0o644 };
-    match text {
-        Some(text) => host.write(path, text.as_bytes(), mode).await,
+    match content {
+        Some(content) => host.write(path, content, mode).await,
         None => host.remove(path).await,
     }
 }

@@ -165,9 +165,10 @@ async fn plan_has_what_only_a_person_can_change() {
 async fn configuration_that_the_cri_rejects_is_restored() {
     const FILE: &str = "/etc/containerd/config.toml";
     let host = FakeHost::with_packages(&["containerd"]);
-    host.state().put(FILE, "systemd_cgroup = true\n");
+    let latin = b"# B\xfcro\nsystemd_cgroup = true\n";
+    host.state().files.insert(FILE.to_owned(), latin.to_vec());
     apply(&containerd(), &host).await.unwrap_err();
-    assert_eq!(host.state().text(FILE), "systemd_cgroup = true\n");
+    assert_eq!(host.state().files[FILE], latin);
 }
 
 #[tokio::test]

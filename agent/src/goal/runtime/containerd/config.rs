@@ -28,7 +28,8 @@ const RUNTIME: &str = "io.containerd.cri.v1.runtime";
 /// A file that differs. `None` stands for a missing file.
 pub(super) struct Change {
     pub path: &'static str,
-    pub former: Option<String>,
+    /// It may have comments in any encoding.
+    pub former: Option<Vec<u8>>,
     pub wanted: Option<String>,
     pub summary: &'static str,
 }
@@ -36,7 +37,8 @@ pub(super) struct Change {
 impl Change {
     /// Whether quorate has not written the file before.
     pub(super) fn is_foreign(&self) -> bool {
-        self.former.as_ref().is_some_and(|it| !own_file::is_own(it) && !it.starts_with(MERGED))
+        let former = self.former.as_deref().map(String::from_utf8_lossy);
+        former.is_some_and(|it| !own_file::is_own(&it) && !it.starts_with(MERGED))
     }
 }
 
@@ -79,8 +81,10 @@ pub(super) async fn changes(
         (DROP_IN, drop_in(&goal.proxy), "the proxy of cluster.yaml"),
     ];
     for (path, wanted, summary) in files {
-        let former = host.text(path).await?;
-        changes.extend((former != wanted).then_some(Change { path, former, wanted, summary }));
+        let former = host.read(path).await?;
+        if former.as_deref().map(String::from_utf8_lossy).as_deref() != wanted.as_deref() {
+            changes.push(Change { path, former, wanted, summary });
+        }
     }
     if !needs_import {
         // config.toml has to stop naming the file before it is removed.
@@ -150,7 +154,7 @@ fn configure(config: &mut DocumentMut, goal: &Containerd, version: i64, release:
     } else {
         set(config, &cni("bin_dir"), "/opt/cni/bin");
     }
-    set(config, &cni("conf_dir"), "/etc/cni/net.d");
+    set(config, &cni("conf_dir"), crate::cni::FOLDER);
     let runtimes = ["plugins", runtime, "containerd", "runtimes"];
     set(config, &[&runtimes[..], &["runc", "runtime_type"]].concat(), RUNC);
     // Those for GPUs have the same type, and may be the default.
