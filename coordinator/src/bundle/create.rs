@@ -1,4 +1,4 @@
-//! Creates a bundle. Its parts are collected in a folder beside it, which is removed afterwards.
+//! Creates a bundle. Its parts are collected in a temporary folder next to its file.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};

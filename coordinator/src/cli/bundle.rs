@@ -5,8 +5,8 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use quorate_trust::listen;
 
+use super::serve::listen_at;
 use super::{CliError, Exit, load_as};
 use crate::bundle::{self, Content, Options};
 use crate::spec::{Variant, plural};
@@ -86,11 +86,7 @@ impl CreateArgs {
 impl ServeArgs {
     async fn run(&self) -> Result<Exit, CliError> {
         let content = Content::open(&self.bundle).map_err(|it| CliError::new(Exit::Failed, &it))?;
-        let listener = listen(self.listen).map_err(|error| {
-            CliError::message(Exit::Failed, format!("cannot listen on {}", self.listen))
-                .because(error.to_string())
-                .hint("select another address with --listen")
-        })?;
+        let listener = listen_at(self.listen, "--listen")?;
         ui::print(&format!("serving {} at http://{}\n", self.bundle.display(), self.listen));
         tokio::select! {
             () = content.serve(listener) => {}

@@ -9,6 +9,7 @@ use futures_util::{FutureExt as _, TryFutureExt as _};
 use quorate_proto::metrics::Readings;
 use quorate_proto::{ENROL_PORT, NodeName, in_one_line};
 use quorate_trust::{listen, serve_scrapes};
+use tokio::net::TcpListener;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
 use super::join::Joins;
@@ -48,6 +49,15 @@ pub(super) struct ServeArgs {
     file: Option<PathBuf>,
 }
 
+/// Listens at the address that a flag has selected.
+pub(super) fn listen_at(address: SocketAddr, flag: &str) -> Result<TcpListener, CliError> {
+    listen(address).map_err(|error| {
+        CliError::message(Exit::Failed, format!("cannot listen on {address}"))
+            .because(error.to_string())
+            .hint(format!("select another address with {flag}"))
+    })
+}
+
 impl ServeArgs {
     pub(super) async fn run(&self) -> Result<Exit, CliError> {
         // The log has the reasons of rejected claims, which claimants do not receive.
@@ -79,11 +89,7 @@ impl ServeArgs {
 
     fn serve_metrics(&self, address: SocketAddr) -> Result<(), CliError> {
         let spec = self.file.as_deref().map(load).transpose()?;
-        let listener = listen(address).map_err(|error| {
-            CliError::message(Exit::Failed, format!("cannot listen on {address}"))
-                .because(error.to_string())
-                .hint("select another address with --metrics-listen")
-        })?;
+        let listener = listen_at(address, "--metrics-listen")?;
         let paths = Paths { state: self.state.clone(), credentials: None };
         let collect = move || {
             let readings = scrape(spec.clone(), paths.clone()).inspect_err(|error| {
