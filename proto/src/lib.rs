@@ -16,6 +16,7 @@ pub mod generated;
 pub mod goal;
 mod goal_id;
 mod id;
+pub mod image_names;
 pub mod metrics;
 mod plain;
 pub mod redact;

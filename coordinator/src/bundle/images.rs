@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::process::Command;
 
+use quorate_proto::image_names;
+
 use super::BundleError;
 use super::create::Parts;
 use super::programs::{fetch, make_folder, run};
@@ -34,11 +36,11 @@ pub(super) fn collect(
     }
     // As on nodes, an archive without names may have any image.
     needed.retain(|name| !archives.values().any(|it| it.is_empty() || it.contains(name)));
-    for name in needed {
+    // An import does not complete names, and skopeo rejects one with both a tag and a digest.
+    for name in needed.iter().map(|name| image_names::full(name)) {
         (parts.notify)(&format!("pulling {name}"));
         let path = format!("images/{}.tar", name.replace(['/', ':', '@'], "-"));
-        let (from, to) =
-            (format!("docker://{}", source(&name)), format!("oci-archive:{path}:{name}"));
+        let (from, to) = (format!("docker://{name}"), format!("oci-archive:{path}:{name}"));
         let mut copy = Command::new("skopeo");
         copy.args(["copy", "--retry-times=3", &from, &to]).current_dir(&parts.content);
         // A digest may be that of the list of all architectures.
@@ -49,11 +51,4 @@ pub(super) fn collect(
         archives.insert(path, BTreeSet::from([name]));
     }
     Ok(archives)
-}
-
-/// Returns a name for skopeo, which rejects one with both a tag and a digest.
-fn source(name: &str) -> String {
-    let Some((tagged, digest)) = name.split_once('@') else { return name.to_owned() };
-    let repository = tagged.rsplit_once(':').filter(|(_, tag)| !tag.contains('/'));
-    format!("{}@{digest}", repository.map_or(tagged, |(repository, _)| repository))
 }

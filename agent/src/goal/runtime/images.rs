@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorate_proto::goal::{Archive, Images};
-use quorate_proto::{ActivityKind, Drift, Finding};
+use quorate_proto::{ActivityKind, Drift, Finding, image_names};
 
-use super::{image_names, registries};
+use super::registries;
 use crate::goal::{Work, archive};
 use crate::host::{Command, Host, HostError, Profile, Result, Unit};
 

@@ -1,7 +1,6 @@
 //! Goals of the container runtime: its configuration and its images.
 
 mod containerd;
-mod image_names;
 mod images;
 mod registries;
 

@@ -1,7 +1,8 @@
 //! Names of images in the full form that containerd uses.
 
-/// Returns the full name: with a registry, and with a tag if it has neither tag nor digest.
-pub(super) fn full(name: &str) -> String {
+/// Returns the full name: with a registry, and with either a tag or a digest. Of a name with both,
+/// containerd keeps the digest.
+pub fn full(name: &str) -> String {
     let with_registry = match name.split_once('/') {
         Some((first, rest)) if is_registry(first) => {
             // Docker's registry has two names. A name without a folder belongs to its library.
@@ -13,8 +14,12 @@ pub(super) fn full(name: &str) -> String {
         }
         Some(_) | None => format!("docker.io/{}", in_library(name)),
     };
-    let last = with_registry.rsplit('/').next().unwrap_or_default();
-    if last.contains([':', '@']) { with_registry } else { format!("{with_registry}:latest") }
+    let (folder, last) = with_registry.rsplit_once('/').unwrap_or_default();
+    match last.split_once('@') {
+        Some((_, digest)) => format!("{folder}/{}@{digest}", base(last)),
+        None if last.contains(':') => with_registry,
+        None => format!("{with_registry}:latest"),
+    }
 }
 
 /// Returns whether the first part of a name is a registry: it has a dot or a port, or is localhost.
@@ -27,7 +32,7 @@ fn in_library(path: &str) -> String {
 }
 
 /// Returns the name without registry, path, tag and digest.
-pub(super) fn base(name: &str) -> &str {
+pub fn base(name: &str) -> &str {
     let last = name.rsplit('/').next().unwrap_or_default();
     last.split([':', '@']).next().unwrap_or_default()
 }
@@ -47,6 +52,7 @@ mod tests {
             ("10.0.0.1:5000/x", "10.0.0.1:5000/x:latest"),
             ("10.0.0.1:5000/x:1", "10.0.0.1:5000/x:1"),
             ("ghcr.io/a/b@sha256:12", "ghcr.io/a/b@sha256:12"),
+            ("10.0.0.1:5000/b:v1@sha256:12", "10.0.0.1:5000/b@sha256:12"),
         ];
         for (short, long) in cases {
             assert_eq!(full(short), long);
