@@ -37,6 +37,7 @@ start_outside() {
     curl --silent --show-error --retry 10 --retry-connrefused --retry-delay 1 --noproxy '*' --cacert ca.crt \
         --output /dev/null "https://$OUTSIDE:$REGISTRY_PORT/v2/"
     push_images >&2
+    configure_skopeo >&2
     echo "$REGISTRY_CREDENTIALS"
 }
 
@@ -77,6 +78,18 @@ push_images() {
             [[ $name != */kube-* || $name == *:$KUBERNETES ]] || continue
             NO_PROXY=$OUTSIDE skopeo copy --quiet --dest-cert-dir . --dest-creds "$REGISTRY_CREDENTIALS" \
                 --dest-compress-level 1 --dest-compress-format gzip \
+                --digestfile "$(basename "${name%:*}").digest" \
                 "docker-archive:$(cached images)/$archive" "docker://$OUTSIDE:$REGISTRY_PORT/${name#*/}"
         done
+}
+
+# With this folder as its HOME, skopeo pulls all images from the registry.
+configure_skopeo() {
+    local registry=$OUTSIDE:$REGISTRY_PORT name
+    install -D -t ".config/containers/certs.d/$registry" ca.crt
+    for name in registry.k8s.io ghcr.io; do
+        printf '[[registry]]\nprefix = "%s"\nlocation = "%s"\n' "$name" "$registry"
+    done >.config/containers/registries.conf
+    printf '{"auths": {"%s": {"auth": "%s"}}}' "$registry" "$(printf %s "$REGISTRY_CREDENTIALS" | base64)" \
+        >.config/containers/auth.json
 }

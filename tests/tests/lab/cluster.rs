@@ -173,6 +173,13 @@ impl Cluster {
         edit(&self.spec(), edits);
     }
 
+    /// Names flannel's image by its tag and its digest in the registry of `lab outside`.
+    pub(crate) fn pin_flannel(&self) {
+        let digest = fs::read_to_string(self.lab.site.join("../outside/flannel.digest")).unwrap();
+        let image = format!("ghcr.io/flannel-io/flannel:v0.28.4@{digest}");
+        self.edit(&[("{flannel: {}}", &format!("{{flannel: {{image: '{image}'}}}}"))]);
+    }
+
     /// Runs a command such as `apply`, and checks the longest gap between writes, and that no two
     /// control planes are down at the same time.
     pub(crate) fn roll(&self, watch: &Watch, command: &str, longest: Duration) -> Output {

@@ -34,6 +34,7 @@ fn cluster_behind_proxy_comes_up_by_one_apply() {
         let no_way_out = "ip route add unreachable 10.78.0.0/24 && ! curl -s http://10.78.0.1:8080";
         cluster.in_node(node, no_way_out);
     }
+    cluster.pin_flannel();
     cluster.edit(&[
         ("http://10.77.0.1:8080/apt/", "http://10.78.0.1:8080/apt/"),
         ("images: {archivesFile: images.yaml}", &SETTINGS.replace("MIRROR", MIRROR)),

@@ -6,7 +6,7 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 
 use quorate_tests::lab::text;
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, changes};
 
 const CONTROL_PLANE: &str = "roles: [control-plane]}\n";
 const WORKER: &str = "  - {name: worker-1, address: 10.77.0.21, roles: [worker]}\n";
@@ -23,6 +23,7 @@ fn cluster_comes_up_from_bundle_and_worker_joins() {
     let Some(cluster) = Cluster::bare(&["lb-1", "cp-1"], &[]) else { return };
     cluster.lab.lab(&["up", "worker-1"]);
     let quorate = |args: &[&str]| quorate(&cluster, args);
+    use_registry(&cluster);
     let _bundle = apply_from_bundle(&cluster, &["lb-1", "cp-1", "worker-1"]);
 
     cluster.edit(&[(CONTROL_PLANE, &format!("{CONTROL_PLANE}{WORKER}"))]);
@@ -38,6 +39,9 @@ fn cluster_comes_up_from_bundle_and_worker_joins() {
                  && systemctl enable --now quorate-agent";
     cluster.in_node("worker-1", enrol);
     serve.succeeds();
+    // A join moves no pods, and those of CoreDNS are on the only former node.
+    let events = cluster.must(&["apply", "--output", "json"]);
+    assert!(changes(&events).iter().all(|step| step.contains("dns-spread")), "{events}");
     cluster.is_as_specified();
     assert_eq!(cluster.in_node("worker-1", "cat /root/hooks"), "before-join\nafter-join\n");
 
@@ -69,7 +73,16 @@ fn node_with_dnf_comes_up_from_bundle() {
 fn quorate(cluster: &Cluster, args: &[&str]) -> Command {
     let mut command = Command::new(cluster.lab.program("quorate"));
     command.args(args).current_dir(&cluster.lab.site).env("QUORATE_STATE", &cluster.lab.site);
+    // skopeo reads its settings from there.
+    command.env("HOME", cluster.lab.site.join("../outside")).env("NO_PROXY", "10.78.0.1");
     command
+}
+
+/// Replaces the archives of images by the lab's registry.
+fn use_registry(cluster: &Cluster) {
+    cluster.lab.lab(&["outside"]);
+    cluster.pin_flannel();
+    cluster.edit(&[("  images: {archivesFile: images.yaml}\n", "")]);
 }
 
 /// Creates and serves a bundle, closes the way out of these nodes, and brings the cluster up.
