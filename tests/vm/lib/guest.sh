@@ -40,10 +40,13 @@ YAML
 
 guest_boot() {
     local disk patience='systemd.default_timeout_start_sec=900 systemd.default_device_timeout_sec=900'
+    # With page-table isolation each system call flushes the emulator's TLB, and with random
+    # addresses it translates each program again at every start.
+    local speed='mitigations=off norandmaps'
     disk=$(cached "vm-$DEBIAN")
     qemu-system-x86_64 -accel "$ACCEL" -machine q35 -cpu Nehalem -smp 2 -m 2560 -nodefaults -display none -monitor none \
         -kernel "$disk/vmlinuz" -initrd "$disk/initrd.img" \
-        -append "root=LABEL=root rw console=ttyS0 net.ifnames=0 panic=10 $patience" \
+        -append "root=LABEL=root rw console=ttyS0 net.ifnames=0 panic=10 $patience $speed" \
         -serial "file:$CONSOLE" -device virtio-rng-pci \
         -drive "file=$VM/root.img,format=raw,if=virtio,cache=unsafe" \
         -drive "file=$VM/swap.img,format=raw,if=virtio" \
