@@ -17,11 +17,13 @@ const PODS: &str = "/api/v1/namespaces/kube-system/pods";
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Taints that kubeadm's CoreDNS tolerates.
 const TOLERATED: [&str; 2] = ["node-role.kubernetes.io/control-plane", "CriticalAddonsOnly"];
+/// The node controller removes this taint some seconds after a node has become Ready.
+const NOT_READY: &str = "node.kubernetes.io/not-ready";
 
 pub(super) async fn check(host: &dyn Host) -> Result<Finding> {
     let pods = pods(host).await?;
     let drift = match common_node(&pods) {
-        Some(node) if has_other_node(host, node).await? => {
+        Some(node) if has_other_node(host, node, Some(NOT_READY)).await? => {
             let found = format!("all {} on {node}", pods.len());
             Some(Drift::new("pods of CoreDNS", found, "on more than one node"))
         }
@@ -36,6 +38,12 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>) -> Result<()> {
     }
     let shared = pods(host).await?;
     let Some(node) = common_node(&shared) else { return Ok(()) };
+    let schedulable = async || {
+        let found = has_other_node(host, node, None).await?;
+        let drift = Drift::new("other nodes", format!("tainted with {NOT_READY}"), "schedulable");
+        Ok(Finding::from_drifts((!found).then_some(drift)))
+    };
+    wait::until(schedulable, host, work, "another node accepts pods", TIMEOUT).await?;
     // kubeadm's Deployment prefers a node that has no such pod.
     for pod in shared.iter().skip(1) {
         let name = read::text(pod, "/metadata/name");
@@ -77,23 +85,25 @@ fn is_serving(pod: &Value) -> bool {
     read::is_ready(pod) && pod.pointer("/metadata/deletionTimestamp").is_none()
 }
 
-/// Returns whether another node can run a pod of CoreDNS.
-async fn has_other_node(host: &dyn Host, node: &str) -> Result<bool> {
+/// Returns whether another node can run a pod of CoreDNS, apart from the taint `ignored`.
+async fn has_other_node(host: &dyn Host, node: &str, ignored: Option<&str>) -> Result<bool> {
     let nodes = read::nodes(host).await?;
     for other in nodes.iter().filter(|other| other.ready && other.name != node) {
         let object = read::node(host, &other.name).await?;
-        if object.is_some_and(|object| is_schedulable(&object)) {
+        if object.is_some_and(|object| is_schedulable(&object, ignored)) {
             return Ok(true);
         }
     }
     Ok(false)
 }
 
-fn is_schedulable(node: &Value) -> bool {
+fn is_schedulable(node: &Value, ignored: Option<&str>) -> bool {
     let taints = node.pointer("/spec/taints").and_then(Value::as_array);
     let repels = |taint: &Value| {
+        let key = read::text(taint, "/key");
         read::text(taint, "/effect") != "PreferNoSchedule"
-            && !TOLERATED.contains(&read::text(taint, "/key"))
+            && !TOLERATED.contains(&key)
+            && ignored != Some(key)
     };
     node.pointer("/spec/unschedulable") != Some(&Value::Bool(true))
         && !taints.into_iter().flatten().any(repels)

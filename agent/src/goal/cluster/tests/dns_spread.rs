@@ -72,3 +72,13 @@ async fn one_pod_stays_while_another_moves() {
     let deleted = host.history().iter().filter(|change| change.contains("pods/coredns")).count();
     assert_eq!(deleted, 1, "{:?}", host.history());
 }
+
+#[tokio::test]
+async fn pods_wait_for_the_taint_of_a_new_node() {
+    let new = json!({"metadata": {"name": "worker-1"},
+        "spec": {"taints": [{"key": "node.kubernetes.io/not-ready", "effect": "NoSchedule"}]}});
+    let host = with_pods_on(&["cp-1", "cp-1"], new).await;
+    assert!(matches!(check(&spread(), &host).await, Finding::Drifted(_)));
+    apply_alone(&spread(), &host).await.unwrap_err();
+    assert!(!host.history().iter().any(|change| change.contains("pods/coredns")));
+}
