@@ -39,9 +39,9 @@ fn cluster_comes_up_from_bundle_and_worker_joins() {
                  && systemctl enable --now quorate-agent";
     cluster.in_node("worker-1", enrol);
     serve.succeeds();
-    // A join moves no pods, and those of CoreDNS are on the only former node.
+    // A join leaves the pods of CoreDNS, and the copy of cluster.yaml for backups, to `apply`.
     let events = cluster.must(&["apply", "--output", "json"]);
-    assert!(changes(&events).iter().all(|step| step.contains("dns-spread")), "{events}");
+    assert!(changes(&events).iter().all(|step| step.contains(r#""node":"cp-1""#)), "{events}");
     cluster.is_as_specified();
     assert_eq!(cluster.in_node("worker-1", "cat /root/hooks"), "before-join\nafter-join\n");
 
