@@ -36,14 +36,19 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>) -> Result<()> {
     if check(host).await?.is_satisfied() {
         return Ok(());
     }
-    let shared = pods(host).await?;
-    let Some(node) = common_node(&shared) else { return Ok(()) };
+    let before = pods(host).await?;
+    let Some(node) = common_node(&before) else { return Ok(()) };
     let schedulable = async || {
         let found = has_other_node(host, node, None).await?;
         let drift = Drift::new("other nodes", format!("tainted with {NOT_READY}"), "schedulable");
         Ok(Finding::from_drifts((!found).then_some(drift)))
     };
     wait::until(schedulable, host, work, "another node accepts pods", TIMEOUT).await?;
+    // The pod that is to remain may have failed during the wait.
+    let shared = pods(host).await?;
+    if common_node(&shared) != Some(node) {
+        return Ok(());
+    }
     // kubeadm's Deployment prefers a node that has no such pod.
     for pod in shared.iter().skip(1) {
         let name = read::text(pod, "/metadata/name");

@@ -461,6 +461,8 @@ impl Units for FakeHost {
 #[async_trait]
 impl Clock for FakeHost {
     async fn pause(&self, time: Duration) {
+        // Lets a test change the state during a wait.
+        tokio::task::yield_now().await;
         let mut state = self.state();
         state.uptime_ms += u64::try_from(time.as_millis()).unwrap_or_default();
         systemd::finish_reloads(&mut state);

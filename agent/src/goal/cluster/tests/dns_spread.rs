@@ -31,6 +31,11 @@ fn worker() -> serde_json::Value {
     json!({"metadata": {"name": "worker-1"}})
 }
 
+fn new_worker() -> serde_json::Value {
+    json!({"metadata": {"name": "worker-1"},
+        "spec": {"taints": [{"key": "node.kubernetes.io/not-ready", "effect": "NoSchedule"}]}})
+}
+
 #[tokio::test]
 async fn pods_on_one_node_are_a_drift() {
     let host = with_pods_on(&["cp-1", "cp-1"], worker()).await;
@@ -75,10 +80,26 @@ async fn one_pod_stays_while_another_moves() {
 
 #[tokio::test]
 async fn pods_wait_for_the_taint_of_a_new_node() {
-    let new = json!({"metadata": {"name": "worker-1"},
-        "spec": {"taints": [{"key": "node.kubernetes.io/not-ready", "effect": "NoSchedule"}]}});
-    let host = with_pods_on(&["cp-1", "cp-1"], new).await;
+    let host = with_pods_on(&["cp-1", "cp-1"], new_worker()).await;
     assert!(matches!(check(&spread(), &host).await, Finding::Drifted(_)));
     apply_alone(&spread(), &host).await.unwrap_err();
+    assert!(!host.history().iter().any(|change| change.contains("pods/coredns")));
+}
+
+#[tokio::test]
+async fn pods_stay_if_one_fails_during_the_wait() {
+    let host = with_pods_on(&["cp-1", "cp-1"], new_worker()).await;
+    let cluster = host.state().cluster.clone();
+    let (events, mut activities) = mpsc::unbounded_channel();
+    let progress = Progress::new(events);
+    let (goal, work) = (spread(), Work { progress: &progress, material: None });
+    let meanwhile = async {
+        activities.recv().await.unwrap();
+        let objects = &mut cluster.shared().objects;
+        objects.get_mut(&format!("{PODS}/coredns-0")).unwrap()["status"] = json!({});
+        objects.insert("/api/v1/nodes/worker-1".to_owned(), worker());
+    };
+    let (applied, ()) = tokio::join!(async { of(&goal).apply(&host, &work).await }, meanwhile);
+    applied.unwrap();
     assert!(!host.history().iter().any(|change| change.contains("pods/coredns")));
 }
