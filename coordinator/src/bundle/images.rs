@@ -23,21 +23,23 @@ pub(super) fn collect(
     let listed = run("kubeadm", &mut list)?;
     let mut needed = further_images(spec);
     needed.extend(String::from_utf8_lossy(&listed).lines().map(str::to_owned));
+    // An import does not complete names, and skopeo rejects one with both a tag and a digest.
+    let mut needed = full_names(&needed);
 
     make_folder(&parts.content.join("images"))?;
     let mut archives = BTreeMap::new();
     for archive in &spec.images {
-        if archive.names.is_empty() || !archive.names.is_disjoint(&needed) {
+        let names = full_names(&archive.names);
+        if names.is_empty() || !names.is_disjoint(&needed) {
             (parts.notify)(&format!("fetching {}", archive.url));
             let path = format!("images/{}.tar", archive.sha256);
             fetch(&archive.url, &archive.sha256, &parts.content.join(&path))?;
-            archives.insert(path, archive.names.clone());
+            archives.insert(path, names);
         }
     }
     // As on nodes, an archive without names may have any image.
     needed.retain(|name| !archives.values().any(|it| it.is_empty() || it.contains(name)));
-    // An import does not complete names, and skopeo rejects one with both a tag and a digest.
-    for name in needed.iter().map(|name| image_names::full(name)) {
+    for name in needed {
         (parts.notify)(&format!("pulling {name}"));
         let path = format!("images/{}.tar", name.replace(['/', ':', '@'], "-"));
         let (from, to) = (format!("docker://{name}"), format!("oci-archive:{path}:{name}"));
@@ -51,4 +53,8 @@ pub(super) fn collect(
         archives.insert(path, BTreeSet::from([name]));
     }
     Ok(archives)
+}
+
+fn full_names(names: &BTreeSet<String>) -> BTreeSet<String> {
+    names.iter().map(|name| image_names::full(name)).collect()
 }
