@@ -10,6 +10,7 @@ use serde_json::Value;
 
 pub(crate) const CONTROL_PLANES: [&str; 3] = ["cp-1", "cp-2", "cp-3"];
 pub(crate) const WORKERS: [&str; 2] = ["worker-1", "worker-2"];
+pub(crate) const FLANNEL: &str = "ghcr.io/flannel-io/flannel:v0.28.4";
 
 /// Returns the lab of this checkout; `None` if the machine cannot run it. In CI that is an error.
 pub(crate) fn lab() -> Option<Lab> {
@@ -176,8 +177,7 @@ impl Cluster {
     /// Names flannel's image by its tag and its digest in the registry of `lab outside`.
     pub(crate) fn pin_flannel(&self) {
         let digest = fs::read_to_string(self.lab.site.join("../outside/flannel.digest")).unwrap();
-        let image = format!("ghcr.io/flannel-io/flannel:v0.28.4@{digest}");
-        self.edit(&[("{flannel: {}}", &format!("{{flannel: {{image: '{image}'}}}}"))]);
+        self.edit(&[("{flannel: {}}", &format!("{{flannel: {{image: '{FLANNEL}@{digest}'}}}}"))]);
     }
 
     /// Runs a command such as `apply`, and checks the longest gap between writes, and that no two

@@ -41,7 +41,11 @@ fn cluster_comes_up_from_bundle_and_worker_joins() {
     serve.succeeds();
     // A join leaves the pods of CoreDNS, and the copy of cluster.yaml for backups, to `apply`.
     let events = cluster.must(&["apply", "--output", "json"]);
-    assert!(changes(&events).iter().all(|step| step.contains(r#""node":"cp-1""#)), "{events}");
+    let is_left = |step: &&str| {
+        let left = |goal| format!(r#"{{"node":"cp-1","goal":"{goal}"}}"#);
+        step.contains(&left("dns-spread")) || step.contains(&left("spec-copied"))
+    };
+    assert!(changes(&events).iter().all(is_left), "{events}");
     cluster.is_as_specified();
     assert_eq!(cluster.in_node("worker-1", "cat /root/hooks"), "before-join\nafter-join\n");
 

@@ -6,14 +6,13 @@ use std::time::Duration;
 
 use quorate_tests::lab::{Watch, text};
 
-use crate::cluster::{CONTROL_PLANES, Cluster, WORKERS};
+use crate::cluster::{CONTROL_PLANES, Cluster, FLANNEL, WORKERS};
 
 /// Longest accepted time between two writes. While an API server starts, a write takes up to 2.3 s
 /// on two slow cores for all nodes; one that waits for a stopped etcd member fails after 7 s.
 const WRITE_GAP: Duration = Duration::from_secs(4);
 const PAUSE: &str = "registry.k8s.io/pause:3.10.1";
 const OTHER_PAUSE: &str = "registry.k8s.io/pause:3.10.1-other";
-const FLANNEL: &str = "ghcr.io/flannel-io/flannel:v0.28.4";
 const OTHER_FLANNEL: &str = "ghcr.io/flannel-io/flannel:v0.28.4-other";
 const SAN: &str = "api.lab.example";
 /// `quorate spec check` accepts this value, and the API server does not.
