@@ -30,7 +30,8 @@ const RECOMMENDED: [Version; 3] = [
 pub(super) fn external(file: &file::Spec, report: &mut Report) -> Option<EtcdRelease> {
     let entries = file.nodes.as_deref().unwrap_or_default();
     let with_role = |role| entries.iter().filter(move |entry| entry.has(role));
-    let Some(file::Etcd::Set(file::EtcdSettings::External(external))) = &file.etcd else {
+    let Some(file::etcd::Etcd::Set(file::etcd::EtcdSettings::External(external))) = &file.etcd
+    else {
         if file.etcd.is_none() {
             report.default(PATH, "stacked");
         }
@@ -63,7 +64,7 @@ pub(super) fn external(file: &file::Spec, report: &mut Report) -> Option<EtcdRel
     Some(EtcdRelease { version: version?, url: archive.url.clone()?, sha256: sha256? })
 }
 
-fn version(external: &file::ExternalEtcd, report: &mut Report) -> Option<Version> {
+fn version(external: &file::etcd::ExternalEtcd, report: &mut Report) -> Option<Version> {
     let hint = "choose a release from v3.5.24 on, such as v3.6.14";
     let version: Version = report.parsed(VERSION, external.version.as_deref()?.parse(), hint)?;
     let least = if version.minor == 6 { LEAST_3_6 } else { LEAST };

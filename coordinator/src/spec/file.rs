@@ -4,11 +4,18 @@
 //! Required fields are an `Option`, so that the rest of a file can be checked without them: `shape`
 //! reports missing fields.
 
+pub(super) mod etcd;
+pub(super) mod images;
+pub(super) mod packages;
+
 use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use self::etcd::Etcd;
+use self::images::Images;
+use self::packages::{Containerd, Packages};
 use super::bundle::Bundle;
 use super::cluster::Role;
 use super::doctor::Doctor;
@@ -103,53 +110,6 @@ pub(super) struct Spec {
     pub(super) firewall: Option<Firewall>,
     #[serde(default)]
     pub(super) doctor: Doctor,
-}
-
-/// On the control planes, or on nodes of its own.
-#[derive(Debug, Deserialize, JsonSchema)]
-#[serde(untagged)]
-#[schemars(extend("x-hints" = {
-    "external": "write etcd: {external: {version: v3.6.14, archive: {url: URL, sha256: DIGEST}}}",
-}))]
-pub(super) enum Etcd {
-    Named(EtcdName),
-    Set(EtcdSettings),
-}
-
-#[derive(Debug, Clone, Copy, Deserialize, JsonSchema)]
-#[serde(rename_all = "kebab-case")]
-pub(super) enum EtcdName {
-    Stacked,
-}
-
-#[derive(Debug, Deserialize, JsonSchema)]
-#[serde(rename_all = "kebab-case")]
-pub(super) enum EtcdSettings {
-    External(ExternalEtcd),
-}
-
-/// etcd on the nodes with the role etcd.
-#[derive(Debug, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(super) struct ExternalEtcd {
-    /// A released version from v3.5 to v3.7, such as v3.6.14.
-    #[schemars(required)]
-    pub(super) version: Option<String>,
-    #[schemars(required)]
-    pub(super) archive: Option<EtcdArchive>,
-}
-
-/// The archive of the release for the architecture of the nodes, such as
-/// <https://github.com/etcd-io/etcd/releases/download/v3.6.14/etcd-v3.6.14-linux-amd64.tar.gz>.
-#[derive(Debug, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(super) struct EtcdArchive {
-    /// http, https or file.
-    #[schemars(required)]
-    pub(super) url: Option<String>,
-    /// Of the archive, 64 hexadecimal digits.
-    #[schemars(required)]
-    pub(super) sha256: Option<String>,
 }
 
 /// The Kubernetes release.
@@ -372,104 +332,6 @@ impl Node {
     pub(super) fn has(&self, role: Role) -> bool {
         self.roles.iter().flatten().any(|given| *given == role)
     }
-}
-
-/// Settings that override the defaults of containerd.
-#[derive(Debug, Default, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(super) struct Containerd {
-    /// The package that nodes without containerd install. Default: containerd; that of Docker is
-    /// containerd.io.
-    pub(super) package: Option<RuntimePackage>,
-    /// The pause image. Default: the one that kubeadm of this version uses.
-    pub(super) sandbox_image: Option<String>,
-    /// Whether systemd manages cgroups; must match the cgroupDriver of the kubelet. Default: true.
-    pub(super) systemd_cgroup: Option<bool>,
-    /// For machines whose containerd lacks CAP_SYS_RESOURCE, such as containers. Default: false.
-    pub(super) restrict_oom_score_adj: Option<bool>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
-pub(super) enum RuntimePackage {
-    #[serde(rename = "containerd")]
-    Distribution,
-    #[serde(rename = "containerd.io")]
-    Docker,
-}
-
-/// The source and the version of packages.
-#[derive(Debug, Default, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(super) struct Packages {
-    /// The apt repository of kubeadm, kubelet and kubectl. Default: the sources that are configured
-    /// on the nodes.
-    pub(super) repository: Option<Repository>,
-    /// The same for nodes with dnf. Default: the repositories that are configured on the nodes.
-    pub(super) rpm_repository: Option<RpmRepository>,
-    /// The version of kubeadm, kubelet and kubectl. Default: that of Kubernetes with -1.1, as
-    /// pkgs.k8s.io has it: 1.35.4-1.1.
-    pub(super) kubernetes: Option<String>,
-}
-
-/// An apt repository.
-#[derive(Debug, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(super) struct Repository {
-    /// Names the file in /etc/apt/sources.list.d. Default: kubernetes.
-    pub(super) name: Option<String>,
-    /// Such as `https://pkgs.k8s.io/core:/stable:/v{minor}/deb/`. `{minor}` stands for the minor
-    /// version of Kubernetes.
-    #[schemars(required)]
-    pub(super) url: Option<String>,
-    /// A suite, or a path that ends in `/`. Default: `/`, a flat repository as pkgs.k8s.io is.
-    pub(super) suite: Option<String>,
-    /// Components of the suite; none for a flat repository.
-    #[serde(default)]
-    pub(super) components: Vec<String>,
-    /// Path of the armored public key that signs the repository, relative to this file.
-    pub(super) key_file: Option<String>,
-    /// The key itself, instead of keyFile.
-    pub(super) key: Option<String>,
-}
-
-/// A repository of rpm packages.
-#[derive(Debug, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(super) struct RpmRepository {
-    /// Such as `https://pkgs.k8s.io/core:/stable:/v{minor}/rpm/`. `{minor}` stands for the minor
-    /// version of Kubernetes.
-    #[schemars(required)]
-    pub(super) url: Option<String>,
-    /// Path of the armored public key that signs the repository, relative to this file.
-    pub(super) key_file: Option<String>,
-    /// The key itself, instead of keyFile.
-    pub(super) key: Option<String>,
-}
-
-/// The source of images; without archives nodes pull from the registries.
-#[derive(Debug, Default, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(super) struct Images {
-    /// Archives that nodes fetch and import.
-    #[serde(default)]
-    pub(super) archives: Vec<Archive>,
-    /// Path of a YAML or JSON file with such a list, relative to this file.
-    pub(super) archives_file: Option<String>,
-}
-
-/// An image archive, as `docker save` or `ctr images export` writes it.
-#[derive(Debug, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(super) struct Archive {
-    /// http, https or file.
-    #[schemars(required)]
-    pub(super) url: Option<String>,
-    /// Of the archive, 64 hexadecimal digits.
-    #[schemars(required)]
-    pub(super) sha256: Option<String>,
-    /// The images in it. Without them it is imported wherever an image is missing.
-    #[serde(default)]
-    pub(super) names: Vec<String>,
 }
 
 /// The encryption of Secrets in etcd.

@@ -15,7 +15,11 @@ use super::{file, packages, schema};
 const FILE: &str = "spec.images.archivesFile";
 
 /// Returns the archives, first those in the specification.
-pub(super) fn archives(file: &file::Images, folder: &Path, report: &mut Report) -> Vec<Archive> {
+pub(super) fn archives(
+    file: &file::images::Images,
+    folder: &Path,
+    report: &mut Report,
+) -> Vec<Archive> {
     let mut all = checked("spec.images.archives", &file.archives, report);
     if let Some(path) = &file.archives_file {
         let hint =
@@ -34,14 +38,14 @@ pub(super) fn archives(file: &file::Images, folder: &Path, report: &mut Report) 
 fn listed(name: &str, text: &str, report: &mut Report) -> Vec<Archive> {
     let mut inner = Report::new(name, text);
     let list = json!({"type": "array", "items": schema::archive()});
-    let archives: Option<Vec<file::Archive>> =
+    let archives: Option<Vec<file::images::Archive>> =
         inner.read(&list, "write a list of {url, sha256, names}");
     let archives = checked("", &archives.unwrap_or_default(), &mut inner);
     report.problems.append(&mut inner.problems);
     archives
 }
 
-fn checked(path: &str, archives: &[file::Archive], report: &mut Report) -> Vec<Archive> {
+fn checked(path: &str, archives: &[file::images::Archive], report: &mut Report) -> Vec<Archive> {
     let mut good = Vec::new();
     for (index, archive) in archives.iter().enumerate() {
         let path = format!("{path}[{index}]");

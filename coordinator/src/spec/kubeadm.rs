@@ -224,7 +224,7 @@ pub(super) fn encryption(file: &file::Spec, report: &mut Report) -> Option<u16> 
 
 /// Returns the settings that override the defaults of containerd.
 pub(super) fn containerd(
-    file: &file::Containerd,
+    file: &file::packages::Containerd,
     kubeadm: &Kubeadm,
     version: Option<Version>,
     report: &mut Report,

@@ -54,14 +54,14 @@ pub(super) fn packages(
         report.error(KUBERNETES, message, hint);
     }
     let containerd = spec.containerd.package.map(|package| match package {
-        file::RuntimePackage::Distribution => "containerd",
-        file::RuntimePackage::Docker => "containerd.io",
+        file::packages::RuntimePackage::Distribution => "containerd",
+        file::packages::RuntimePackage::Docker => "containerd.io",
     });
     let containerd = report.or("spec.containerd.package", containerd, "containerd");
     Some(PackageSettings { repository, kubernetes, containerd })
 }
 
-fn name(file: &file::Repository, report: &mut Report) -> String {
+fn name(file: &file::packages::Repository, report: &mut Report) -> String {
     let name_path = format!("{REPOSITORY}.name");
     let name = report.or(&name_path, file.name.clone(), NAME.to_owned());
     let plain = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
@@ -73,7 +73,7 @@ fn name(file: &file::Repository, report: &mut Report) -> String {
 }
 
 fn deb_repository(
-    file: &file::Repository,
+    file: &file::packages::Repository,
     folder: &Path,
     report: &mut Report,
 ) -> Option<DebRepository> {
@@ -87,7 +87,7 @@ fn deb_repository(
 }
 
 fn rpm_repository(
-    file: &file::RpmRepository,
+    file: &file::packages::RpmRepository,
     folder: &Path,
     report: &mut Report,
 ) -> Option<RpmRepository> {

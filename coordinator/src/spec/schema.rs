@@ -11,5 +11,5 @@ pub(super) fn whole() -> Value {
 
 /// Returns the schema of one image archive.
 pub(super) fn archive() -> Value {
-    schemars::schema_for!(file::Archive).to_value()
+    schemars::schema_for!(file::images::Archive).to_value()
 }

@@ -74,7 +74,7 @@ pub(super) fn check(spec: &file::Spec, version: Version, report: &mut Report) {
     }
     api_server(&Settings::of_flags("apiServer", &arguments.api_server), version, report);
     etcd(&Settings::of_flags("etcd", &arguments.etcd), report);
-    if !matches!(spec.etcd, Some(file::Etcd::Set(_))) {
+    if !matches!(spec.etcd, Some(file::etcd::Etcd::Set(_))) {
         mounted("etcd", &arguments.etcd, &["/etc/kubernetes/pki/etcd", "/var/lib/etcd"], report);
     }
 }
