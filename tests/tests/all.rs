@@ -29,6 +29,5 @@ mod restore;
 mod rotation;
 mod scenarios;
 mod sim;
-mod style;
 mod timing;
 mod upgrade;
