@@ -12,7 +12,8 @@ type Migration = (i64, &'static str);
 
 /// In ascending order; the first creates all tables. A released migration is never edited, as
 /// existing files have already had it.
-pub(super) const ALL: &[Migration] = &[(3, include_str!("migrations/3.sql"))];
+pub(super) const ALL: &[Migration] =
+    &[(3, include_str!("migrations/3.sql")), (4, include_str!("migrations/4.sql"))];
 
 /// Applies the missing migrations, all or none.
 pub(super) fn run(

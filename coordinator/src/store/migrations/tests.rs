@@ -80,6 +80,14 @@ fn sample_is_read_by_todays_store() {
 }
 
 #[test]
+fn schema_4_is_read_with_its_etcd_token() {
+    let folder = tempfile::tempdir().unwrap();
+    connect(folder.path()).execute_batch(include_str!("sample-4.sql")).unwrap();
+    let tokens = Store::open(folder.path()).unwrap().newest_tokens().unwrap();
+    assert!(tokens.iter().any(|token| token.role == crate::spec::Role::Etcd), "{tokens:?}");
+}
+
+#[test]
 fn migrations_run_once_in_order() {
     let folder = sample();
     let rebuilt = "CREATE TABLE new (id TEXT PRIMARY KEY, term INTEGER NOT NULL) STRICT;

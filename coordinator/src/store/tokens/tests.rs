@@ -42,6 +42,18 @@ fn state(store: &Store, token: &TokenRecord) -> TokenState {
 }
 
 #[test]
+fn token_of_every_role_is_stored() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut store = Store::open(folder.path()).unwrap();
+    for (id, role) in (0..).zip(<Role as clap::ValueEnum>::value_variants()) {
+        let token =
+            TokenRecord { id: TokenId([id; 10]), role: *role, ..record(TokenState::Issued) };
+        store.add_token(&token).unwrap();
+        assert_eq!(store.token(&token.id).unwrap().unwrap().role, *role);
+    }
+}
+
+#[test]
 fn token_is_valid_for_one_key() {
     use TokenState::{Burned, Issued, Rejected, Signed, Void};
     let claimed_one = TokenState::Claimed(ONE);
