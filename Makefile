@@ -133,10 +133,10 @@ bench-etcd: agent-deb ## bring-up with an external etcd over bring-up with a sta
 	$(LAB_ENV) cargo test $(CARGO_FLAGS) --test lab -- --ignored --nocapture etcd_speed::
 
 bench-upgrade: agent-deb ## an upgrade to the next minor version by quorate over the documented one, under load
-	$(LAB_ENV) UPGRADES=v1.36.3 tests/lab/bench-upgrade
+	$(LAB_ENV) tests/lab/bench-upgrade
 
-upgrade-chain: agent-deb ## upgrades from v1.33 to v1.37, and one with failures in the middle (root, Debian, hours)
-	$(LAB_ENV) tests/lab/upgrade-chain
+upgrade-chain: agent-deb ## upgrades from v1.30 to v1.37, and one with failures in the middle; ONLY=adopted for some (root, Debian, hours)
+	$(LAB_ENV) tests/lab/upgrade-chain $(ONLY)
 
 bench-overhead: agent-deb ## the share of a bring-up that quorate itself takes
 	$(LAB_ENV) tests/lab/bench-overhead

@@ -18,10 +18,10 @@ spec:
   - {name: "cp-[1-3]", address: "10.77.0.[11-13]", roles: [control-plane]}
   - {name: "worker-[1-2]", address: "10.77.0.[21-22]", roles: [worker]}
 
-  # The lab's own package repository. For real machines, with its Release.key as keyFile:
-  # https://pkgs.k8s.io/core:/stable:/v1.35/deb/
+  # The lab's own package repository. Real machines can use pkgs.k8s.io instead:
+  # packages: {upstream: true}
   packages:
-    repository: {url: "http://10.77.0.1:8080/apt/", suite: /, keyFile: key.asc}
+    repository: {url: "http://10.77.0.1:8080/core:/stable:/v{minor}/deb/", suite: /, keyFile: key.asc}
   # Images come from archives, as where there is no registry. Without this nodes pull them.
   images: {archivesFile: images.yaml}
 

@@ -5,8 +5,8 @@
 
 prepare() {
     mkdir -p /etc/apt/keyrings
-    curl -fsS http://10.77.0.1:8080/apt/key.asc -o /etc/apt/keyrings/kubernetes-apt-keyring.asc
-    echo 'deb [signed-by=/etc/apt/keyrings/kubernetes-apt-keyring.asc] http://10.77.0.1:8080/apt/ /' >/etc/apt/sources.list.d/kubernetes.list
+    curl -fsS http://10.77.0.1:8080/core:/stable:/v1.33/deb/Release.key -o /etc/apt/keyrings/kubernetes-apt-keyring.asc
+    echo 'deb [signed-by=/etc/apt/keyrings/kubernetes-apt-keyring.asc] http://10.77.0.1:8080/core:/stable:/v1.33/deb/ /' >/etc/apt/sources.list.d/kubernetes.list
 }
 
 check() {

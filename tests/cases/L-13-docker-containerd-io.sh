@@ -6,8 +6,8 @@
 
 prepare() {
     tree=$(mktemp -d)
-    for file in $(curl -fsS http://10.77.0.1:8080/apt/Packages | awk '/^Filename: .*(containerd|runc)_/ { print $2 }'); do
-        curl -fsS "http://10.77.0.1:8080/apt/$file" -o /tmp/part.deb
+    for file in $(curl -fsS http://10.77.0.1:8080/apt/bookworm/Packages | awk '/^Filename: .*(containerd|runc)_/ { print $2 }'); do
+        curl -fsS "http://10.77.0.1:8080/apt/bookworm/$file" -o /tmp/part.deb
         dpkg-deb --extract /tmp/part.deb "$tree"
     done
     echo 'disabled_plugins = ["cri"]' >"$tree/etc/containerd/config.toml"

@@ -8,8 +8,8 @@ prepare() {
     ip link add cni0 type bridge
     ip addr add 10.99.7.1/24 dev cni0
     ip link set cni0 up
-    for file in $(curl -fsS http://10.77.0.1:8080/apt/Packages | awk '/^Filename: .*(nft|libjansson|libedit|libbsd|iptables|libip6tc|netfilter|nfnetlink|netbase)/ { print $2 }'); do
-        curl -fsS "http://10.77.0.1:8080/apt/$file" -o "/var/tmp/${file##*/}"
+    for file in $(curl -fsS http://10.77.0.1:8080/apt/bookworm/Packages | awk '/^Filename: .*(nft|libjansson|libedit|libbsd|iptables|libip6tc|netfilter|nfnetlink|netbase)/ { print $2 }'); do
+        curl -fsS "http://10.77.0.1:8080/apt/bookworm/$file" -o "/var/tmp/${file##*/}"
     done
     dpkg --install /var/tmp/*.deb
     nft add table ip6 kube-proxy

@@ -1,11 +1,11 @@
 # A former installation has given the kubelet a flag that Kubernetes has removed.
 # round: prepared
 # nodes: worker-2
-# says: --pod-infra-container-image
+# says: --keep-terminated-pod-volumes
 # shellcheck shell=bash
 
 prepare() {
-    echo 'KUBELET_EXTRA_ARGS=--pod-infra-container-image=registry.k8s.io/pause:3.9' >/etc/default/kubelet
+    echo 'KUBELET_EXTRA_ARGS=--keep-terminated-pod-volumes=true' >/etc/default/kubelet
 }
 
 check() {

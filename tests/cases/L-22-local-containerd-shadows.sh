@@ -1,6 +1,6 @@
 # PATH finds another containerd than the one that runs.
 # round: prepared
-# nodes: worker-2
+# nodes: worker-1
 # shellcheck shell=bash
 
 # shellcheck disable=SC2016  # the quoted program expands them

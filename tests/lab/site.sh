@@ -26,34 +26,32 @@ strangers() {
     done
 }
 
-# Writes a token to a file in the node that only root can read. It needs no approval code, because
-# the user of the lab transfers it.
-hand_token() {
-    "$BIN/quorate" node token "$1" --approve auto --state "$SITE" 2>/dev/null |
-        "$LAB_COMMAND" exec "$1" -- install -m 600 /dev/stdin /run/quorate-enrol-token
+# Prints a token for the node's role. It needs no approval code, because the user of the lab
+# transfers it. Spare nodes are enrolled before any cluster.yaml has them.
+token() {
+    "$BIN/quorate" node token "$1" --role "$(node_role "$1")" --approve auto --state "$SITE" 2>"$QUORATE_LAB/token.log" ||
+        { cat "$QUORATE_LAB/token.log" >&2; return 1; }
 }
 
-# Enrols one node with its token.
-enrol() {
-    "$LAB_COMMAND" exec "$1" -- quorate-agent enrol \
-        --coordinator "$GATEWAY:7444" --token-file /run/quorate-enrol-token
-}
+# Enrols one node with the token on standard input.
+enrol() { "$LAB_COMMAND" exec "$1" -- quorate-agent enrol --coordinator "$GATEWAY:7444"; }
 
 # Enrols those of these nodes that need it, and starts their agents.
 enrol_all() {
     local new name server
+    local -A tokens
     mapfile -t new < <(strangers "$@")
     if ((${#new[@]} > 0)); then
         echo "enrolling ${new[*]}"
         # Create the token before the coordinator serves, so that it also waits for nodes that
         # enrolled before.
-        for name in "${new[@]}"; do hand_token "$name"; done
+        for name in "${new[@]}"; do tokens[$name]=$(token "$name"); done
         coproc SERVER { "$BIN/quorate" serve --state "$SITE" --listen "$GATEWAY:7444" \
             --until-enrolled "$(IFS=,; echo "${new[*]}")"; }
         server=$SERVER_PID
         # The first line is printed when it listens.
         read -r <&"${SERVER[0]}"
-        for name in "${new[@]}"; do enrol "$name"; done
+        for name in "${new[@]}"; do enrol "$name" <<<"${tokens[$name]}"; done
         wait "$server"
     fi
     for name; do start_agent "$name"; done

@@ -13,7 +13,7 @@ agent_given() {
         install -D -m 644 "$1" "$folder/debs/quorate-agent.deb"
         # Not `( ... ) || ...`, because that disables `set -e` inside.
         set +e
-        (set -e; deb_repository "$folder/repository" "$(cached key)" "$folder") >"$folder/log" 2>&1
+        (set -e; apt_repository "$folder/repository" "$(cached key)" "$folder"/debs/*.deb) >"$folder/log" 2>&1
         status=$?
         set -e
         ((status == 0)) || fail "no repository could be made of $1: see $folder/log"
@@ -37,10 +37,10 @@ agent_package() {
     in_node "$name" sh -eu -s -- "http://$GATEWAY:$HTTP_PORT" "$version" >"$log" 2>&1 <<'SCRIPT' ||
 list=/etc/apt/sources.list.d/quorate.list
 key=/etc/apt/keyrings/quorate.asc
-# Only for this installation: otherwise the node has only the package source of quorate.
+# Only for this installation, so that it is no source of later ones.
 trap 'rm -f "$list" "$key"' EXIT
 mkdir -p /etc/apt/keyrings
-curl -fsSo "$key" "$1/agent/key.asc"
+curl -fsSo "$key" "$1/agent/Release.key"
 echo "deb [signed-by=$key] $1/agent/ /" >"$list"
 apt-get update -o Dir::Etc::SourceList="$list" -o Dir::Etc::SourceParts=- -o APT::Get::List-Cleanup=0
 # Replaces any installed version, also a newer one or another build of the same one.

@@ -1,6 +1,5 @@
 # shellcheck shell=bash
-# The lab's apt repository: Debian packages, and Kubernetes packages that the lab builds like those
-# of the community.
+# The Debian packages of Kubernetes, with the dependencies and scripts of those at pkgs.k8s.io.
 
 # deb_control TREE NAME VERSION SUMMARY [FIELD...]
 deb_control() {
@@ -16,9 +15,15 @@ deb_control() {
     } >"$tree/DEBIAN/control"
 }
 
-# Compression level 1: most of the data is Go programs, which apt unpacks on six nodes
+# deb_script TREE NAME: writes a maintainer script from standard input.
+deb_script() {
+    { printf '#!/bin/sh\nset -e\n'; cat; } >"$1/DEBIAN/$2"
+    chmod 755 "$1/DEBIAN/$2"
+}
+
+# No compression: most of the data is Go programs, which apt unpacks on six nodes
 # simultaneously.
-deb_pack() { dpkg-deb --root-owner-group -Zgzip -z1 --build "$1" "$2"; }
+deb_pack() { dpkg-deb --root-owner-group -Znone --build "$1" "$2"; }
 
 # deb_newer DEB VERSION OUT: packs the same package as another version.
 deb_newer() {
@@ -32,14 +37,14 @@ deb_newer() {
 }
 
 # deb_tool OUT VERSION PROGRAM-FILE NAME [FIELD...]: packs one program, such as kubeadm (with the
-# kubelet's drop-in) or kubectl. The community's kubeadm always depends on cri-tools.
+# kubelet's drop-in) or kubectl.
 deb_tool() {
     local out=$1 version=$2 program=$3 name=$4 tree
     shift 4
     tree=$(mktemp -d)
     install -D -m 755 "$program" "$tree/usr/bin/$name"
     if [[ $name == kubeadm ]]; then deb_kubelet_drop_in "$tree"; fi
-    deb_control "$tree" "$name" "$version" "Command-line utility of Kubernetes" "$@"
+    deb_control "$tree" "${name/crictl/cri-tools}" "$version" "Command-line utility of Kubernetes" "$@"
     deb_pack "$tree" "$out"
     rm -rf "$tree"
 }
@@ -60,9 +65,8 @@ ExecStart=/usr/bin/kubelet $KUBELET_KUBECONFIG_ARGS $KUBELET_CONFIG_ARGS $KUBELE
 UNIT
 }
 
-# deb_kubelet OUT VERSION PROGRAM-FILE. The service is neither enabled nor started, because the
-# documentation tells users to do that. Like the community's package it does not depend on iptables
-# and conntrack.
+# deb_kubelet OUT VERSION PROGRAM-FILE. The first installation enables the service by its preset.
+# No script starts or restarts it.
 deb_kubelet() {
     local out=$1 version=$2 program=$3 tree
     tree=$(mktemp -d)
@@ -84,14 +88,17 @@ RestartSec=10
 [Install]
 WantedBy=multi-user.target
 UNIT
-    chmod 600 "$tree/usr/lib/systemd/system/kubelet.service"
     echo 'KUBELET_EXTRA_ARGS=' >"$tree/etc/default/kubelet"
     touch "$tree/etc/kubernetes/manifests/.kubelet-keep" "$tree/var/lib/kubelet/.kubelet-keep"
     deb_control "$tree" kubelet "$version" 'Node agent for Kubernetes clusters' \
-        'Depends: kubernetes-cni (>= 1.2.0), mount, util-linux' 'Recommends: iptables (>= 1.8.4)'
+        'Depends: iptables (>= 1.4.21), kubernetes-cni (>= 1.2.0), mount, util-linux'
     echo /etc/default/kubelet >"$tree/DEBIAN/conffiles"
-    printf '#!/bin/sh\nif [ -d /run/systemd/system ]; then systemctl --system daemon-reload || true; fi\n' >"$tree/DEBIAN/postinst"
-    chmod 755 "$tree/DEBIAN/postinst"
+    deb_script "$tree" postinst <<'SCRIPT'
+if [ "$1" = configure ] && [ -z "$2" ]; then systemctl preset kubelet.service || true; fi
+SCRIPT
+    deb_script "$tree" prerm <<'SCRIPT'
+if [ "$1" = remove ]; then systemctl --no-reload disable --now kubelet.service || true; fi
+SCRIPT
     deb_pack "$tree" "$out"
     rm -rf "$tree"
 }
@@ -112,62 +119,18 @@ deb_kubernetes_cni() {
     rm -rf "$tree" "$plugins"
 }
 
-# deb_repository OUT KEY-FOLDER CLOSURE DEB...: creates a flat repository, as pkgs.k8s.io: deb
-# [signed-by=KEY] URL /
-deb_repository() {
-    local out=$1 key=$2 closure=$3 deb field
-    shift 3
-    mkdir -p "$out"
-    cp -l "$closure"/debs/*.deb "$out" 2>/dev/null || cp "$closure"/debs/*.deb "$out"
-    for deb; do
-        # shellcheck disable=SC2016  # dpkg-deb expands it
-        field=$(dpkg-deb --show --showformat '${Package}_${Version}_${Architecture}' "$deb")
-        cp "$deb" "$out/$field.deb"
-    done
-    # shellcheck disable=SC2164  # recipes run under set -e
-    cd "$out"
-    apt-ftparchive packages . >Packages
-    gzip -9nk Packages
-    apt-ftparchive -o APT::FTPArchive::Release::Origin=quorate-lab -o APT::FTPArchive::Release::Suite=lab release . >Release.new
-    mv Release.new Release
-    gpg --homedir "$key" --batch --clearsign -o InRelease Release
-    gpg --homedir "$key" --batch --armor --detach-sign -o Release.gpg Release
-    gpgconf --homedir "$key" --kill all
-    cp "$key/key.asc" .
-    chmod -R a+rX .
-}
-
 make_debs() {
-    local version package needed=()
-    if [[ $KUBERNETES == v1.30.* ]]; then
-        artefact "crictl-$CRICTL.deb" deb_tool "${CRICTL#v}-$PACKAGE_REVISION" "$(cached "crictl-$CRICTL")" crictl
-        needed=('Depends: crictl')
-    fi
-    for version in "$KUBERNETES" "${NEXT[@]}"; do
-        package=${version#v}-$PACKAGE_REVISION
+    local version package needed
+    for version in "${VERSIONS[@]}"; do
+        package=$(package_version "$version") needed=()
+        if needs_crictl "$version"; then
+            make_crictl
+            artefact "crictl-$CRICTL.deb" deb_tool "$(package_version "$CRICTL")" "$(cached "crictl-$CRICTL")" crictl
+            needed=('Depends: cri-tools (>= 1.30.0)')
+        fi
         artefact "kubelet-$version.deb" deb_kubelet "$package" "$(cached "kubelet-$version")"
         artefact "kubeadm-$version.deb" deb_tool "$package" "$(cached "kubeadm-$version")" kubeadm "${needed[@]}"
         artefact "kubectl-$version.deb" deb_tool "$package" "$(cached "kubectl-$version")" kubectl
     done
     artefact "kubernetes-cni-$CNI_PACKAGE.deb" deb_kubernetes_cni "$CNI_PACKAGE" "$(cached "debian-$DEBIAN")"
-}
-
-# key_make OUT: creates the key pair of the repository, and key.asc, which nodes trust.
-key_make() {
-    local out=$1
-    install -d -m 700 "$out"
-    gpg --homedir "$out" --batch --passphrase '' --quick-generate-key 'quorate lab <lab@quorate.invalid>' rsa3072 sign never
-    gpg --homedir "$out" --armor --export >"$out/key.asc"
-    gpgconf --homedir "$out" --kill all
-}
-
-make_repository() {
-    local debs version name
-    debs=("$(cached "kubernetes-cni-$CNI_PACKAGE.deb")")
-    if [[ $KUBERNETES == v1.30.* ]]; then debs+=("$(cached "crictl-$CRICTL.deb")"); fi
-    for version in "$KUBERNETES" "${NEXT[@]}"; do
-        for name in kubelet kubeadm kubectl; do debs+=("$(cached "$name-$version.deb")"); done
-    done
-    artefact key key_make
-    artefact apt deb_repository "$(cached key)" "$(cached "debian-$DEBIAN")" "${debs[@]}"
 }

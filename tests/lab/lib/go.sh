@@ -1,6 +1,6 @@
 # shellcheck shell=bash
-# Builds programs from Go modules, because no package registry has binaries of Kubernetes, etcd,
-# CoreDNS or flannel.
+# Builds programs from Go modules, where neither Debian nor conda-forge has the version that the lab
+# needs.
 
 # go_kubernetes_module OUT VERSION: creates a module that requires Kubernetes, to build its
 # commands.

@@ -24,21 +24,24 @@ image_tools() {
     rm -rf "$tree"
 }
 
-# image_archive OUT NAME:TAG ENTRYPOINT BASE-LAYER PATH=FILE...: builds an image with the files in
-# one layer, above the base layer if it is not empty. With an empty entry point the pod sets the
+# image_archive OUT NAME:TAG ENTRYPOINT BASE-LAYER PATH=FILE...: builds an image with a layer for
+# each file, above the base layer if it is not empty. With an empty entry point the pod sets the
 # command.
 image_archive() {
-    local out=$1 name=$2 entry=$3 base=$4 work file layers
+    local out=$1 name=$2 entry=$3 base=$4 work file layer layers=()
     shift 4
     work=$(mktemp -d)
-    mkdir "$work/files" "$work/image"
-    for file; do install -D -m 755 "${file#*=}" "$work/files${file%%=*}"; done
-    image_tar "$work/image/top.tar" "$work/files"
-    layers=(top.tar)
+    mkdir "$work/image"
     if [[ -n $base ]]; then
         cp "$base" "$work/image/base.tar"
-        layers=(base.tar top.tar)
+        layers=(base.tar)
     fi
+    for file; do
+        layer=layer-${#layers[@]}
+        install -D -m 755 "${file#*=}" "$work/$layer${file%%=*}"
+        image_tar "$work/image/$layer.tar" "$work/$layer"
+        layers+=("$layer.tar")
+    done
     image_metadata "$work/image" "$name" "$entry" "${layers[@]}"
     image_tar "$out" "$work/image"
     rm -rf "$work"
@@ -105,13 +108,13 @@ make_images() {
     local IMAGE_ARCHIVES=() program version tools bin=/usr/local/bin
     artefact "image-tools-$DEBIAN" image_tools "$DEBIAN" "$IMAGE_TOOLS"
     tools=$(cached "image-tools-$DEBIAN")
-    for version in "$KUBERNETES" "${NEXT[@]}"; do
+    for version in "${VERSIONS[@]}"; do
         for program in kube-apiserver kube-controller-manager kube-scheduler; do
             make_image "registry.k8s.io/$program:$version" '' '' "$bin/$program=$(cached "$program-$version")"
         done
         make_image "registry.k8s.io/kube-proxy:$version" '' "$tools" "$bin/kube-proxy=$(cached "kube-proxy-$version")"
+        make_other_images "$version"
     done
-    for version in "$KUBERNETES" ${UPGRADES:-}; do make_other_images "$version"; done
     make_image "ghcr.io/flannel-io/flannel:$FLANNEL" /opt/bin/flanneld "$tools" "/opt/bin/flanneld=$(cached "flanneld-$FLANNEL")"
     # The image needs tools, because its init container copies the plugin with cp.
     make_image "ghcr.io/flannel-io/flannel-cni-plugin:$FLANNEL_CNI_TAG" '' "$tools" "/flannel=$(cached "flannel-cni-$FLANNEL_CNI")"
@@ -121,10 +124,21 @@ make_images() {
 
 # Makes the images that kubeadm of a version uses beside those of Kubernetes.
 make_other_images() {
-    local etcd etcd_tag coredns_tag pause_tag bin=/usr/local/bin
-    read -r etcd etcd_tag coredns_tag pause_tag <<<"$(images_of_kubeadm "$1")"
-    make_image "registry.k8s.io/coredns/coredns:$coredns_tag" /coredns '' "/coredns=$(cached "coredns-$COREDNS")"
-    make_image "registry.k8s.io/pause:$pause_tag" /pause '' "/pause=$(cached pause)"
-    make_image "registry.k8s.io/etcd:$etcd_tag" '' '' "$bin/etcd=$(cached "etcd-$etcd")" \
-        "$bin/etcdctl=$(cached "etcdctl-$etcd")" "$bin/etcdutl=$(cached "etcdutl-$etcd")"
+    local etcd program files=() programs=(etcd etcdctl etcdutl)
+    make_image "registry.k8s.io/coredns/coredns:$(image_tag "$1" coredns)" /coredns '' "/coredns=$(cached "coredns-$COREDNS")"
+    make_image "registry.k8s.io/pause:$(image_tag "$1" pause)" /pause '' "/pause=$(cached pause)"
+    etcd=$(etcd_of "$1")
+    # The images that Kubernetes has built, up to 3.6.4, have no etcdutl, but older versions.
+    case $(image_tag "$1" etcd) in
+    3.5.*) programs=(etcd etcdctl) ;;
+    3.6.4-*)
+        make_etcd etcdctl v3.5.21
+        programs=(etcd etcdctl) files=("/usr/local/bin/etcdctl-3.5.21=$(cached etcdctl-v3.5.21)")
+        ;;
+    esac
+    for program in "${programs[@]}"; do
+        make_etcd "$program" "$etcd"
+        files+=("/usr/local/bin/$program=$(cached "$program-$etcd")")
+    done
+    make_image "registry.k8s.io/etcd:$(image_tag "$1" etcd)" '' '' "${files[@]}"
 }

@@ -58,7 +58,7 @@ spec:
       - {maxSkew: 1, topologyKey: kubernetes.io/hostname, whenUnsatisfiable: ScheduleAnyway, labelSelector: {matchLabels: {app: web}}}
       containers:
       - name: web
-        image: registry.k8s.io/coredns/coredns:$(images_of_kubeadm "$KUBERNETES" | cut -d ' ' -f 3)
+        image: registry.k8s.io/coredns/coredns:$(image_tag "$KUBERNETES" coredns)
         args: [-conf, /etc/web/Corefile]
         readinessProbe: {httpGet: {path: /ready, port: 8181}, periodSeconds: 1}
         volumeMounts: [{name: web, mountPath: /etc/web}]

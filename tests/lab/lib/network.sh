@@ -30,23 +30,38 @@ stop_server() {
     clear_cgroups "$1"
 }
 
-# Serves /apt/ and /images/ from the cache, to the nodes only.
-web_up() {
-    local archive version www=$QUORATE_LAB/www
-    mkdir -p "$www"
-    ln -sfn "$(cached apt)" "$www/apt"
+# publish_cache FOLDER: links the repositories, images and archives of the cache into a folder.
+publish_cache() {
+    local www=$1 artefact name
+    mkdir -p "$www"/{apt,rpm}
     ln -sfn "$(cached images)" "$www/images"
-    # Each minor version has an address of its own, as at pkgs.k8s.io.
-    for version in "$KUBERNETES" "${NEXT[@]}"; do ln -sfn . "$www/${version%.*}"; done
-    for archive in "$QUORATE_CACHE"/etcd-v*.tar.gz; do ln -sfn "$(readlink -e "$archive")" "$www/${archive##*/}"; done
-    # They exist once a node with rpm packages, or with Debian 13, was started.
-    ln -sfn "$QUORATE_CACHE/rpm" "$www/rpm"
-    ln -sfn "$QUORATE_CACHE/apt-$DEBIAN_13" "$www/$DEBIAN_13"
+    for artefact in "$QUORATE_CACHE"/*; do
+        name=${artefact##*/}
+        case $name in
+        apt-v1.*) publish_files "$artefact" "$www/$(repository_path "${name#*-}")/deb" ;;
+        dnf-v1.*) publish_files "$artefact" "$www/$(repository_path "${name#*-}")/rpm" ;;
+        apt-*) ln -sfn "$artefact" "$www/apt/${name#*-}" ;;
+        dnf-*) ln -sfn "$artefact" "$www/rpm/${name#*-}" ;;
+        etcd-v*.tar.gz) ln -sfn "$artefact" "$www/$name" ;;
+        esac
+    done
+}
+
+# Links each file, so that a test can replace the key of a repository.
+publish_files() {
+    mkdir -p "$2"
+    cp --recursive --symbolic-link --remove-destination "$1/." "$2"
+}
+
+# Serves the cache, to the nodes only.
+web_up() {
+    local www=$QUORATE_LAB/www
+    publish_cache "$www"
     # Exists if `lab up` was given a package of the agent.
     ln -sfn "$QUORATE_LAB/agent/repository" "$www/agent"
     start_server web busybox httpd -f -p "$GATEWAY:$HTTP_PORT" -h "$www"
     for _ in {1..50}; do
-        if curl -fsS -o /dev/null "http://$GATEWAY:$HTTP_PORT/apt/InRelease" 2>/dev/null; then return; fi
+        if curl -fsS -o /dev/null "http://$GATEWAY:$HTTP_PORT/images/SHA256SUMS" 2>/dev/null; then return; fi
         sleep 0.1
     done
     fail "the lab's web server on $GATEWAY:$HTTP_PORT does not answer; see $QUORATE_LAB/web.log (is the port taken?)"

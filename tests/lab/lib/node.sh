@@ -20,11 +20,7 @@ in_node() {
 node_prepare() {
     local name=$1 folder lower
     folder=$(node_folder "$name")
-    case $name in
-    rpm-*) lower=$(cached "rpm-$DEBIAN")/root ;;
-    *-13) lower=$(cached "debian-$DEBIAN_13")/root ;;
-    *) lower=$(cached "debian-$DEBIAN")/root ;;
-    esac
+    lower=$(cached "$(node_system "$name")")/root
     if [[ ! -d $folder/upper ]]; then
         mkdir -p "$folder"/{upper,work,root,containerd,etcd,kubelet}
         chmod 755 "$folder/upper"
@@ -32,10 +28,20 @@ node_prepare() {
         tr -d - </proc/sys/kernel/random/uuid >"$folder/upper/etc/machine-id"
         echo "$name" >"$folder/upper/etc/hostname"
         echo '127.0.0.1 localhost' >"$folder/upper/etc/hosts"
-        if [[ $name == *-13 ]]; then add_debian_13_source "$folder/upper"; fi
+        node_sources "$name" "$folder/upper"
     fi
     mountpoint -q "$folder/root" || mount -t overlay "quorate-lab-$name" \
         -o "lowerdir=$lower,upperdir=$folder/upper,workdir=$folder/work" "$folder/root"
+}
+
+# node_sources NAME ROOT: configures the repositories of the node's distribution.
+node_sources() {
+    local system containerd
+    system=$(node_system "$1") containerd=$(node_containerd "$1")
+    case $system in
+    rpm-*) add_base_repository "$2" "${system#*-}" ;;
+    *) add_sources "$2" "${system#*-}" ${containerd:+"containerd-$containerd"} ;;
+    esac
 }
 
 # node_agent NAME: copies the program given to `lab up`, if it was a program, with its units and its

@@ -9,3 +9,22 @@ node_address() {
     awk -v name="$1" '$1 == name { print $2; found = 1 } END { exit !found }' <<<"$NODE_TABLE" ||
         fail "there is no node $1; the nodes are: $(cut -d ' ' -f 1 <<<"$NODE_TABLE" | paste -sd ' ')"
 }
+
+# Prints the role with which a node is enrolled and specified.
+node_role() {
+    case $1 in
+    lb-*) echo load-balancer ;;
+    worker-* | etcd-*) echo "${1%%-*}" ;;
+    *) echo control-plane ;;
+    esac
+}
+
+# Prints the artefact with the root file system of a node.
+node_system() {
+    if grep -qsxF "$1" "$QUORATE_LAB/dnf-5"; then echo "rpm-$DNF_5"; return; fi
+    case $1 in
+    rpm-*) echo "rpm-$DEBIAN" ;;
+    *-13) echo "debian-$DEBIAN_13" ;;
+    *) echo "debian-$DEBIAN" ;;
+    esac
+}

@@ -1,38 +1,38 @@
 # shellcheck shell=bash
 # The programs that the lab builds, in an order in which later ones can reuse Go's build cache.
 
-make_kubernetes_module() { artefact "kubernetes-module-$1" go_kubernetes_module "$1"; }
+# conda_kubernetes OUT VERSION: unpacks the programs of conda-forge, which need no library of it.
+conda_kubernetes() {
+    local prefix program
+    prefix=$(mktemp -d)
+    micromamba create --yes --prefix "$prefix/kubernetes" --override-channels --channel conda-forge --no-deps \
+        kubernetes-{server,node,client}="${2#v}"
+    for program in "${KUBE_PROGRAMS[@]}"; do install -D -t "$1" "$prefix/kubernetes/bin/$program"; done
+    rm -rf "$prefix"
+}
 
-# make_kubernetes PROGRAM VERSION
+# conda_program OUT FILE
+conda_program() { ln "$2" "$1"; }
+
+# make_kubernetes VERSION [PROGRAM...]
 make_kubernetes() {
-    artefact "$1-$2" go_kubernetes_program "$(cached "kubernetes-module-$2")" "$2" "$1"
-}
-
-# next_program OUT PROGRAM-FILE VERSION NEXT: replaces the version in a program. Both have the same
-# length.
-next_program() {
-    LC_ALL=C sed "s/${3//./\\.}/$4/g" "$2" >"$1"
-    chmod 755 "$1"
-}
-
-# Makes the programs of the versions to which tests upgrade.
-make_next() {
-    local program version
-    for version in "${NEXT[@]}"; do
-        if [[ -n ${UPGRADES:-} ]]; then make_kubernetes_module "$version"; fi
-        for program in "${KUBE_PROGRAMS[@]}"; do
-            if [[ -n ${UPGRADES:-} ]]; then
-                make_kubernetes "$program" "$version"
-            else
-                artefact "$program-$version" next_program "$(cached "$program-$KUBERNETES")" "$KUBERNETES" "$version"
-            fi
+    local version=$1 program
+    shift
+    (($# > 0)) || set -- "${KUBE_PROGRAMS[@]}"
+    if [[ " $CONDA_VERSIONS " == *" $version "* ]] && command -v micromamba >/dev/null; then
+        artefact "kubernetes-$version" conda_kubernetes "$version"
+        for program; do artefact "$program-$version" conda_program "$(cached "kubernetes-$version")/$program"; done
+    else
+        artefact "kubernetes-module-$version" go_kubernetes_module "$version"
+        for program; do
+            artefact "$program-$version" go_kubernetes_program "$(cached "kubernetes-module-$version")" "$version" "$program"
         done
-    done
+    fi
 }
 
-# make_etcd PROGRAM [VERSION]
+# make_etcd PROGRAM VERSION
 make_etcd() {
-    local name=$1 version=${2:-$ETCD} module=go.etcd.io/etcd/$1/v3
+    local name=$1 version=$2 module=go.etcd.io/etcd/$1/v3
     if [[ $name == etcd ]]; then module=go.etcd.io/etcd/server/v3; fi
     artefact "$name-$version" go_program 0 '-s -w' "$module" "$module@$version"
 }
@@ -52,7 +52,8 @@ archive_etcd() {
 }
 
 make_etcd_archive() {
-    local version=${1:-$ETCD}
+    local version=$1 program
+    for program in etcd etcdctl etcdutl; do make_etcd "$program" "$version"; done
     artefact "etcd-$version.tar.gz" archive_etcd "$version" "$(cached "etcd-$version")" \
         "$(cached "etcdctl-$version")" "$(cached "etcdutl-$version")"
 }
@@ -79,15 +80,10 @@ make_pause() { artefact pause go_pause; }
 # Everything that `lab prepare` builds. Each line of output is one step; the steps are listed first,
 # then executed.
 prepare_all() {
-    local program version etcd step steps=("make_kubernetes_module $KUBERNETES")
-    for program in "${KUBE_PROGRAMS[@]}"; do steps+=("make_kubernetes $program $KUBERNETES"); done
-    steps+=(make_next)
-    for version in "$KUBERNETES" ${UPGRADES:-}; do
-        read -r etcd _ <<<"$(images_of_kubeadm "$version")"
-        for program in etcd etcdctl etcdutl; do steps+=("make_etcd $program $etcd"); done
-    done
-    if [[ $KUBERNETES == v1.30.* ]]; then steps+=(make_crictl); fi
-    steps+=(make_etcd_archive make_coredns make_flanneld make_flannel_cni make_pause make_root make_debs make_repository make_images)
+    local version step steps=(make_keys "make_debian $DEBIAN")
+    for version in "${VERSIONS[@]}"; do steps+=("make_kubernetes $version"); done
+    steps+=("make_containerd $UBUNTU_CONTAINERD" "make_containerd $NEWEST_CONTAINERD")
+    steps+=(make_coredns make_flanneld make_flannel_cni make_pause make_debs make_repositories make_images)
     STEPS=${#steps[@]}
     for step in "${steps[@]}"; do
         STEP=$((STEP + 1))

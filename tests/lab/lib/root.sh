@@ -28,7 +28,7 @@ root_debian() {
 # Removes machine-specific files and configures the root file system for nodes.
 root_settle() {
     local root=$1 unit
-    # Nodes have only the package source that quorate configures.
+    # Nodes reach only the lab's repositories.
     : >"$root/etc/apt/sources.list"
     rm -rf "$root"/etc/apt/sources.list.d/* "$root"/var/lib/apt/lists/*
     # CoreDNS forwards to the servers in this file, and crashes repeatedly if there are none.
@@ -43,17 +43,9 @@ root_settle() {
     mkdir -p "$root/etc/systemd/journald.conf.d"
     printf '[Journal]\nStorage=volatile\nRuntimeMaxUse=32M\n' >"$root/etc/systemd/journald.conf.d/lab.conf"
 }
-make_root() {
-    artefact "debian-$DEBIAN" root_debian "$DEBIAN" "$ROOT_PACKAGES" "${NODE_PACKAGES[@]}"
-}
 
-make_debian_13() {
-    artefact "debian-$DEBIAN_13" root_debian "$DEBIAN_13" "$ROOT_PACKAGES" "${NODE_PACKAGES[@]}"
-    artefact "apt-$DEBIAN_13" deb_repository "$(cached key)" "$(cached "debian-$DEBIAN_13")"
-}
-
-# add_debian_13_source ROOT: its packages are newer than those beside the lab's Kubernetes.
-add_debian_13_source() {
-    install -D -m 644 "$(cached key)/key.asc" "$1/etc/apt/keyrings/debian.asc"
-    echo "deb [signed-by=/etc/apt/keyrings/debian.asc] http://$GATEWAY:$HTTP_PORT/$DEBIAN_13/ /" >"$1/etc/apt/sources.list"
+# make_debian SUITE: builds the root file system, and the repository of its distribution.
+make_debian() {
+    artefact "debian-$1" root_debian "$1" "$ROOT_PACKAGES" "${NODE_PACKAGES[@]}"
+    artefact "apt-$1" apt_repository "$(cached distribution-key)" "$(cached "debian-$1")"/debs/*.deb
 }

@@ -1,82 +1,156 @@
 # shellcheck shell=bash
 # Nodes with rpm packages: Debian's root file system with dnf and firewalld, which names itself
-# similar to Fedora, and a signed repository with the lab's programs.
+# similar to Fedora, and signed repositories with the lab's programs. As in RHEL's family, a new
+# node has neither containerd nor restic in its repositories.
 
-# rpm_root OUT SUITE PACKAGES: builds the root file system.
-rpm_root() {
-    mkdir -p "$1"
-    mmdebstrap --mode=root --variant=minbase --include="$3" "$2" "$1/root"
-    root_settle "$1/root"
+# With the libraries of the programs in the base repository.
+DNF_PACKAGES=firewalld,netbase,libnetfilter-conntrack3,libip4tc2,libip6tc2,libwrap0
+
+# dnf_root OUT SUITE PACKAGES [SUITE-OF-DNF-5]: creates OUT/root, the root file system, and
+# OUT/debs, the programs of its base repository. Only dnf 5 is of the newer suite, whose systemd
+# does not boot on cgroup v1.
+dnf_root() {
+    local root=$1/root hooks=()
+    mkdir -p "$1/debs"
+    # shellcheck disable=SC2016  # mmdebstrap's shell expands them
+    local apt='APT_CONFIG="$MMDEBSTRAP_APT_CONFIG" apt-get --yes --no-install-recommends'
+    if (($# > 3)); then
+        hooks=(--customize-hook="sed -i '2,\$d; s/$2/$4/' $root/etc/apt/sources.list && $apt update &&
+            $apt -o DPkg::Chroot-Directory=$root install dnf5 dnf5-plugins rpm && ln -sf dnf5 $root/usr/bin/dnf")
+    fi
+    mmdebstrap --mode=root --variant=minbase --include="$3" \
+        --customize-hook="cd $1/debs && $apt download conntrack iptables ethtool socat" "${hooks[@]}" "$2" "$root"
+    root_settle "$root"
     # A link to Debian's own.
-    rm "$1/root/etc/os-release"
-    printf 'ID=quorate-lab\nID_LIKE="rhel fedora"\nVERSION_ID=9\nPRETTY_NAME="Lab with rpm packages"\n' >"$1/root/etc/os-release"
-    # Only the repositories of quorate.
-    rm -rf "$1"/root/etc/yum.repos.d
-    printf '[main]\nenabled = false\n' >"$1/root/etc/dnf/plugins/local.conf"
+    rm "$root/etc/os-release"
+    printf 'ID=quorate-lab\nID_LIKE="rhel fedora"\nVERSION_ID=9\nPRETTY_NAME="Lab with rpm packages"\n' >"$root/etc/os-release"
+    rm -rf "$root/etc/yum.repos.d"
+    install -D -m 644 /dev/stdin "$root/etc/dnf/plugins/local.conf" <<<$'[main]\nenabled = false'
     # Only the agent is reachable.
-    printf '<zone><port port="7443" protocol="tcp"/></zone>\n' >"$1/root/etc/firewalld/zones/public.xml"
+    printf '<zone><port port="7443" protocol="tcp"/></zone>\n' >"$root/etc/firewalld/zones/public.xml"
 }
 
-# rpm_pack OUT KEY NAME VERSION PROVIDES DEB...: packs the files of Debian packages as one rpm.
+# rpm_pack OUT KEY-FOLDER NAME VERSION-RELEASE FIELDS DEB...: packs the files of Debian packages as
+# one rpm, with further fields of nfpm.
 rpm_pack() {
-    local out=$1 key=$2 name=$3 version=$4 provides=$5 nfpm work deb folder
+    local out=$1 key=$2 name=$3 version=$4 fields=$5 work deb folder
     shift 5
-    # As the packages of quorate.
-    nfpm=$(sed -n 's/^NFPM=//p' "$LAB/../../packaging/build")
     work=$(mktemp -d)
-    mkdir -p "$work/tree/usr"
+    mkdir -p "$out" "$work/tree/usr"
     for deb; do dpkg-deb --extract "$deb" "$work/tree"; done
     # In the root file system these are links into /usr.
     for folder in bin sbin lib lib64; do
         [[ ! -d $work/tree/$folder ]] || { cp -a "$work/tree/$folder" "$work/tree/usr"; rm -r "${work:?}/tree/$folder"; }
     done
+    gpg --homedir "$key" --batch --armor --export-secret-keys >"$work/key"
     cat >"$work/nfpm.yaml" <<YAML
 name: $name
 arch: amd64
-version: $version
-release: "150500.1.1"
+version: ${version%-*}
+release: "${version##*-}"
 maintainer: quorate lab <lab@quorate.invalid>
 description: The lab's $name
-provides: [$provides]
 contents: [{src: $work/tree, dst: /, type: tree}]
-rpm: {signature: {key_file: $key}}
+rpm: {compression: "gzip:1", signature: {key_file: $work/key}}
+$fields
 YAML
-    "$LAB/../../target/tools/nfpm-$nfpm" package --config "$work/nfpm.yaml" --packager rpm --target "$out"
+    rpm_adapt "$name" "$work"
+    "$("$LAB/../../packaging/build" nfpm)" package --config "$work/nfpm.yaml" --packager rpm --target "$out"
     rm -rf "$work"
 }
 
-# rpm_repository OUT KEY-FOLDER CLOSURE VERSION KUBELET CNI KUBEADM KUBECTL: packs the packages of
-# Kubernetes, and what its nodes need besides.
-rpm_repository() {
-    local out=$1 key=$2 debs=$3/debs version=$4 secret
-    mkdir -p "$out"
-    secret=$(mktemp)
-    gpg --homedir "$key" --batch --armor --export-secret-keys >"$secret"
-    rpm_pack "$out" "$secret" kubelet "$version" '' "$5" "$6"
-    # An upgrade from it is interrupted.
-    rpm_pack "$out" "$secret" kubelet 1.2.3 '' "$6"
-    rpm_pack "$out" "$secret" kubeadm "$version" '' "$7"
-    rpm_pack "$out" "$secret" kubectl "$version" '' "$8"
-    rpm_pack "$out" "$secret" containerd.io 1.6.20 containerd "$debs"/{containerd,runc}_*.deb
-    rpm_pack "$out" "$secret" conntrack-tools 1.4.7 conntrack "$debs"/{conntrack,libnetfilter-conntrack3,libnfnetlink0}_*.deb
-    rpm_pack "$out" "$secret" iptables-nft 1.8.9 iptables "$debs"/{iptables,libip6tc2,libnftnl11}_*.deb
-    # The root file system has the program.
-    rpm_pack "$out" "$secret" curl 7.88 ''
-    rpm_pack "$out" "$secret" ethtool 6.1 '' "$debs"/ethtool_*.deb
-    rpm_pack "$out" "$secret" restic 0.14.0 '' "$debs"/restic_*.deb
-    rpm_pack "$out" "$secret" socat 1.7 '' "$debs"/{socat,libwrap0}_*.deb
-    rm "$secret"
-    createrepo_c --quiet "$out"
-    gpg --homedir "$key" --batch --armor --detach-sign "$out/repodata/repomd.xml"
-    gpgconf --homedir "$key" --kill all
-    chmod -R a+rX "$out"
+# rpm_adapt NAME FOLDER: makes the changes by which the real rpm differs from Debian's package.
+rpm_adapt() {
+    local tree=$2/tree link
+    case $1 in
+    kubelet)
+        [[ ! -d $tree/etc/default ]] || mv "$tree/etc/default" "$tree/etc/sysconfig"
+        # shellcheck disable=SC2016  # rpm's shell expands it
+        echo 'if [ "$1" = 1 ]; then systemctl --no-reload preset kubelet.service || :; fi' >"$2/post"
+        echo "scripts: {postinstall: $2/post}" >>"$2/nfpm.yaml"
+        ;;
+    kubeadm) sed -i s,/etc/default,/etc/sysconfig, "$tree"/usr/lib/systemd/system/kubelet.service.d/* ;;
+    containerd.io) install -D -m 644 /dev/stdin "$tree/etc/containerd/config.toml" <<<'disabled_plugins = ["cri"]' ;;
+    epel-release) rpm_source epel epel | install -D -m 644 /dev/stdin "$tree/etc/yum.repos.d/epel.repo" ;;
+    iptables-nft) for link in ip{,6}tables{,-save,-restore}; do ln -s xtables-nft-multi "$tree/usr/sbin/$link"; done ;;
+    esac
 }
 
+# rpm_index FOLDER KEY-FOLDER: makes a signed repository of the packages in a folder.
+rpm_index() {
+    createrepo_c --quiet "$1"
+    gpg --homedir "$2" --batch --armor --detach-sign "$1/repodata/repomd.xml"
+    gpgconf --homedir "$2" --kill all
+    cp "$2/key.asc" "$1/repodata/repomd.xml.key"
+    chmod -R a+rX "$1"
+}
+
+# rpm_kubernetes OUT KEY-FOLDER DEB...: the repository of a minor version.
+rpm_kubernetes() {
+    local out=$1 key=$2 deb version depends
+    shift 2
+    for deb; do
+        version=$(dpkg-deb --field "$deb" Version)
+        depends=$(dpkg-deb --field "$deb" Depends | sed 's/[()]//g; s/ mount,//')
+        rpm_pack "$out" "$key" "$(dpkg-deb --field "$deb" Package)" "${version/-/-150500.}" "depends: [$depends]" "$deb"
+    done
+    # An upgrade from it is interrupted.
+    rpm_pack "$out" "$key" kubelet 1.2.3-150500.1.1 ''
+    rpm_index "$out" "$key"
+}
+
+# rpm_base OUT KEY-FOLDER DEBS: the repository of the distribution.
+rpm_base() {
+    local name
+    rpm_pack "$1" "$2" conntrack-tools 1.4.7-1.el9 'provides: [conntrack]' "$3"/conntrack_*.deb
+    rpm_pack "$1" "$2" iptables-nft 1.8.9-1.el9 'provides: [iptables = 1.8.9]' "$3"/iptables_*.deb
+    for name in ethtool socat; do rpm_pack "$1" "$2" "$name" 1.0.0-1.el9 '' "$3/$name"_*.deb; done
+    rpm_pack "$1" "$2" epel-release 9.0.0-1.el9 ''
+    # The root file system has these programs.
+    for name in curl tar util-linux; do rpm_pack "$1" "$2" "$name" 1.0.0-1.el9 ''; done
+    rpm_index "$1" "$2"
+}
+
+# rpm_single OUT KEY-FOLDER REPOSITORY ARGUMENT...: a repository with the one package of rpm_pack's
+# arguments, and its file for `dnf config-manager`.
+rpm_single() {
+    rpm_pack "$1" "$2" "${@:4}"
+    rpm_source "$3" "$3" >"$1/$3.repo"
+    rpm_index "$1" "$2"
+}
+
+# rpm_source NAME FOLDER: prints a file of /etc/yum.repos.d.
+rpm_source() {
+    local url=http://$GATEWAY:$HTTP_PORT/rpm/$2
+    printf '[%s]\nname=%s\nbaseurl=%s/\ngpgcheck=1\ngpgkey=%s/repodata/repomd.xml.key\n' "$1" "$1" "$url" "$url"
+}
+
+# add_base_repository ROOT SUITE: its URL has a variable, as those of Rocky Linux. Its presets
+# enable none of the services that nodes install.
+add_base_repository() {
+    printf 'disable %s.service\n' kubelet containerd | install -D -m 644 /dev/stdin "$1/etc/systemd/system-preset/99-lab.preset"
+    mkdir -p "$1"/etc/{yum.repos.d,dnf/vars}
+    echo "$2" >"$1/etc/dnf/vars/rltype"
+    # shellcheck disable=SC2016  # dnf expands it
+    rpm_source baseos 'base-$rltype' >"$1/etc/yum.repos.d/baseos.repo"
+}
+
+# make_rpms SUITE: builds a root file system with the dnf of a suite, and all its repositories.
 make_rpms() {
-    # `quorate bundle create` needs the last two.
-    TOOLS=$'createrepo_c createrepo-c\ndnf dnf\nrpm2archive rpm2cpio' install_missing
-    artefact "rpm-$DEBIAN" rpm_root "$DEBIAN" "$ROOT_PACKAGES,dnf,dnf-plugins-core,rpm,firewalld,netbase"
-    artefact rpm rpm_repository "$(cached key)" "$(cached "debian-$DEBIAN")" "${KUBERNETES#v}" \
-        "$(cached "kubelet-$KUBERNETES.deb")" "$(cached "kubernetes-cni-$CNI_PACKAGE.deb")" \
-        "$(cached "kubeadm-$KUBERNETES.deb")" "$(cached "kubectl-$KUBERNETES.deb")"
+    local key closure minor debs
+    TOOLS='createrepo_c createrepo-c' install_missing
+    if [[ $1 == "$DNF_5" ]]; then
+        artefact "rpm-$1" dnf_root "$DEBIAN_13" "$ROOT_PACKAGES,$DNF_PACKAGES" "$1"
+    else
+        artefact "rpm-$1" dnf_root "$1" "$ROOT_PACKAGES,$DNF_PACKAGES,dnf,dnf-plugins-core,rpm"
+    fi
+    key=$(cached distribution-key) closure=$(cached "debian-$DEBIAN")/debs
+    artefact "dnf-base-$1" rpm_base "$key" "$(cached "rpm-$1")/debs"
+    artefact dnf-epel rpm_single "$key" epel restic 0.14.0-1.el9 '' "$closure"/restic_*.deb
+    artefact dnf-docker-ce rpm_single "$key" docker-ce containerd.io "${NEWEST_CONTAINERD#v}-1.el9" \
+        'provides: [containerd, runc]' "$(cached "containerd-$NEWEST_CONTAINERD.deb")" "$closure"/runc_*.deb
+    for minor in $(minors); do
+        mapfile -t debs < <(debs_of "$minor")
+        artefact "dnf-$minor" rpm_kubernetes "$(cached key)" "${debs[@]}"
+    done
 }

@@ -5,30 +5,18 @@
 QUORATE_CACHE=${QUORATE_CACHE:-/var/cache/quorate}
 QUORATE_LAB=${QUORATE_LAB:-/var/lib/quorate-lab}
 
-KUBERNETES=${KUBERNETES:-v1.35.4}
-# The versions to which tests can upgrade. UPGRADES="v1.36.3 v1.37.2" selects real ones. By default
-# the next patch version and the next minor version have the same programs under another version,
-# since each further version takes six minutes to build.
-NEXT_PATCH=${KUBERNETES%.*}.$((${KUBERNETES##*.} + 1))
-MINOR=${KUBERNETES#v1.}
-read -ra NEXT <<<"${UPGRADES:-$NEXT_PATCH v1.$((${MINOR%.*} + 1)).${KUBERNETES##*.}}"
+KUBERNETES=${KUBERNETES:-v1.33.4}
+# The versions to which tests can upgrade: the next minor version, and a patch version of that.
+if [[ $KUBERNETES == v1.33.4 ]]; then UPGRADES=${UPGRADES-v1.34.0 v1.34.3}; fi
+read -ra VERSIONS <<<"$KUBERNETES ${UPGRADES:-}"
+# conda-forge has the programs of these versions. Each other one takes six minutes to compile.
+CONDA_VERSIONS='v1.30.3 v1.31.4 v1.32.3 v1.33.4 v1.34.0 v1.34.3'
 
-# Prints the program of etcd for a version of Kubernetes, and the tags of the images of etcd,
-# CoreDNS and pause that its kubeadm uses. The images contain the nearest available programs.
-images_of_kubeadm() {
-    case $1 in
-    v1.30.*) echo 'v3.5.36 3.5.15-0 v1.11.3 3.9' ;;
-    v1.31.* | v1.32.*) echo 'v3.5.36 3.5.24-0 v1.11.3 3.10' ;;
-    v1.33.*) echo 'v3.5.36 3.5.24-0 v1.12.0 3.10' ;;
-    v1.34.*) echo 'v3.6.8 3.6.5-0 v1.12.1 3.10.1' ;;
-    v1.35.*) echo 'v3.6.8 3.6.6-0 v1.13.1 3.10.1' ;;
-    v1.36.*) echo 'v3.6.8 3.6.8-0 v1.14.2 3.10.2' ;;
-    v1.37.*) echo 'v3.7.4 3.7.0-0 v1.14.6 3.10.2' ;;
-    *) echo "the lab has no Kubernetes $1" >&2; exit 2 ;;
-    esac
-}
-images=$(images_of_kubeadm "$KUBERNETES")
-read -r ETCD _ _ PAUSE_TAG <<<"$images"
+# An external etcd.
+ETCD=v3.6.5
+# That of Ubuntu 22.04 and 24.04, whose `ctr images mount` fails.
+UBUNTU_CONTAINERD=v2.2.1
+NEWEST_CONTAINERD=v2.4.3
 COREDNS=v1.13.1
 FLANNEL=v0.28.4
 FLANNEL_CNI=v0.9.1
@@ -37,12 +25,13 @@ FLANNEL_CNI_TAG=v1.8.0-flannel1
 TENCENT_COMMON=v1.3.103
 # The preflight checks of kubeadm need it up to 1.30.
 CRICTL=v1.34.0
-PACKAGE_REVISION=1.1
 CNI_PACKAGE=1.8.0-1.1
 
 DEBIAN=bookworm
 # Of the nodes whose names end in -13.
 DEBIAN_13=trixie
+# Has the dnf of the nodes that `lab up --dnf-5` names.
+DNF_5=forky
 KUBE_PROGRAMS=(kubeadm kubelet kubectl kube-apiserver kube-controller-manager kube-scheduler kube-proxy)
 
 BRIDGE=qlab0

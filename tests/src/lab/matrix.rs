@@ -9,6 +9,7 @@ use super::moment::Moment;
 use super::site::{Lab, Nodes};
 use super::strikes;
 use super::table::{Row, Table};
+use super::versions;
 
 /// Faults happen on one node of each kind: the init control plane, a joining control plane and a
 /// worker.
@@ -23,12 +24,8 @@ const ALL: Nodes<'_> = &["lb-1", INIT_PLANE, SECOND_PLANE, JOINER, "worker-1", W
 const WITHOUT_WORKER: Nodes<'_> = &["lb-1", INIT_PLANE, SECOND_PLANE, JOINER, "worker-1"];
 
 /// The next versions of the lab.
-const PATCH: [(&str, &str); 1] = [("v1.35.4", "v1.35.5")];
-const MINOR: [(&str, &str); 2] = [
-    ("v1.35.4", "v1.36.4"),
-    // The lab has no newer image.
-    ("  containerd:\n", "  containerd:\n    sandboxImage: registry.k8s.io/pause:3.10.1\n"),
-];
+const MINOR: [(&str, &str); 1] = [(versions::FIRST, versions::NEXT_MINOR)];
+const PATCH: [(&str, &str); 1] = [(versions::FIRST, versions::NEXT_PATCH)];
 
 const INIT_PHASES: [&str; 12] = [
     "init phase preflight",
@@ -215,7 +212,7 @@ fn operations() -> Journey {
     Journey { stages: vec![stage] }
 }
 
-/// Upgrades a cluster to the next patch version and the next minor version, renews its
+/// Upgrades a cluster to the next minor version and a patch version of that, renews its
 /// certificates, reboots nodes, and removes one.
 fn day_2() -> Journey {
     let operations = || vec![(Fault::Coordinator, Moment::operations())];
@@ -229,16 +226,16 @@ fn day_2() -> Journey {
     let stage = |command, edits, points| Stage { command, edits, points, ..Stage::of(ALL) };
     let stages = vec![
         Stage::of(ALL),
-        stage(&["upgrade"], &PATCH, operations()),
         stage(&["upgrade"], &MINOR, minor),
+        stage(&["upgrade"], &PATCH, operations()),
         Stage {
             expiring: &[INIT_PLANE, SECOND_PLANE, JOINER],
-            ..stage(&["certs", "renew"], &MINOR, operations())
+            ..stage(&["certs", "renew"], &PATCH, operations())
         },
-        stage(&["node", "maintain", SECOND_PLANE, WORKER, "--reboot"], &MINOR, operations()),
+        stage(&["node", "maintain", SECOND_PLANE, WORKER, "--reboot"], &PATCH, operations()),
         Stage {
             nodes: WITHOUT_WORKER,
-            ..stage(&["node", "remove", WORKER, "--reset"], &MINOR, operations())
+            ..stage(&["node", "remove", WORKER, "--reset"], &PATCH, operations())
         },
     ];
     Journey { stages }

@@ -10,6 +10,7 @@ mod run;
 mod site;
 mod strikes;
 mod table;
+mod versions;
 mod watch;
 
 pub use fault::Fault;
@@ -20,4 +21,5 @@ pub use moment::Moment;
 pub use run::{Run, RunEnd};
 pub use site::{Lab, Nodes, edit, text};
 pub use table::{Row, Table};
+pub use versions::{FIRST, NEXT_MINOR, NEXT_PATCH};
 pub use watch::{Watch, Watcher};

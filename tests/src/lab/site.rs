@@ -45,11 +45,25 @@ impl Lab {
 
     /// Starts new nodes with enrolled agents, and removes the former ones.
     pub fn start_bare(&self, nodes: Nodes<'_>) {
+        self.start_unenrolled(nodes, &[]);
+        self.must("enrol", nodes);
+    }
+
+    /// Starts new nodes that only have the agent's package, and removes the former ones.
+    pub fn start_unenrolled(&self, nodes: Nodes<'_>, with_dnf_5: Nodes<'_>) {
         self.lab(&["prepare"]);
         self.lab(&["down"]);
         let agent = std::env::var("QUORATE_AGENT").expect("QUORATE_AGENT names the agent's .deb");
-        self.lab(&[&["up", "--agent", &agent], nodes].concat());
-        self.must("enrol", nodes);
+        let options = Vec::from_iter(with_dnf_5.iter().flat_map(|node| ["--dnf-5", node]));
+        self.lab(&[&["up", "--agent", &agent], &options[..], nodes].concat());
+    }
+
+    /// Returns the IPv4 address of a node.
+    pub fn address(&self, node: &str) -> String {
+        let list = self.lab(&["list"]);
+        let mut words = list.lines().map(str::split_whitespace);
+        let address = words.find_map(|mut words| (words.next()? == node).then(|| words.next())?);
+        address.expect("the lab lists the node").to_owned()
     }
 
     /// Boots another node without a cluster, and enrols its agent.
@@ -216,17 +230,8 @@ impl Lab {
     }
 
     fn node_line(&self, node: &str) -> String {
-        let role = match node.split_once('-') {
-            Some(("lb", _)) => "load-balancer",
-            Some(("worker", _)) => "worker",
-            Some(("etcd", _)) => "etcd",
-            _ => "control-plane",
-        };
-        let list = self.lab(&["list"]);
-        let mut words = list.lines().map(str::split_whitespace);
-        let address = words.find_map(|mut words| (words.next()? == node).then(|| words.next())?);
-        let address = address.expect("the lab lists the node");
-        format!("  - {{name: {node}, address: {address}, roles: [{role}]}}")
+        let (address, role) = (self.address(node), self.lab(&["role", node]));
+        format!("  - {{name: {node}, address: {address}, roles: [{}]}}", role.trim())
     }
 }
 

@@ -11,21 +11,39 @@ use crate::cluster::{CONTROL_PLANES, Cluster, WORKERS, lab};
 /// Components restart on one node after the other, while all nodes share two slow cores.
 const WRITE_GAP: Duration = Duration::from_secs(6);
 /// The settings of the lab that `adopt` does not know: nodes are containers, and a new one needs
-/// the source of packages.
+/// the sources of packages and images.
 const LAB: [(&str, &str); 3] = [
     ("systemdCgroup: false\n", "systemdCgroup: false\n    restrictOomScoreAdj: true\n"),
     ("  kubeadm:\n", "  kubeadm:\n    ignorePreflightErrors: [SystemVerification]\n"),
     (
         "  nodes:\n",
-        "  packages: {repository: {url: 'http://10.77.0.1:8080/apt/', keyFile: key.asc}}\n  nodes:\n",
+        "  packages:
+    repository: {url: 'http://10.77.0.1:8080/core:/stable:/v{minor}/deb/', keyFile: key.asc}
+  images: {archivesFile: images.yaml}
+  nodes:\n",
     ),
 ];
 
 #[test]
 fn cluster_of_kubeadm_is_adopted() {
-    let Some(lab) = lab() else { return };
+    let Some(cluster) = made_by_hand(&["lb-2"]) else { return };
+    let watch = Watch::start(&cluster.lab);
+    roll(&cluster, &watch, "apply");
+    change_endpoint(&cluster, &watch);
+    encrypt_secrets(&cluster, &watch);
+    drop(watch);
+    // Nothing in the cluster needs the former endpoint.
+    cluster.lab.lab(&["kill", "lb-1"]);
+    cluster.lab.write_kubeconfig(&cluster.spec());
+    cluster.is_as_specified();
+    cluster.lab.lab(&["down"]);
+}
+
+/// Creates a cluster by the documented sequence, and adopts it. The spare nodes are only enrolled.
+pub(crate) fn made_by_hand(spare: &[&str]) -> Option<Cluster> {
+    let lab = lab()?;
     let nodes = [&["lb-1"], &CONTROL_PLANES[..], &WORKERS].concat();
-    lab.start_bare(&[&nodes[..], &["lb-2"]].concat());
+    lab.start_bare(&[&nodes[..], spare].concat());
     for script in ["prepare-by-hand", "documented-sequence"] {
         let output = lab.script(script, &[]);
         assert!(output.status.success(), "{script}: {}", text(&output));
@@ -39,16 +57,7 @@ fn cluster_of_kubeadm_is_adopted() {
     println!("{}", fs::read_to_string(cluster.spec()).unwrap());
     cluster.must(&["plan", "--full"]);
     cluster.lab.write_kubeconfig(&cluster.spec());
-    let watch = Watch::start(&cluster.lab);
-    roll(&cluster, &watch, "apply");
-    change_endpoint(&cluster, &watch);
-    encrypt_secrets(&cluster, &watch);
-    drop(watch);
-    // Nothing in the cluster needs the former endpoint.
-    cluster.lab.lab(&["kill", "lb-1"]);
-    cluster.lab.write_kubeconfig(&cluster.spec());
-    cluster.is_as_specified();
-    cluster.lab.lab(&["down"]);
+    Some(cluster)
 }
 
 fn roll(cluster: &Cluster, watch: &Watch, command: &str) {

@@ -33,10 +33,11 @@ fn cluster_behind_proxy_comes_up_by_one_apply() {
     for node in ["lb-1", "cp-1", "worker-1"] {
         let no_way_out = "ip route add unreachable 10.78.0.0/24 && ! curl -s http://10.78.0.1:8080";
         cluster.in_node(node, no_way_out);
+        cluster.in_node(node, "sed -i s/10.77.0.1/10.78.0.1/ /etc/apt/sources.list");
     }
     cluster.pin_flannel();
     cluster.edit(&[
-        ("http://10.77.0.1:8080/apt/", "http://10.78.0.1:8080/apt/"),
+        ("http://10.77.0.1:8080/core", "http://10.78.0.1:8080/core"),
         ("images: {archivesFile: images.yaml}", &SETTINGS.replace("MIRROR", MIRROR)),
     ]);
 

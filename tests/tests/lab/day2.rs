@@ -1,9 +1,9 @@
-//! What every cluster needs within a year: a renewal of its certificates and a patch version, with
+//! What every cluster needs within a year: a renewal of its certificates and a minor version, with
 //! a writing client. The stories `certs` and `upgrade` go further.
 
 use std::time::Duration;
 
-use quorate_tests::lab::{Watch, text};
+use quorate_tests::lab::{FIRST, NEXT_MINOR, Watch, text};
 
 use crate::certs::days_left;
 use crate::cluster::{CONTROL_PLANES, Cluster};
@@ -12,7 +12,7 @@ use crate::cluster::{CONTROL_PLANES, Cluster};
 const WRITE_GAP: Duration = Duration::from_secs(10);
 
 #[test]
-fn certificates_and_patch_version_change() {
+fn certificates_and_minor_version_change() {
     let Some(cluster) = Cluster::ready() else { return };
     cluster.lab.expire_after(&CONTROL_PLANES, "1440h");
     let watch = Watch::start(&cluster.lab);
@@ -23,14 +23,14 @@ fn certificates_and_patch_version_change() {
     };
     change("certs renew");
     assert!(days_left(&cluster) >= 364);
-    cluster.edit(&[("v1.35.4", "v1.35.5")]);
+    cluster.edit(&[(FIRST, NEXT_MINOR)]);
     change("upgrade");
     cluster.backup_before("upgrade");
 
     // The running kubelet is not the installed one any more.
     cluster.in_node(
         "worker-1",
-        "apt-get install --yes --reinstall --allow-change-held-packages kubelet=1.35.5-1.1",
+        "apt-get install --yes --reinstall --allow-change-held-packages kubelet=1.34.0-1.1",
     );
     assert!(!cluster.quorate(&["verify"]).status.success());
     change("apply");

@@ -16,7 +16,9 @@ fn nodes_with_debian_13_and_12_share_a_cluster() {
     cluster.must(&["apply"]);
     cluster.is_as_specified();
     let nodes = cluster.kubectl(&["get", "nodes", "--output=wide"]);
-    for (runtime, count) in [("containerd://1.7", 2), ("containerd://1.6", 3)] {
+    for (runtime, count) in
+        [("containerd://1.7", 2), ("containerd://1.6", 2), ("containerd://2.2", 1)]
+    {
         assert_eq!(nodes.matches(runtime).count(), count, "{nodes}");
     }
     cluster.lab.booting(&["cp-13"], || cluster.must(&["node", "maintain", "cp-13", "--reboot"]));

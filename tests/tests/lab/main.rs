@@ -40,6 +40,7 @@ mod restore_matrix;
 mod rpm;
 mod runbook;
 mod runbooks;
+mod server;
 mod settings;
 mod topologies;
 mod trust;

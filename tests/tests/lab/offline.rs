@@ -1,12 +1,12 @@
 //! Nodes without a way out: they install from a bundle, and a worker joins by itself, with hooks.
 
 use std::fs;
-use std::io::{BufRead as _, BufReader, Read as _};
-use std::process::{Child, ChildStdout, Command, Stdio};
+use std::process::Command;
 
 use quorate_tests::lab::text;
 
 use crate::cluster::{Cluster, changes};
+use crate::server::Server;
 
 const CONTROL_PLANE: &str = "roles: [control-plane]}\n";
 const WORKER: &str = "  - {name: worker-1, address: 10.77.0.21, roles: [worker]}\n";
@@ -64,8 +64,7 @@ fn cluster_comes_up_from_bundle_and_worker_joins() {
 #[test]
 fn node_with_dnf_comes_up_from_bundle() {
     let Some(cluster) = Cluster::bare(&["rpm-1"], &[]) else { return };
-    let rpm =
-        "  packages:\n    rpmRepository: {url: 'http://10.77.0.1:8080/rpm/', keyFile: key.asc}\n";
+    let rpm = "  packages:\n    rpmRepository: {url: 'http://10.77.0.1:8080/core:/stable:/v{minor}/rpm/', keyFile: key.asc}\n";
     cluster.edit(&[
         ("  packages:\n", rpm),
         ("host: 10.77.0.10", "host: 10.77.0.41"),
@@ -104,30 +103,4 @@ fn apply_from_bundle(cluster: &Cluster, nodes: &[&str]) -> Server {
     cluster.must(&["apply"]);
     cluster.is_as_specified();
     server
-}
-
-/// A command that listens. It is killed at the end of the test.
-struct Server(Child, BufReader<ChildStdout>);
-
-impl Server {
-    /// Returns after the first line, which the command prints when it listens.
-    fn start(mut command: Command) -> Self {
-        let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
-        let mut output = BufReader::new(child.stdout.take().unwrap());
-        assert_ne!(output.read_line(&mut String::new()).unwrap(), 0, "{command:?} has exited");
-        Self(child, output)
-    }
-
-    fn succeeds(mut self) {
-        let mut output = String::new();
-        self.1.read_to_string(&mut output).unwrap();
-        println!("{output}");
-        assert!(self.0.wait().unwrap().success());
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        self.0.kill().and_then(|()| self.0.wait()).ok();
-    }
 }

@@ -10,7 +10,7 @@ use crate::runbook::Runbook;
 
 /// Longest accepted time without writes, on two slow cores.
 const WRITE_GAP: Duration = Duration::from_secs(90);
-const PAUSE: &str = "--image=registry.k8s.io/pause:3.10.1";
+const PAUSE: &str = "--image=registry.k8s.io/pause:3.10";
 
 #[test]
 fn cluster_returns_from_each_loss_of_etcd() {

@@ -17,7 +17,7 @@ use crate::cluster::{Cluster, external_etcd, lab};
 const TIMEOUT: Duration = Duration::from_mins(5);
 /// Runs are blocked while a machine boots.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-const PAUSE: &str = "--image=registry.k8s.io/pause:3.10.1";
+const PAUSE: &str = "--image=registry.k8s.io/pause:3.10";
 
 /// A cluster with three members of etcd.
 struct Topology {

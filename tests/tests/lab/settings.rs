@@ -11,8 +11,8 @@ use crate::cluster::{CONTROL_PLANES, Cluster, FLANNEL, WORKERS};
 /// Longest accepted time between two writes. While an API server starts, a write takes up to 2.3 s
 /// on two slow cores for all nodes; one that waits for a stopped etcd member fails after 7 s.
 const WRITE_GAP: Duration = Duration::from_secs(4);
-const PAUSE: &str = "registry.k8s.io/pause:3.10.1";
-const OTHER_PAUSE: &str = "registry.k8s.io/pause:3.10.1-other";
+const PAUSE: &str = "registry.k8s.io/pause:3.10";
+const OTHER_PAUSE: &str = "registry.k8s.io/pause:3.10-other";
 const OTHER_FLANNEL: &str = "ghcr.io/flannel-io/flannel:v0.28.4-other";
 const SAN: &str = "api.lab.example";
 /// `quorate spec check` accepts this value, and the API server does not.
@@ -35,7 +35,7 @@ fn fixed_fields_are_refused(cluster: &Cluster) {
     let former = fs::read_to_string(cluster.spec()).unwrap();
     for (field, from, to) in [
         ("metadata.name", "metadata: {name: lab}", "metadata: {name: other}"),
-        ("spec.kubernetes.version", "{version: v1.35.4}", "{version: v1.35.3}"),
+        ("spec.kubernetes.version", "{version: v1.33.4}", "{version: v1.33.3}"),
         ("spec.network.podSubnet", "podSubnet: 10.244.0.0/16", "podSubnet: 10.245.0.0/16"),
         ("spec.network.serviceSubnet", "serviceSubnet: 10.96.", "serviceSubnet: 10.112."),
         ("spec.network.dnsDomain", "  network:\n", "  network:\n    dnsDomain: other.local\n"),

@@ -1,15 +1,14 @@
-//! Upgrades of a running cluster with a writing client: to the next patch version, then to the next
-//! minor version, for which the nodes are drained. The runbook undoes the second one.
+//! Upgrades of a running cluster with a writing client: to the next minor version, for which the
+//! nodes are drained, then to a patch version of that. The runbook undoes both.
 
 use std::time::Duration;
 
-use quorate_tests::lab::{Watch, text};
+use quorate_tests::lab::{FIRST, NEXT_MINOR, NEXT_PATCH, Watch, text};
 
 use crate::cluster::{CONTROL_PLANES, Cluster, WORKERS};
 use crate::runbook::Runbook;
 use crate::upgrade_chain::BUDGET;
 
-const VERSIONS: [&str; 3] = ["v1.35.4", "v1.35.5", "v1.36.4"];
 /// While one of the nodes unpacks images, all of them share two slow cores and one disk.
 const WRITE_GAP: Duration = Duration::from_secs(10);
 const KUBELETS: &str = "{.items[*].status.nodeInfo.kubeletVersion}";
@@ -18,26 +17,23 @@ const CORDONED: &str = "{.items[*].spec.unschedulable}";
 #[test]
 fn cluster_serves_during_upgrades() {
     let Some(cluster) = Cluster::ready() else { return };
-    // The lab has no newer image.
-    let pause = "  containerd:\n    sandboxImage: registry.k8s.io/pause:3.10.1\n";
-    cluster.edit(&[("  containerd:\n", pause)]);
     let watch = Watch::start(&cluster.lab);
-    let [first, patch, minor] = VERSIONS;
-    begin(&cluster, first, patch);
-    finish(&cluster, &watch, first, patch);
-    begin(&cluster, patch, minor);
+    begin(&cluster, FIRST, NEXT_MINOR);
+    let backup = cluster.backup_before("upgrade");
     cluster.must(&["upgrade", "--pause-after", "cp-3"]);
-    stuck_node_is_skipped(&cluster, patch, minor);
-    finish(&cluster, &watch, patch, minor);
+    stuck_node_is_skipped(&cluster, FIRST, NEXT_MINOR);
+    finish(&cluster, &watch, FIRST, NEXT_MINOR);
+    begin(&cluster, NEXT_MINOR, NEXT_PATCH);
+    finish(&cluster, &watch, NEXT_MINOR, NEXT_PATCH);
     drop(watch);
 
-    let page = Runbook::of("upgrade-wrong").with("07376582", &cluster.backup_before("upgrade"));
+    let page = Runbook::of("upgrade-wrong").with("07376582", &backup);
     page.be_sure(&cluster);
     page.run(&cluster, "Continue");
-    cluster.edit(&[(minor, patch)]);
+    cluster.edit(&[(NEXT_PATCH, FIRST)]);
     page.run(&cluster, "Go back");
     page.run(&cluster, "Check");
-    has_version(&cluster, patch, minor);
+    has_version(&cluster, FIRST, NEXT_PATCH);
 }
 
 /// The budget stays, so that the last run has to delete the pod.

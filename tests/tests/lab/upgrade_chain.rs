@@ -1,4 +1,4 @@
-//! Upgrades between real minor versions, which take long to build: `make upgrade-chain` runs them
+//! Upgrades over several minor versions: `make upgrade-chain` runs them
 //! and prints a row for each upgrade.
 
 use std::time::{Duration, Instant};
@@ -6,14 +6,13 @@ use std::time::{Duration, Instant};
 use quorate::run::RunEvent;
 use quorate_tests::lab::{Run, Watcher, text};
 
+use crate::adopt::made_by_hand;
 use crate::cluster::{Cluster, lab};
 
 /// While one of the nodes unpacks images, all of them share two slow cores and one disk.
 const WRITE_GAP: Duration = Duration::from_secs(10);
 const STACKED: [&str; 6] = ["lb-1", "cp-1", "cp-2", "cp-3", "worker-1", "worker-2"];
 const EXTERNAL: [&str; 7] = ["lb-1", "etcd-1", "etcd-2", "etcd-3", "cp-1", "cp-2", "worker-1"];
-/// As at pkgs.k8s.io, each minor version has a repository of its own.
-const REPOSITORY: (&str, &str) = ("10.77.0.1:8080/apt/", "10.77.0.1:8080/v{minor}/apt/");
 /// A Deployment, and a budget that allows no eviction.
 pub(crate) const BUDGET: &str = "
 apiVersion: apps/v1
@@ -23,13 +22,27 @@ spec:
   selector: {matchLabels: {app: web}}
   template:
     metadata: {labels: {app: web}}
-    spec: {containers: [{name: web, image: 'registry.k8s.io/pause:3.10.1'}]}
+    spec: {containers: [{name: web, image: 'registry.k8s.io/pause:3.10'}]}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata: {name: web}
 spec: {maxUnavailable: 0, selector: {matchLabels: {app: web}}}
 ";
+
+/// From a patch version of v1.30 with which quorate creates no cluster, to v1.34.
+#[test]
+#[ignore = "make upgrade-chain builds the versions"]
+fn adopted_cluster_passes_four_minor_versions() {
+    let Some(cluster) = made_by_hand(&[]) else { return };
+    cluster.must(&["apply"]);
+    cluster.edit(&[("v1.30.3", "v1.31.4")]);
+    upgrade(&cluster, "v1.30.3, adopted", &["upgrade"]);
+    cluster.edit(&[("v1.31.4", "v1.34.3")]);
+    upgrade(&cluster, "v1.31.4", &["upgrade", "--via", "v1.32.3", "--via", "v1.33.4"]);
+    let nodes = cluster.kubectl(&["get", "nodes"]);
+    assert_eq!(nodes.matches("v1.34.3").count(), 5, "{nodes}");
+}
 
 /// From v1.33 to v1.37, with the versions of etcd that its upgrade guides demand.
 #[test]
@@ -39,10 +52,10 @@ fn external_etcd_and_kubernetes_pass_four_minor_versions() {
     lab.lab(&["prepare"]);
     let [first, second, third] = ["v3.5.36", "v3.6.16", "v3.7.4"]
         .map(|version| format!("etcd: {}", lab.lab(&["etcd", version]).trim()));
-    let edits = [("etcd: stacked", &*first), REPOSITORY];
+    let edits = [("etcd: stacked", &*first)];
     let Some(cluster) = Cluster::of(&EXTERNAL, &[], &edits) else { return };
-    cluster.edit(&[("v1.33.13", "v1.35.4"), (&first, &second)]);
-    upgrade(&cluster, "v1.33.13 with etcd v3.5.36", &["upgrade", "--via", "v1.34.4"]);
+    cluster.edit(&[("v1.33.4", "v1.35.4"), (&first, &second)]);
+    upgrade(&cluster, "v1.33.4 with etcd v3.5.36", &["upgrade", "--via", "v1.34.3"]);
     cluster.edit(&[("v1.35.4", "v1.36.3")]);
     upgrade(&cluster, "v1.35.4", &["upgrade"]);
     cluster.edit(&[("v1.36.3", "v1.37.2"), (&second, &third)]);
@@ -55,9 +68,9 @@ fn external_etcd_and_kubernetes_pass_four_minor_versions() {
 #[test]
 #[ignore = "make upgrade-chain builds the versions"]
 fn troubled_upgrade_is_completed() {
-    let Some(cluster) = Cluster::of(&STACKED, &[], &[REPOSITORY]) else { return };
-    cluster.edit(&[("v1.34.4", "v1.35.4")]);
-    upgrade(&cluster, "v1.34.4", &["upgrade"]);
+    let Some(cluster) = Cluster::of(&STACKED, &[], &[]) else { return };
+    cluster.edit(&[("v1.34.3", "v1.35.4")]);
+    upgrade(&cluster, "v1.34.3", &["upgrade"]);
 
     let drop_in = "/etc/systemd/system/kubelet.service.d/99-broken.conf";
     let script = format!(
@@ -72,7 +85,7 @@ fn troubled_upgrade_is_completed() {
     cluster.in_node("cp-2", &format!("rm {drop_in}"));
 
     let manifest = cluster.lab.site.join("web.yaml");
-    std::fs::write(&manifest, BUDGET).unwrap();
+    std::fs::write(&manifest, BUDGET.replace("pause:3.10", "pause:3.10.1")).unwrap();
     cluster.kubectl(&["apply", "--filename", manifest.to_str().unwrap()]);
     cluster.kubectl(&["rollout", "status", "deployment/web"]);
     let mut run = Run::start(&cluster.lab, &cluster.spec(), &["upgrade"]);
@@ -94,7 +107,7 @@ fn upgrade(cluster: &Cluster, from: &str, command: &[&str]) {
     writes.expect(5, "after the upgrade");
     let gap = writes.longest_gap(began, Instant::now());
     drop(writes);
-    let to = output.lines().find_map(|line| line.split_once("runs Kubernetes "));
+    let to = output.lines().rev().find_map(|line| line.split_once("runs Kubernetes "));
     let (to, _) = to.unwrap().1.split_once(": ").unwrap();
     println!("| {from} | {to} | {took} s | {:.2} s |", gap.as_secs_f64());
     assert!(gap < WRITE_GAP, "no write for {gap:?}");

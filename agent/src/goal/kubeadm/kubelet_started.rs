@@ -69,8 +69,8 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> 
     if node.entry == Entry::Worker && guard::is_pristine(host).await? {
         phase::join(host, work, node, "preflight").await?;
     }
-    // The kubelet's package does not enable the service, and kubeadm only warns. A control
-    // plane would stay down after a reboot.
+    // The package leaves that to the presets of systemd, which disable the service in RHEL's
+    // family, and kubeadm only warns. A control plane would stay down after a reboot.
     ServiceState::of(host, KUBELET).await?.enable(host).await?;
     if check(host, node).await?.is_satisfied() {
         return Ok(());
