@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::repository::Repository;
 use super::temporary_etcd::{self, Programs, SOCKET};
 use super::{
-    FOLDER, KUBERNETES, RESTORED, SNAPSHOT, check_space, in_work_folder, parse, set_record,
+    KUBERNETES, RESTORED, SNAPSHOT, check_space, image, in_work_folder, parse, set_record,
 };
 use crate::host::{Command, Host, HostError, Result};
 use crate::kubeadm::ADMIN_CONF;
@@ -67,7 +67,7 @@ async fn drill(host: &dyn Host, plan: &BackupPlan) -> Result<Drill> {
     if newest.kubernetes.is_none() {
         repository.restore_control_plane(RESTORED).await?;
     }
-    let programs = Programs::of_backup(host, FOLDER).await?;
+    let programs = Programs::of_backup(host).await?;
     temporary_etcd::serve(host, &programs, &format!("{RESTORED}{SNAPSHOT}")).await?;
     start_api_server(host).await?;
     let started_ms = host.uptime_ms();
@@ -95,7 +95,7 @@ async fn start_api_server(host: &dyn Host) -> Result<()> {
         HostError::Refused("the backup has no manifest of an API server".to_owned())
     })?;
     let name = |_: &[String]| ["kube-apiserver".to_owned()];
-    let [program] = temporary_etcd::programs_of(host, &pod.image, FOLDER, name).await?;
+    let [program] = image::programs(host, &pod.image, name).await?;
     let needed = pod.args.iter().filter(|(name, _)| NEEDED.contains(&name.as_str()));
     let restored = format!("{RESTORED}{KUBERNETES}/");
     let needed: Vec<String> = needed

@@ -6,6 +6,7 @@
 
 pub mod drill;
 pub(crate) mod fetch;
+mod image;
 mod repository;
 pub mod restore;
 mod suitability;
@@ -141,7 +142,7 @@ async fn clear_work_folder(host: &dyn Host) -> Result<()> {
         // It fails if the unit does not exist.
         host.run(&Command::new("systemctl", &["stop", "--", unit])).await?;
     }
-    temporary_etcd::unmount(host, FOLDER).await?;
+    image::unmount(host).await?;
     remove(host, FOLDER).await
 }
 
@@ -243,7 +244,7 @@ async fn verify(
     if !has_member {
         return Ok(None);
     }
-    let programs = Programs::of_member(host, FOLDER).await?;
+    let programs = Programs::of_member(host).await?;
     let copy = format!("{RESTORED}{SNAPSHOT}");
     let Contents { revision, keys } = temporary_etcd::contents(host, &programs, &copy).await?;
     if let Some(expected) = temporary_etcd::keys_of_member(host, &programs, revision).await?

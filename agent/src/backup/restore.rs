@@ -135,7 +135,7 @@ async fn prepare(host: &dyn Host, plan: &RestorePlan) -> Result<()> {
     match &plan.restore.source {
         RestoreSource::Backup(id) => {
             let (backup, behind) = read_backup(host, plan, id.as_deref(), is_new).await?;
-            let programs = Programs::of_backup(host, FOLDER).await?;
+            let programs = Programs::of_backup(host).await?;
             suitability::check(host, plan, &backup, programs.version).await?;
             restore(&programs, &format!("{RESTORED}{SNAPSHOT}"), behind + SKIPPED_REVISIONS)
                 .await?;
@@ -144,7 +144,7 @@ async fn prepare(host: &dyn Host, plan: &RestorePlan) -> Result<()> {
             host.write(&format!("{incomplete}/{SOURCE}"), &source, 0o600).await?;
         }
         RestoreSource::Survivor => {
-            let programs = Programs::of_member(host, FOLDER).await?;
+            let programs = Programs::of_member(host).await?;
             let data = format!("{}/member", former(&plan.restore));
             temporary_etcd::save(host, &programs, &data, SNAPSHOT).await?;
             restore(&programs, SNAPSHOT, SKIPPED_REVISIONS).await?;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_proto::{Version, VersionError};
 
-use super::{FOLDER, RESTORED, remove};
+use super::{FOLDER, RESTORED, image, remove};
 use crate::goal::external_etcd_version;
 use crate::host::{Command, Host, HostError, Result};
 use crate::kubeadm::manifest::StaticPod;
@@ -35,8 +35,8 @@ pub(super) struct Contents {
 
 impl Programs {
     /// Returns the installed programs of an external etcd, or copies those in the image of a static
-    /// pod to a folder.
-    pub(super) async fn of_member(host: &dyn Host, folder: &str) -> Result<Self> {
+    /// pod to the work folder.
+    pub(super) async fn of_member(host: &dyn Host) -> Result<Self> {
         let pod = manifest::read(host, "etcd").await?;
         if let Some(version) = external_version(host, pod.is_none()).await? {
             let program = |name: &str| format!("/usr/local/bin/{name}");
@@ -48,68 +48,29 @@ impl Programs {
             Some(pod) => pod.image,
             None => newest_image(host).await?,
         };
-        Self::of_image(host, &image, folder).await
+        Self::of_image(host, &image).await
     }
 
     /// Returns the programs that the member had when it made the backup that was read, if the node
     /// still has their image. Those of a newer minor version would upgrade the data.
-    pub(super) async fn of_backup(host: &dyn Host, folder: &str) -> Result<Self> {
+    pub(super) async fn of_backup(host: &dyn Host) -> Result<Self> {
         let manifest = host.read(&format!("{RESTORED}{}", manifest::path("etcd"))).await?;
         match manifest.and_then(|text| StaticPod::parse(&text)) {
             Some(pod) if images(host).await?.contains(&pod.image) => {
-                Self::of_image(host, &pod.image, folder).await
+                Self::of_image(host, &pod.image).await
             }
-            _ => Self::of_member(host, folder).await,
+            _ => Self::of_member(host).await,
         }
     }
 
-    async fn of_image(host: &dyn Host, image: &str, folder: &str) -> Result<Self> {
+    async fn of_image(host: &dyn Host, image: &str) -> Result<Self> {
         let version = version_of(image).map_err(|error| {
             HostError::Refused(format!("the image of etcd is {image:?}: {error}"))
         })?;
         let names = |found: &[String]| ["etcd", "etcdctl", restoring(found)].map(str::to_owned);
-        let [etcd, etcdctl, etcdutl] = programs_of(host, image, folder, names).await?;
+        let [etcd, etcdctl, etcdutl] = image::programs(host, image, names).await?;
         Ok(Self { version, etcd, etcdctl, etcdutl })
     }
-}
-
-/// Copies programs from the image of a static pod to a folder, and returns their paths. `select`
-/// gets the names of all.
-pub(super) async fn programs_of<const N: usize>(
-    host: &dyn Host,
-    image: &str,
-    folder: &str,
-    select: impl Fn(&[String]) -> [String; N],
-) -> Result<[String; N]> {
-    let (mounted, programs) = (mounted(folder), format!("{folder}/programs"));
-    for path in [&mounted, &programs] {
-        host.output_of(&Command::new("mkdir", &["--parents", "--", path])).await?;
-    }
-    let mount = Command::new("ctr", &["--namespace=k8s.io", "images", "mount", image, &mounted]);
-    host.output_of(&mount.within(DEADLINE)).await?;
-    let found = host.list(&format!("{mounted}/usr/local/bin")).await?;
-    let names = select(&found);
-    let files = names.each_ref().map(|name| format!("{mounted}/usr/local/bin/{name}"));
-    let args = std::iter::once("--").chain(files.iter().map(String::as_str)).chain([&*programs]);
-    let copy = Command::new("cp", &args.collect::<Vec<_>>());
-    let copied = host.output_of(&copy.within(DEADLINE)).await;
-    unmount(host, folder).await?;
-    copied?;
-    Ok(names.map(|name| format!("{programs}/{name}")))
-}
-
-fn mounted(folder: &str) -> String {
-    format!("{folder}/image")
-}
-
-/// Unmounts the image that [`programs_of`] has mounted. ctr would use it again for another image.
-pub(super) async fn unmount(host: &dyn Host, folder: &str) -> Result<()> {
-    let mounted = mounted(folder);
-    if host.list(&mounted).await?.is_empty() {
-        return Ok(());
-    }
-    let unmount = ["--namespace=k8s.io", "images", "unmount", "--rm", &mounted];
-    host.output_of(&Command::new("ctr", &unmount).within(DEADLINE)).await.map(drop)
 }
 
 /// Returns the release of the external etcd on this node: that of its member or, on a new machine,

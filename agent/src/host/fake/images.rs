@@ -12,6 +12,11 @@ pub struct Images {
     pub held: BTreeSet<String>,
     /// Archives by URL.
     pub served: BTreeMap<String, String>,
+    /// The only snapshotter that has the images, whose layers were discarded.
+    pub only_in: Option<&'static str>,
+    pub has_container: bool,
+    /// The targets of the symbolic links in a mounted image.
+    pub links: BTreeMap<String, String>,
 }
 
 /// Runs `kubeadm config images list` for any version.
@@ -27,6 +32,10 @@ pub(super) fn of_kubeadm() -> Output {
 pub(super) fn run(state: &mut State, program: &str, args: &[&str]) -> Result<Output, HostError> {
     match (program, args) {
         ("curl", _) => fetch(state, args),
+        ("mount", _) => Ok(printed("")),
+        ("readlink", [.., path]) => {
+            Ok(state.images.links.get(*path).map_or_else(|| failed(1, ""), printed))
+        }
         _ if !state.systemd.active("containerd") => {
             Ok(failed(1, "ctr: failed to dial \"/run/containerd/containerd.sock\"\n"))
         }
@@ -45,7 +54,23 @@ pub(super) fn run(state: &mut State, program: &str, args: &[&str]) -> Result<Out
             state.images.held.extend(names.lines().map(str::to_owned));
             Ok(printed(""))
         }
-        (_, ["--namespace=k8s.io", "images", "mount" | "unmount", ..]) => Ok(printed("")),
+        (_, [_, "plugins", "ls"]) => Ok(printed(
+            "io.containerd.snapshotter.v1  native     linux/amd64  ok\n\
+             io.containerd.snapshotter.v1  overlayfs  linux/amd64  ok\n\
+             io.containerd.snapshotter.v1  zfs        linux/amd64  skip\n",
+        )),
+        (_, [_, "containers", "create", snapshotter, ..])
+            if state.images.only_in.is_some_and(|name| !snapshotter.ends_with(name)) =>
+        {
+            Ok(failed(1, "ctr: content digest sha256:4aa0ea14: not found\n"))
+        }
+        (_, [_, "containers", verb, ..]) => {
+            state.images.has_container = *verb == "create";
+            Ok(printed(""))
+        }
+        (_, [_, "snapshots", _, "mounts", target, _]) => {
+            Ok(printed(format!("mount -t overlay overlay {target} -o lowerdir=/2:/1\n")))
+        }
         _ => Ok(failed(1, format!("{program}: {args:?} is not modelled\n"))),
     }
 }

@@ -202,7 +202,7 @@ impl State {
             "curl" if args.last().is_some_and(|url| url.starts_with("https://127.0.0.1")) => {
                 Ok(nginx::request(self))
             }
-            "ctr" | "curl" => images::run(self, &command.program, &args),
+            "ctr" | "curl" | "mount" | "readlink" => images::run(self, &command.program, &args),
             "haproxy" => Ok(haproxy::validate(self, &args)),
             "env" => Ok(nginx::validate(self, &args)),
             "ip" => network::run(self, &args),
