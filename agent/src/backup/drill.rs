@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::repository::Repository;
 use super::temporary_etcd::{self, Programs, SOCKET};
 use super::{
-    KUBERNETES, RESTORED, SNAPSHOT, check_space, image, in_work_folder, parse, set_record,
+    KUBERNETES, RESTORED, SNAPSHOT, check_space, image, in_work_folder, parse, service, set_record,
 };
 use crate::host::{Command, Host, HostError, Result};
 use crate::kubeadm::ADMIN_CONF;
@@ -69,6 +69,7 @@ async fn drill(host: &dyn Host, plan: &BackupPlan) -> Result<Drill> {
     }
     let programs = Programs::of_backup(host).await?;
     temporary_etcd::serve(host, &programs, &format!("{RESTORED}{SNAPSHOT}")).await?;
+    let since_s = host.clock_s().await;
     start_api_server(host).await?;
     let started_ms = host.uptime_ms();
     let kubeconfig = format!("{RESTORED}{ADMIN_CONF}");
@@ -77,6 +78,9 @@ async fn drill(host: &dyn Host, plan: &BackupPlan) -> Result<Drill> {
     let objects = loop {
         let waited = Duration::from_millis(host.uptime_ms().saturating_sub(started_ms));
         match count(host, &temporary).await {
+            Err(error) if !service::is_active(host, UNIT).await? => {
+                return Err(service::failure(host, UNIT, since_s, &error).await);
+            }
             Err(HostError::Failed { .. }) if waited < TIMEOUT => host.pause(RETRY_INTERVAL).await,
             counted => break counted?,
         }
@@ -105,14 +109,13 @@ async fn start_api_server(host: &dyn Host) -> Result<()> {
         .collect();
     let etcd = format!("--etcd-servers={SOCKET}");
     let port = format!("--secure-port={PORT}");
-    let mut args = vec!["--quiet", "--collect", "--unit", UNIT, "--property=RuntimeMaxSec=1h"];
-    args.extend(["--property=Nice=10", "--property=UMask=0077", "--", &program, &etcd, &port]);
+    let mut args = vec![&*program, &etcd, &port];
     args.extend(["--bind-address=127.0.0.1", "--endpoint-reconciler-type=none"]);
     // Webhooks are Services of the real cluster.
     args.push("--disable-admission-plugins=MutatingAdmissionWebhook,ValidatingAdmissionWebhook");
     args.push("--authorization-mode=RBAC");
     args.extend(needed.iter().map(String::as_str));
-    host.output_of(&Command::new("systemd-run", &args)).await.map(drop)
+    service::start(host, UNIT, &[], &args).await
 }
 
 /// Counts objects, and reads one of each kind.

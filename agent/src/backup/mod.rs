@@ -9,6 +9,7 @@ pub(crate) mod fetch;
 mod image;
 mod repository;
 pub mod restore;
+mod service;
 mod suitability;
 mod temporary_etcd;
 

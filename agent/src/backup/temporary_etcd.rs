@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_proto::{Version, VersionError};
 
-use super::{FOLDER, RESTORED, image, remove};
+use super::{FOLDER, RESTORED, image, remove, service};
 use crate::goal::external_etcd_version;
 use crate::host::{Command, Host, HostError, Result};
 use crate::kubeadm::manifest::StaticPod;
@@ -187,16 +187,14 @@ async fn start(host: &dyn Host, programs: &Programs, options: &[&str]) -> Result
     stop(host).await?;
     let peers = format!("unix://{FOLDER}/peers");
     let cluster = format!("{}={}", TEMPORARY.name, TEMPORARY.peer_url);
-    let mut args = vec!["--quiet", "--collect", "--unit", UNIT];
-    args.extend(["--service-type=notify", "--property=TimeoutStartSec=30min"]);
-    args.extend(["--property=RuntimeMaxSec=1h", "--property=Nice=10", "--property=CPUWeight=20"]);
-    args.extend(["--property=IOSchedulingClass=idle", "--property=UMask=0077", "--"]);
-    args.extend([&*programs.etcd, "--name", TEMPORARY.name, "--data-dir", DATA]);
+    let mut unit = vec!["--service-type=notify", "--property=TimeoutStartSec=30min"];
+    unit.extend(["--property=CPUWeight=20", "--property=IOSchedulingClass=idle"]);
+    let mut args = vec![&*programs.etcd, "--name", TEMPORARY.name, "--data-dir", DATA];
     args.extend(["--log-level=warn", "--listen-client-urls", SOCKET]);
     args.extend(["--advertise-client-urls", NOWHERE, "--listen-peer-urls", &peers]);
     args.extend(["--initial-advertise-peer-urls", NOWHERE, "--initial-cluster", &cluster]);
     args.extend(options);
-    host.output_of(&Command::new("systemd-run", &args).within(DEADLINE)).await.map(drop)
+    service::start(host, UNIT, &unit, &args).await
 }
 
 /// Returns the number of keys that the node's member had at a revision; `None` if it has compacted

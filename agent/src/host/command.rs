@@ -92,6 +92,11 @@ pub struct Unit {
 }
 
 impl Unit {
+    /// The program through which systemd starts another one. SELinux forbids systemd to execute
+    /// files in /var/lib and /etc, and confines servers such as haproxy, which then cannot read the
+    /// files of a unit. An ordinary program of /usr/bin runs unconfined, as the agent does.
+    pub(crate) const LAUNCHER: &str = "/usr/bin/env";
+
     /// Returns a unit without files.
     pub fn new(profile: Profile, command: Command) -> Self {
         Self { profile, command, files: Vec::new(), afterwards: None }

@@ -65,8 +65,7 @@ impl Balancer for Nginx {
     }
 
     async fn validate(&self, host: &dyn Host, work: &Work<'_>, config: &Config) -> Result<()> {
-        // SELinux lets an nginx that systemd starts itself read no file in /run.
-        let check = Command::new("env", &["nginx", "-t", "-q", "-c", "{dir}/nginx.conf"]);
+        let check = Command::new("nginx", &["-t", "-q", "-c", "{dir}/nginx.conf"]);
         validate(host, work, check, "nginx.conf", &config.text).await
     }
 

@@ -204,7 +204,7 @@ impl State {
             }
             "ctr" | "curl" | "mount" | "readlink" => images::run(self, &command.program, &args),
             "haproxy" => Ok(haproxy::validate(self, &args)),
-            "env" => Ok(nginx::validate(self, &args)),
+            "nginx" => Ok(nginx::validate(self, &args)),
             "ip" => network::run(self, &args),
             "iptables-save" => Ok(printed(self.text(network::RULES))),
             "iptables-restore" => network::restore(self, command),
@@ -227,7 +227,8 @@ impl State {
             }
             "tail" => Ok(printed(self.text(args.last().copied().unwrap_or_default()))),
             "restic" => restic::run(self, &args),
-            "systemd-analyze" | "systemd-run" | "mkdir" | "cp" | "sync" => Ok(printed("")),
+            "systemd-run" => Ok(restic::start(self, &args)),
+            "systemd-analyze" | "mkdir" | "cp" | "sync" => Ok(printed("")),
             program if program.ends_with("/etcdutl") => Ok(printed("")),
             program if program.ends_with("/etcdctl") => Ok(restic::count(self, &args)),
             "tar" => etcd::unpack(self, &args),

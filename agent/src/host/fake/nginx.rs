@@ -6,7 +6,7 @@ use crate::host::Output;
 /// Runs `env nginx -t -q -c PATH`.
 pub(super) fn validate(state: &State, args: &[&str]) -> Output {
     match args {
-        ["nginx", "-t", "-q", "-c", path] if state.text(path).contains("stream {") => printed(""),
+        ["-t", "-q", "-c", path] if state.text(path).contains("stream {") => printed(""),
         _ => failed(1, "nginx: [emerg] no stream\n"),
     }
 }

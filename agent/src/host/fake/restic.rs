@@ -21,6 +21,12 @@ pub struct Restic {
     pub keys: [u64; 2],
     /// The tag that the last pruning kept, whatever the age of its snapshots.
     pub kept_tag: Option<String>,
+    /// The tags of the snapshots among which each pruning has selected.
+    pub pruned: Vec<String>,
+    /// The last words of a temporary etcd that does not start.
+    pub etcd_failure: Option<String>,
+    /// Whether the repository has a format that this restic does not read.
+    pub is_newer: bool,
 }
 
 /// A snapshot of files.
@@ -95,6 +101,10 @@ pub(super) fn run(state: &mut State, args: &[&str]) -> Result<Output, HostError>
             Some(password) if *password != state.text(PASSWORD) => {
                 return Ok(failed(1, "Fatal: wrong password or no key found\n"));
             }
+            Some(_) if state.restic.is_newer => {
+                let why = "Fatal: config cannot be loaded: unsupported repository version\n";
+                return Ok(failed(1, why));
+            }
             Some(_) => {}
         }
     }
@@ -128,6 +138,7 @@ pub(super) fn run(state: &mut State, args: &[&str]) -> Result<Output, HostError>
         ["forget", "--prune", ..] => {
             let tag = args.iter().find_map(|arg| arg.strip_prefix("--keep-tag="));
             state.restic.kept_tag = tag.map(str::to_owned);
+            state.restic.pruned.extend(after("--tag").map(str::to_owned));
         }
         ["snapshots", ..] => {
             let of_cluster = after("--tag").unwrap_or_default();
@@ -143,6 +154,17 @@ pub(super) fn run(state: &mut State, args: &[&str]) -> Result<Output, HostError>
         _ => {}
     }
     Ok(printed(""))
+}
+
+/// Runs `systemd-run` under SELinux, which forbids systemd to execute a file in /var/lib.
+pub(super) fn start(state: &mut State, args: &[&str]) -> Output {
+    let program = args.iter().skip_while(|arg| **arg != "--").nth(1);
+    if let Some(words) = &state.restic.etcd_failure {
+        state.systemd.journal.clone_from(words);
+    } else if !program.is_some_and(|path| path.starts_with("/var/lib/")) {
+        return printed("");
+    }
+    failed(1, "")
 }
 
 /// Runs `etcdctl get`, which only counts.

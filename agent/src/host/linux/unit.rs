@@ -150,6 +150,8 @@ fn systemd_run(name: &str, unit: &Unit) -> Command {
         args.push(format!("--property=StandardInput=file:{folder}/stdin"));
     }
     args.push("--".to_owned());
+    // The policy of SELinux has domains for package managers, which label the files they create.
+    args.extend((unit.profile != Profile::Packages).then(|| Unit::LAUNCHER.to_owned()));
     args.push(unit.command.program.clone());
     // systemd expands variables, and replaces `$$` with a dollar.
     let literal = |arg: &String| arg.replace("{dir}", &folder).replace('$', "$$");
@@ -308,12 +310,21 @@ mod tests {
     }
 
     #[test]
+    fn only_package_managers_start_directly() {
+        let line = |profile, program| {
+            systemd_run("x.service", &Unit::new(profile, Command::new(program, &[]))).line()
+        };
+        assert!(line(Profile::Hook, "/etc/hook").ends_with(" -- /usr/bin/env /etc/hook"));
+        assert!(line(Profile::Client, "haproxy").ends_with(" -- /usr/bin/env haproxy"));
+        assert!(line(Profile::Packages, "dnf").ends_with(" -- dnf"));
+    }
+
+    #[test]
     fn dollars_in_arguments_are_escaped() {
         let command = Command::new("kubeadm", &["--config={dir}/config.yaml", "a$HOME"]);
         let unit = Unit::new(Profile::Kubeadm, command);
         let line = systemd_run("quorate-run-x.service", &unit).line();
-        let end =
-            "-- kubeadm --config=/run/quorate/units/quorate-run-x.service/config.yaml a$$HOME";
+        let end = " kubeadm --config=/run/quorate/units/quorate-run-x.service/config.yaml a$$HOME";
         assert!(line.ends_with(end), "{line}");
         let properties: Vec<&str> =
             line.split(' ').filter_map(|word| word.strip_prefix("--property=")).collect();

@@ -1,0 +1,74 @@
+//! Starts the servers of a check as transient services, and reports why one has failed.
+
+use std::time::Duration;
+
+use serde_json::Value;
+
+use crate::host::{Command, Host, HostError, Result, Unit};
+
+/// For etcd with 8 GiB, the largest database that it recommends, on a slow disk.
+const DEADLINE: Duration = Duration::from_mins(30);
+
+/// Starts a command line as a unit, which ends after an hour at the latest. `options` are those of
+/// `systemd-run`.
+pub(super) async fn start(
+    host: &dyn Host,
+    unit: &str,
+    options: &[&str],
+    line: &[&str],
+) -> Result<()> {
+    let since_s = host.clock_s().await;
+    // The journal cannot look up the unit of a process that has ended immediately.
+    let identifier = format!("--property=SyslogIdentifier={unit}");
+    let mut args = vec!["--quiet", "--collect", "--unit", unit, &identifier];
+    args.extend(["--property=RuntimeMaxSec=1h", "--property=Nice=10", "--property=UMask=0077"]);
+    args.extend([options, &["--", Unit::LAUNCHER], line].concat());
+    match host.output_of(&Command::new("systemd-run", &args).within(DEADLINE)).await {
+        Ok(_) => Ok(()),
+        Err(error) => Err(failure(host, unit, since_s, &error).await),
+    }
+}
+
+/// Returns whether a unit is running.
+pub(super) async fn is_active(host: &dyn Host, unit: &str) -> Result<bool> {
+    let command = Command::new("systemctl", &["is-active", "--quiet", "--", unit]);
+    Ok(host.run(&command).await?.status == 0)
+}
+
+/// Returns the error of a unit that has ended, from its log since a time. `symptom` is used if the
+/// log is empty.
+pub(super) async fn failure(
+    host: &dyn Host,
+    unit: &str,
+    since_s: i64,
+    symptom: &HostError,
+) -> HostError {
+    host.run(&Command::new("journalctl", &["--sync"])).await.ok();
+    let since = format!("--since=@{since_s}");
+    let args = ["--identifier", unit, &since, "--reverse", "--lines=200", "--output=cat"];
+    let log = host.output_of(&Command::new("journalctl", &args)).await.unwrap_or_default();
+    let why = cause(&log).unwrap_or_else(|| super::reason(symptom));
+    HostError::Refused(format!("{unit} did not start: {why}"))
+}
+
+/// Returns the last message in a log whose newest line is first, without Go's stack trace.
+fn cause(log: &str) -> Option<String> {
+    let panic = log.lines().find(|line| line.starts_with("panic: "));
+    let line = panic.or_else(|| log.lines().find(|line| !line.trim().is_empty()))?;
+    let entry: Value = serde_json::from_str(line).unwrap_or_default();
+    let parts = Vec::from_iter(["msg", "error"].iter().filter_map(|it| entry.get(it)?.as_str()));
+    Some(if parts.is_empty() { line.to_owned() } else { parts.join(": ") })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::cause;
+
+    #[test]
+    fn cause_has_no_stack_trace() {
+        let fatal = r#"{"msg":"cannot listen","error":"denied","stacktrace":"main.main"}"#;
+        assert_eq!(cause(&format!("{fatal}\nolder\n")).unwrap(), "cannot listen: denied");
+        assert_eq!(cause("\tmain.go:31\n\npanic: bad page\nolder\n").unwrap(), "panic: bad page");
+        assert_eq!(cause("\n"), None);
+    }
+}
