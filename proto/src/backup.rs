@@ -30,6 +30,10 @@ pub struct BackupRecord {
     pub failed: Option<String>,
     /// The verified backups of the cluster, newest first.
     pub backups: Vec<Backup>,
+    /// The snapshots of etcd whose check could not be completed, newest first. Their
+    /// [`Backup::etcd`] is `None`, as only the check reports the contents.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unverified: Vec<Backup>,
     /// When all data of the repository were last read without an error.
     pub checked_s: Option<i64>,
     /// The last test with a temporary control plane.
@@ -110,6 +114,11 @@ impl Backup {
             .copied()
             .filter(|backup| backup.cluster == *cluster)
             .max_by_key(|backup| (backup.revision(), backup.at_s))
+    }
+
+    /// Returns whether a person has selected it by the beginning of its ID.
+    pub fn is_named(&self, id: Option<&str>) -> bool {
+        id.is_some_and(|id| !id.is_empty() && self.id.starts_with(id))
     }
 
     /// Returns the revision of etcd; zero without etcd.

@@ -89,6 +89,18 @@ fn backup_is_read_before_etcd_stops() {
 }
 
 #[test]
+fn unverified_snapshot_is_restored_only_by_id() {
+    let (spec, mut observed) = without_leader();
+    let record = facts_mut(&mut observed, "cp-2").kubernetes.backup.as_mut().unwrap();
+    record.unverified.push(Backup { etcd: None, ..record.backups.remove(0) });
+    let cluster = (spec, observed);
+    for (id, node) in [(None, "cp-3"), (Some("newest".to_owned()), "cp-2")] {
+        let order = order(&restore(RestoreFrom::Backup(id), false), &cluster);
+        assert_eq!(order[0], format!("{node}/restore-prepared after "));
+    }
+}
+
+#[test]
 fn survivor_is_read_after_etcd_stopped() {
     let survivor = RestoreFrom::Survivor(Some(name("cp-3")));
     let order = order(&restore(survivor, true), &without_leader());

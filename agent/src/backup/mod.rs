@@ -2,7 +2,8 @@
 //! restic. quorate-backup.timer starts it, so no coordinator is needed.
 //!
 //! A snapshot of etcd counts as a backup once a temporary etcd has started with the copy from the
-//! repository, and has the same keys as the member.
+//! repository, and has the same keys as the member. If that check cannot be completed, the backup
+//! fails, but its snapshot is kept as unverified: it may be the only one.
 
 pub mod drill;
 pub(crate) mod fetch;
@@ -19,7 +20,7 @@ use quorate_proto::{
 };
 use serde::de::DeserializeOwned;
 
-use self::repository::Repository;
+use self::repository::{Listed, Repository};
 use self::temporary_etcd::{Contents, Programs};
 use crate::goal::external_etcd_version;
 use crate::host::{Command, Host, HostError, Result};
@@ -76,22 +77,31 @@ pub async fn run(host: &dyn Host) -> Result<()> {
         return Ok(());
     }
     let plan = plan(host).await?;
-    let result = in_work_folder(host, back_up(host, &plan)).await;
+    let mut listed = None;
+    let work = async {
+        let repository = Repository::open_or_create(host, &plan).await?;
+        let made = back_up(host, &plan, &repository).await;
+        let read = repository.contents().await.map(|contents| listed = Some(contents));
+        made.and(read)
+    };
+    let result = in_work_folder(host, work).await;
     let mut record = record(host).await?.unwrap_or_default();
+    if let Some(Listed { verified, unverified }) = listed {
+        (record.backups, record.unverified) = (verified, unverified);
+    }
     match &result {
-        Ok(backups) => {
+        Ok(()) => {
             record.repository.clone_from(&plan.backups.repository);
             record.schedule.clone_from(&plan.backups.schedule);
             record.at_s = Some(host.clock_s().await);
             record.due_s = next_time_s(host, &plan.backups.schedule).await;
-            record.backups.clone_from(backups);
             record.failed = None;
         }
         Err(error) => record.failed = Some(Redactor::default().text(&reason(error))),
     }
     set_record(host, &record).await?;
     host.remove(REQUESTED).await?;
-    result.map(drop)
+    result
 }
 
 /// Reads all data of the repository: `quorate-agent check-backups` with a [`BackupPlan`] as JSON.
@@ -155,9 +165,8 @@ fn reason(error: &HostError) -> String {
     format!("{}: {last}", command.split(' ').next().unwrap_or_default())
 }
 
-/// Returns the verified backups of the cluster, newest first.
-async fn back_up(host: &dyn Host, plan: &BackupPlan) -> Result<Vec<Backup>> {
-    let repository = Repository::open_or_create(host, plan).await?;
+/// Makes a backup, unless another node has just made one.
+async fn back_up(host: &dyn Host, plan: &BackupPlan, repository: &Repository<'_>) -> Result<()> {
     let has_member = !host.list(ETCD_DATA).await?.is_empty();
     let now_s = host.clock_s().await;
     // No other node has the key.
@@ -171,9 +180,8 @@ async fn back_up(host: &dyn Host, plan: &BackupPlan) -> Result<Vec<Backup>> {
             let age_s = now_s - backup.at_s;
             backup.etcd.is_some() == has_member && (0..START_WINDOW_S).contains(&age_s)
         };
-        let existing = repository.backups().await?;
-        if existing.iter().any(is_other) {
-            return Ok(existing);
+        if repository.backups().await?.iter().any(is_other) {
+            return Ok(());
         }
     }
     let mut paths = Vec::new();
@@ -201,9 +209,15 @@ async fn back_up(host: &dyn Host, plan: &BackupPlan) -> Result<Vec<Backup>> {
         cluster: host.read(ETCD_CA).await?.map(|authority| Sha256::of(&authority)),
         before,
     };
-    match verify(host, &repository, &backup.id, has_member).await {
-        Ok(saved) => backup.etcd = saved,
-        Err(error) => {
+    match verify(host, repository, &backup.id, has_member).await {
+        Ok(Verdict::Usable(saved)) => backup.etcd = saved,
+        Err(error) if has_member => {
+            let kept = repository.keep_unverified(&backup, has_authority).await;
+            let also = kept.err().map(|error| format!("; then {}", reason(&error)));
+            let why = reason(&error) + &also.unwrap_or_default();
+            return Err(HostError::Refused(format!("the snapshot is kept, but unverified: {why}")));
+        }
+        Ok(Verdict::Damaged(error)) | Err(error) => {
             repository.forget(&backup.id).await?;
             return Err(error);
         }
@@ -211,9 +225,9 @@ async fn back_up(host: &dyn Host, plan: &BackupPlan) -> Result<Vec<Backup>> {
     repository.mark_verified(&backup, has_authority).await?;
     // The change would wait for it, and a restore may need the oldest backup again.
     if before.is_none() {
-        repository.prune(&plan.backups.keep).await?;
+        repository.prune(&backup).await?;
     }
-    repository.backups().await
+    Ok(())
 }
 
 /// Requires space for the snapshot, its copies in the repository and from there, and the data of
@@ -231,6 +245,12 @@ async fn check_space(host: &dyn Host) -> Result<()> {
     )))
 }
 
+/// The result of a check that was completed.
+enum Verdict {
+    Usable(Option<SavedEtcd>),
+    Damaged(HostError),
+}
+
 /// Reads all files back from the repository. With a member, starts a temporary etcd with its
 /// snapshot, and compares the keys of both.
 async fn verify(
@@ -238,24 +258,30 @@ async fn verify(
     repository: &Repository<'_>,
     id: &str,
     has_member: bool,
-) -> Result<Option<SavedEtcd>> {
+) -> Result<Verdict> {
     // Its copy from the repository needs the space.
     host.remove(SNAPSHOT).await?;
     repository.restore(id, RESTORED).await?;
     if !has_member {
-        return Ok(None);
+        return Ok(Verdict::Usable(None));
     }
     let programs = Programs::of_member(host).await?;
     let copy = format!("{RESTORED}{SNAPSHOT}");
-    let Contents { revision, keys } = temporary_etcd::contents(host, &programs, &copy).await?;
+    let Contents { revision, keys } = match temporary_etcd::contents(host, &programs, &copy).await {
+        // The restore compares the snapshot with the digest at its end.
+        Err(error) if reason(&error).contains("expected sha256") => {
+            return Ok(Verdict::Damaged(error));
+        }
+        contents => contents?,
+    };
     if let Some(expected) = temporary_etcd::keys_of_member(host, &programs, revision).await?
         && expected != keys
     {
-        return Err(HostError::Refused(format!(
+        return Ok(Verdict::Damaged(HostError::Refused(format!(
             "the backup has {keys} keys of etcd, and the member had {expected} at revision {revision}"
-        )));
+        ))));
     }
-    Ok(Some(SavedEtcd { version: programs.version, revision, keys }))
+    Ok(Verdict::Usable(Some(SavedEtcd { version: programs.version, revision, keys })))
 }
 
 /// Removes a folder.

@@ -1,6 +1,5 @@
 //! A repository of restic. Tags of its snapshots say what a backup contains.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_proto::goal::BackupPlan;
@@ -19,14 +18,25 @@ const DEADLINE: Duration = Duration::from_hours(2);
 /// restic treats the locks of another host as stale after half an hour.
 const LOCKED_FOR: Duration = Duration::from_mins(35);
 const LOCK_INTERVAL: Duration = Duration::from_secs(10);
-/// For how long backups from before an upgrade are kept in any case.
+/// For how long newer backups replace neither those from before an upgrade nor unverified ones.
 const WAY_BACK_S: i64 = 7 * 86_400;
 /// What restic reports if there is no repository.
 const MISSING: &str = "Is there a repository at the following location?";
 /// The tag of usable backups.
 const VERIFIED: &str = "verified";
+/// The tag of snapshots of etcd whose check could not be completed.
+const UNVERIFIED: &str = "unverified";
+/// The tags with the time of either kind. Agents of 0.1.0 take any snapshot with `at` as verified.
+const VERIFIED_AT: &str = "at";
+const UNVERIFIED_AT: &str = "saved";
 /// The tag of backups with the key of an external etcd's authority.
 const AUTHORITY: &str = "etcd-authority";
+
+/// The backups of a cluster, newest first.
+pub(super) struct Listed {
+    pub(super) verified: Vec<Backup>,
+    pub(super) unverified: Vec<Backup>,
+}
 
 /// The repository of a cluster, which other clusters may share.
 pub(super) struct Repository<'a> {
@@ -86,6 +96,9 @@ impl<'a> Repository<'a> {
         let remedy = if why.contains("wrong password") {
             "it belongs to another site; set another spec.backup.repository, or restore the state \
              folder of that site"
+        } else if why.contains("unsupported repository version") {
+            "a newer restic has created it; install restic 0.14 or newer on this node, or set \
+             spec.backup.repository to one from `restic init --repository-version 1`"
         } else if is_unreachable(why) {
             "start its server, or correct spec.backup.repository"
         } else {
@@ -156,7 +169,26 @@ impl<'a> Repository<'a> {
 
     /// Tags a snapshot with the contents of the backup. That changes its ID.
     pub(super) async fn mark_verified(&self, backup: &Backup, has_authority: bool) -> Result<()> {
-        let mut tags = vec![VERIFIED.to_owned(), format!("at={}", backup.at_s)];
+        self.mark(backup, [VERIFIED, VERIFIED_AT], has_authority).await
+    }
+
+    /// Tags a snapshot as unverified, and thins out such snapshots among themselves.
+    pub(super) async fn keep_unverified(&self, backup: &Backup, has_authority: bool) -> Result<()> {
+        self.mark(backup, [UNVERIFIED, UNVERIFIED_AT], has_authority).await?;
+        // A restore may be about to read an older one.
+        if backup.before.is_none() {
+            self.retain(UNVERIFIED, None).await?;
+        }
+        Ok(())
+    }
+
+    async fn mark(
+        &self,
+        backup: &Backup,
+        [kind, at]: [&str; 2],
+        has_authority: bool,
+    ) -> Result<()> {
+        let mut tags = vec![kind.to_owned(), format!("{at}={}", backup.at_s)];
         tags.push(format!("bytes={}", backup.bytes));
         tags.extend(backup.cluster.as_ref().map(|digest| format!("etcd-ca={digest}")));
         tags.extend(backup.before.map(|occasion| format!("before={occasion}")));
@@ -175,38 +207,55 @@ impl<'a> Repository<'a> {
         self.run(&["forget", "--", id]).await.map(drop)
     }
 
-    /// Removes older backups, and those of this node that an interruption left unverified.
-    pub(super) async fn prune(&self, keep: &BTreeMap<String, u16>) -> Result<()> {
+    /// Removes what a new verified backup replaces: older backups, unverified snapshots after a
+    /// week, and those that an interruption on this node has left.
+    pub(super) async fn prune(&self, new: &Backup) -> Result<()> {
         let snapshots = self.snapshots().await?;
+        let since_s = self.host.clock_s().await - WAY_BACK_S;
         for snapshot in &snapshots {
             let is_own = snapshot.get("hostname") == Some(&self.plan.node.as_str().into());
-            if is_own
-                && verified(snapshot).is_none()
-                && let Some(id) = snapshot.get("id").and_then(Value::as_str)
-            {
+            let is_replaced = match described(snapshot, UNVERIFIED_AT) {
+                Some(old) => new.etcd.is_some() && old.cluster == new.cluster && old.at_s < since_s,
+                None => is_own && described(snapshot, VERIFIED_AT).is_none(),
+            };
+            if is_replaced && let Some(id) = snapshot.get("id").and_then(Value::as_str) {
                 self.forget(id).await?;
             }
         }
-        let tags = format!("{},{VERIFIED}", self.of_cluster());
-        let keep = keep.iter().map(|(period, count)| format!("--keep-{period}={count}"));
-        let keep: Vec<String> = keep.collect();
+        let is_way_back = |it: Backup| it.before == Some(Occasion::Upgrade) && it.at_s > since_s;
+        let way_back = format!("--keep-tag=before={}", Occasion::Upgrade);
+        let mut verified = snapshots.iter().filter_map(|it| described(it, VERIFIED_AT));
+        let way_back = verified.any(is_way_back).then_some(&*way_back);
+        self.retain(VERIFIED, way_back).await
+    }
+
+    /// Applies the retention of the plan, and a further option, to the snapshots with a tag.
+    async fn retain(&self, kind: &str, option: Option<&str>) -> Result<()> {
+        let tags = format!("{},{kind}", self.of_cluster());
+        let keep = self.plan.backups.keep.iter();
+        let keep = Vec::from_iter(keep.map(|(period, count)| format!("--keep-{period}={count}")));
         let mut args = vec!["forget", "--prune", "--tag", &tags, "--group-by", "paths"];
         // Backups that a person requested would not outlast the next one of the same day.
         args.push("--keep-within=1d");
-        let since_s = self.host.clock_s().await - WAY_BACK_S;
-        let is_way_back = |it: Backup| it.before == Some(Occasion::Upgrade) && it.at_s > since_s;
-        let way_back = format!("--keep-tag=before={}", Occasion::Upgrade);
-        args.extend(snapshots.iter().filter_map(verified).any(is_way_back).then_some(&*way_back));
+        args.extend(option);
         args.extend(keep.iter().map(String::as_str));
         self.run(&args).await.map(drop)
     }
 
     /// Returns the verified backups of the cluster, newest first.
     pub(super) async fn backups(&self) -> Result<Vec<Backup>> {
-        let mut backups: Vec<Backup> =
-            self.snapshots().await?.iter().filter_map(verified).collect();
-        backups.sort_by_key(|backup| std::cmp::Reverse(backup.at_s));
-        Ok(backups)
+        Ok(self.contents().await?.verified)
+    }
+
+    /// Returns the verified and the unverified backups of the cluster.
+    pub(super) async fn contents(&self) -> Result<Listed> {
+        let snapshots = self.snapshots().await?;
+        let [verified, unverified] = [VERIFIED_AT, UNVERIFIED_AT].map(|at| {
+            let mut backups = Vec::from_iter(snapshots.iter().filter_map(|it| described(it, at)));
+            backups.sort_by_key(|backup| std::cmp::Reverse(backup.at_s));
+            backups
+        });
+        Ok(Listed { verified, unverified })
     }
 
     async fn snapshots(&self) -> Result<Vec<Value>> {
@@ -244,8 +293,8 @@ fn is_unreachable(obstacle: &str) -> bool {
     obstacle.contains("dial tcp")
 }
 
-/// Reads the tags of a snapshot; `None` if it was not verified.
-fn verified(snapshot: &Value) -> Option<Backup> {
+/// Reads the tags of a snapshot; `None` if its time is not in the tag `at`.
+fn described(snapshot: &Value, at: &str) -> Option<Backup> {
     let tags = snapshot.get("tags")?.as_array()?;
     let tag = |name: &str| {
         let mut tags = tags.iter().filter_map(Value::as_str);
@@ -258,7 +307,7 @@ fn verified(snapshot: &Value) -> Option<Backup> {
     Some(Backup {
         id: snapshot.get("short_id")?.as_str()?.to_owned(),
         node: snapshot.get("hostname")?.as_str()?.parse().ok()?,
-        at_s: tag("at")?.parse().ok()?,
+        at_s: tag(at)?.parse().ok()?,
         kubernetes: tag("kubernetes").and_then(|version| version.parse().ok()),
         etcd: etcd(),
         cluster: tag("etcd-ca").and_then(|digest| digest.to_owned().try_into().ok()),

@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use quorate_proto::goal::{BackupPlan, RestorePlan};
-use quorate_proto::{Backup, EtcdMember, Restore, RestoreRecord, RestoreSource, RestoreStage};
+use quorate_proto::{
+    Backup, EtcdMember, Restore, RestoreRecord, RestoreSource, RestoreStage, SavedEtcd,
+};
 
 pub(crate) use super::remove;
-use super::repository::Repository;
-use super::temporary_etcd::{self, Member, Programs};
+use super::repository::{Listed, Repository};
+use super::temporary_etcd::{self, Contents, Member, Programs};
 use super::{FOLDER, RESTORED, SNAPSHOT, check_space, in_work_folder, parse, suitability};
 use crate::host::{Command, Host, HostError, Result};
 use crate::kubeadm::{ETCD_CA_KEY, ETCD_DATA, PKI, manifest};
@@ -134,11 +136,18 @@ async fn prepare(host: &dyn Host, plan: &RestorePlan) -> Result<()> {
     };
     match &plan.restore.source {
         RestoreSource::Backup(id) => {
-            let (backup, behind) = read_backup(host, plan, id.as_deref(), is_new).await?;
+            let (mut backup, highest) = read_backup(host, plan, id.as_deref(), is_new).await?;
             let programs = Programs::of_backup(host).await?;
             suitability::check(host, plan, &backup, programs.version).await?;
-            restore(&programs, &format!("{RESTORED}{SNAPSHOT}"), behind + SKIPPED_REVISIONS)
-                .await?;
+            let snapshot = format!("{RESTORED}{SNAPSHOT}");
+            if backup.etcd.is_none() {
+                // No etcd has started with an unverified snapshot yet, and nothing has stopped.
+                let Contents { revision, keys } =
+                    temporary_etcd::contents(host, &programs, &snapshot).await?;
+                backup.etcd = Some(SavedEtcd { version: programs.version, revision, keys });
+            }
+            let behind = highest.saturating_sub(backup.revision());
+            restore(&programs, &snapshot, behind + SKIPPED_REVISIONS).await?;
             // It has only plain data.
             let source = serde_json::to_vec(&backup).unwrap_or_default();
             host.write(&format!("{incomplete}/{SOURCE}"), &source, 0o600).await?;
@@ -159,8 +168,8 @@ async fn prepare(host: &dyn Host, plan: &RestorePlan) -> Result<()> {
     rename(host, incomplete, &prepared).await
 }
 
-/// Reads a backup from the repository. Also returns by how many revisions etcd has been ahead of
-/// it: after an earlier restore these are more than [`SKIPPED_REVISIONS`].
+/// Reads a backup from the repository. Also returns the highest revision that etcd has had: after
+/// an earlier restore it is more than [`SKIPPED_REVISIONS`] ahead of the backup.
 async fn read_backup(
     host: &dyn Host,
     plan: &RestorePlan,
@@ -171,15 +180,23 @@ async fn read_backup(
         return Err(HostError::Refused("the repository is unknown".to_owned()));
     };
     let repository = Repository::open(host, backups).await?;
-    let all = repository.backups().await?;
+    let Listed { verified: all, unverified } = repository.contents().await?;
     let wanted = id.map_or_else(|| "backup of etcd".to_owned(), |id| format!("backup {id}"));
-    let backup = Backup::select(all.iter(), id).ok_or_else(|| repository.lacks(&wanted))?;
+    let named = unverified.iter().find(|backup| backup.is_named(id));
+    let backup =
+        Backup::select(all.iter(), id).or(named).ok_or_else(|| match unverified.first() {
+            Some(Backup { id, .. }) => HostError::Refused(format!(
+                "{}, or restore its newest unverified snapshot with --snapshot {id}",
+                repository.lacks(&wanted)
+            )),
+            None => repository.lacks(&wanted),
+        })?;
     repository.restore(&backup.id, RESTORED).await?;
     if needs_authority && host.read_secret(&format!("{RESTORED}{ETCD_CA_KEY}")).await?.is_none() {
         repository.restore_authority(RESTORED).await?;
     }
     let highest = all.iter().map(Backup::revision).fold(plan.revision, u64::max);
-    Ok((backup.clone(), highest - backup.revision()))
+    Ok((backup.clone(), highest))
 }
 
 /// Creates a folder that only root can enter.

@@ -1,7 +1,7 @@
 //! Backups on a fake machine with a repository.
 
-use quorate_proto::EtcdMember;
-use quorate_proto::goal::Backups;
+use quorate_proto::goal::{Backups, RestorePlan};
+use quorate_proto::{EtcdMember, Restore, RestoreSource};
 
 use super::*;
 use crate::host::fake::FakeHost;
@@ -136,4 +136,66 @@ async fn only_finished_files_are_fetched() {
     let files = fetch::files(&host).await.unwrap();
     assert_eq!(Vec::from_iter(files.iter().map(|file| file.path())), finished);
     assert_eq!(fetch::part(&host, &files[2], 2).await.unwrap(), b"crypted");
+}
+
+const DENIED: &str = "env: 'etcd': Permission denied";
+
+#[tokio::test]
+async fn unchecked_snapshot_is_kept_as_unverified() {
+    let host = control_plane("/var/backups/quorate");
+    host.state().restic.etcd_failure = Some(DENIED.to_owned());
+    run(&host).await.unwrap_err();
+    let record = record(&host).await.unwrap().unwrap();
+    assert_eq!((record.at_s, record.backups.len(), record.unverified.len()), (None, 0, 1));
+    assert!(record.failed.unwrap().ends_with(DENIED));
+    let state = host.state();
+    assert_eq!(state.restic.pruned, ["cluster=lab,unverified"]);
+    let tags = ["cluster=lab", "unverified", "saved=1800000000", "bytes=0"];
+    assert_eq!(state.restic.snapshots[0].tags, tags);
+}
+
+#[tokio::test]
+async fn unverified_snapshot_is_replaced_after_a_week() {
+    let host = control_plane("/var/backups/quorate");
+    host.state().restic.etcd_failure = Some(DENIED.to_owned());
+    run(&host).await.unwrap_err();
+    host.state().restic.etcd_failure = None;
+    let failed_ms = host.state().machine.clock_ms;
+    for (days, kept) in [(6, 1), (8, 0)] {
+        host.state().machine.clock_ms = failed_ms + days * 86_400_000;
+        run(&host).await.unwrap();
+        assert_eq!(record(&host).await.unwrap().unwrap().unverified.len(), kept, "{days} days");
+    }
+}
+
+#[tokio::test]
+async fn unverified_snapshot_is_checked_by_its_restore() {
+    let host = control_plane("/var/backups/quorate");
+    host.state().restic.etcd_failure = Some(DENIED.to_owned());
+    run(&host).await.unwrap_err();
+    let prepare = async |id: Option<&str>| {
+        let source = RestoreSource::Backup(id.map(str::to_owned));
+        let plan = RestorePlan {
+            restore: Restore { id: "today".to_owned(), source, node: "cp-1".parse().unwrap() },
+            address: [10, 0, 0, 1].into(),
+            backups: Some(plan("/var/backups/quorate")),
+            kubernetes: "v1.35.4".parse().unwrap(),
+            encryption: 0,
+            revision: 0,
+        };
+        restore::run(&host, &serde_json::to_string(&plan).unwrap()).await?;
+        restore::prepared_from(&host, &plan.restore).await
+    };
+    assert!(prepare(Some("1")).await.unwrap_err().to_string().ends_with(DENIED));
+    host.state().restic.etcd_failure = None;
+    assert!(prepare(None).await.unwrap_err().to_string().ends_with("--snapshot 1"));
+    assert_eq!(prepare(Some("1")).await.unwrap().unwrap().revision(), 4_711);
+}
+
+#[tokio::test]
+async fn old_restic_is_named_as_the_cause() {
+    let host = control_plane("/var/backups/quorate");
+    run(&host).await.unwrap();
+    host.state().restic.is_newer = true;
+    assert!(run(&host).await.unwrap_err().to_string().contains("restic 0.14"));
 }

@@ -40,8 +40,11 @@ impl FetchArgs {
                 .hint("`restic copy` copies them, with the password from `quorate backup key`"));
         }
         let observed = survey(&session.fleet, spec, None).await.observed;
-        let has_backups =
-            |node: &&_| observed.backups(node).is_some_and(|it| !it.backups.is_empty());
+        let has_backups = |node: &&_| {
+            observed
+                .backups(node)
+                .is_some_and(|it| !it.backups.is_empty() || !it.unverified.is_empty())
+        };
         let nodes: Vec<_> = observed.nodes.keys().filter(has_backups).collect();
         if nodes.is_empty() {
             return Err(CliError::message(Exit::Failed, "no reachable node has backups").hint(

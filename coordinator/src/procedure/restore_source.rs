@@ -41,14 +41,19 @@ pub(super) fn backup(
     }
 }
 
-/// Returns the backup among those that members have recorded, and such a member.
+/// Returns the backup among those that members have recorded, and such a member. Only its ID
+/// selects an unverified one.
 pub(super) fn known<'a>(
     id: Option<&str>,
     spec: &ClusterSpec,
     observed: &'a Observed,
 ) -> Option<(&'a NodeName, &'a Backup)> {
     let of_members = || recorded(observed).filter(|(node, _)| spec.has_member(node));
-    let selected = Backup::select(of_members().map(|(_, backup)| backup), id)?;
+    let Some(selected) = Backup::select(of_members().map(|(_, backup)| backup), id) else {
+        return observed.nodes.keys().filter(|node| spec.has_member(node)).find_map(|node| {
+            Some((node, observed.backups(node)?.unverified.iter().find(|it| it.is_named(id))?))
+        });
+    };
     of_members().find(|(_, backup)| *backup == selected)
 }
 

@@ -13,6 +13,8 @@ use crate::spec::ClusterSpec;
 pub struct BackupStatus {
     /// The verified backups, newest first.
     pub backups: Vec<Backup>,
+    /// The snapshots of etcd whose check could not be completed, newest first.
+    pub unverified: Vec<Backup>,
     /// What is wrong with the last backup of a node, such as that it failed or is outdated.
     pub problems: BTreeMap<NodeName, String>,
     /// The last test with a temporary control plane.
@@ -30,12 +32,15 @@ impl BackupStatus {
             let Some(record) = observed.backups(&node.name) else { continue };
             status.problems.extend(record.problem(now_s).map(|why| (node.name.clone(), why)));
             status.backups.extend(record.backups.iter().cloned());
+            status.unverified.extend(record.unverified.iter().cloned());
             let drill = status.drill.iter().chain(&record.drill);
             status.drill = drill.max_by_key(|drill| drill.at_s).cloned();
         }
         // Nodes with a common repository have the same ones.
-        status.backups.sort_by(|one, other| (other.at_s, &other.id).cmp(&(one.at_s, &one.id)));
-        status.backups.dedup_by(|one, other| one.id == other.id);
+        for backups in [&mut status.backups, &mut status.unverified] {
+            backups.sort_by(|one, other| (other.at_s, &other.id).cmp(&(one.at_s, &one.id)));
+            backups.dedup_by(|one, other| one.id == other.id);
+        }
         let newest = Backup::select(status.backups.iter(), None);
         status.age_s = newest.map(|newest| now_s - newest.at_s);
         status

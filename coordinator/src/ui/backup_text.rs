@@ -3,15 +3,18 @@
 use quorate_proto::{Backup, Drill, NodeName, SavedEtcd};
 
 use super::{duration, table, utc_s};
+use crate::spec::plural;
 use crate::status::BackupStatus;
 
 /// Returns one line per backup, then the last drill, then the problems.
 pub fn text(status: &BackupStatus) -> String {
-    if status.backups.is_empty() {
+    if status.backups.is_empty() && status.unverified.is_empty() {
         return "no backups\n".to_owned() + &problems(status);
     }
     let head = ["ID", "TIME (UTC)", "NODE", "KUBERNETES", "ETCD", "KEYS", "SIZE", "BEFORE"];
-    let rows = status.backups.iter().map(|backup| {
+    let mut all = Vec::from_iter(status.backups.iter().chain(&status.unverified));
+    all.sort_by_key(|backup| std::cmp::Reverse(backup.at_s));
+    let rows = all.into_iter().map(|backup| {
         let Backup { id, node, at_s, kubernetes, etcd, bytes, before, .. } = backup;
         let shown = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
         let (version, keys) = etcd
@@ -22,7 +25,11 @@ pub fn text(status: &BackupStatus) -> String {
             utc_s(*at_s),
             node.to_string(),
             shown(kubernetes.map(|version| version.to_string())),
-            shown(version),
+            if status.unverified.contains(backup) {
+                "unverified".to_owned()
+            } else {
+                shown(version)
+            },
             shown(keys),
             size(*bytes),
             shown(before.map(|occasion| occasion.to_string())),
@@ -65,9 +72,14 @@ pub(super) fn line(status: &BackupStatus) -> String {
             let age_ms = u64::try_from(age_s).unwrap_or_default().saturating_mul(1000);
             format!("etcd was backed up {} ago", duration(age_ms))
         }
-        None => "ETCD HAS NO BACKUP".to_owned(),
+        None if status.unverified.is_empty() => "ETCD HAS NO BACKUP".to_owned(),
+        None => "ETCD HAS NO VERIFIED BACKUP".to_owned(),
     };
-    format!("backup: {newest}\n{}", problems(status))
+    let unverified = match status.unverified.len() {
+        0 => String::new(),
+        count => format!("; {}", plural(count, "unverified snapshot")),
+    };
+    format!("backup: {newest}{unverified}\n{}", problems(status))
 }
 
 fn problems(status: &BackupStatus) -> String {
@@ -100,6 +112,7 @@ mod tests {
             "failed: restic: Fatal: unable to save snapshot: no space left on device".to_owned();
         let status = BackupStatus {
             backups: vec![backup("07376582", Some(etcd)), backup("df98f1ec", None)],
+            unverified: vec![Backup { at_s: 1_766_007_000, ..backup("5be0c1d2", None) }],
             problems: [("cp-2".parse().unwrap(), why)].into(),
             drill: Some(Drill {
                 backup: "07376582".to_owned(),

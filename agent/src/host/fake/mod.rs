@@ -228,7 +228,7 @@ impl State {
             "tail" => Ok(printed(self.text(args.last().copied().unwrap_or_default()))),
             "restic" => restic::run(self, &args),
             "systemd-run" => Ok(restic::start(self, &args)),
-            "systemd-analyze" | "mkdir" | "cp" | "sync" => Ok(printed("")),
+            "systemd-analyze" | "mkdir" | "chown" | "cp" | "sync" => Ok(printed("")),
             program if program.ends_with("/etcdutl") => Ok(printed("")),
             program if program.ends_with("/etcdctl") => Ok(restic::count(self, &args)),
             "tar" => etcd::unpack(self, &args),
