@@ -15,6 +15,8 @@ use crate::host::{Command, Host, HostError, Profile, Result, Unit};
 
 /// Half an hour: an image has some hundred megabytes, and the disk may be slow.
 const DEADLINE: Duration = Duration::from_secs(1800);
+/// What ctr reports if an archive has no image for the platform of the node.
+const FILTERED: &str = "might be filtered out";
 
 pub(super) async fn check(host: &dyn Host, goal: &Images) -> Result<Finding> {
     let lacking = match missing(goal, host).await {
@@ -44,6 +46,7 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &Images) -> Re
     }
     for archive in goal.archives.iter().filter(|archive| can_help(archive, &lacking)) {
         import(host, archive, work).await?;
+        reject_foreign(host, archive, &lacking).await?;
     }
     match missing(goal, host).await?.into_iter().reduce(|all, name| format!("{all}, {name}")) {
         None => Ok(()),
@@ -107,8 +110,46 @@ async fn import(host: &dyn Host, archive: &Archive, work: &Work<'_>) -> Result<(
     work.progress.doing(ActivityKind::Images, format!("importing {name}"));
     let args = ["--namespace=k8s.io", "images", "import", &path];
     let command = Command::new("ctr", &args).within(DEADLINE);
-    host.run_unit(&Unit::new(Profile::Client, command), work.progress).await?;
+    match host.run_unit(&Unit::new(Profile::Client, command), work.progress).await {
+        Err(HostError::Failed { output, .. }) if output.iter().any(|it| it.contains(FILTERED)) => {
+            host.remove(&path).await?;
+            return Err(of_other_architecture(archive, &architecture(host).await?));
+        }
+        imported => imported?,
+    }
     host.remove(&path).await
+}
+
+/// Removes new images of another architecture, which ctr imports from an OCI archive without an
+/// error. They would count as present, and no pod could start with them.
+async fn reject_foreign(host: &dyn Host, archive: &Archive, new: &BTreeSet<String>) -> Result<()> {
+    let own = architecture(host).await?;
+    let ctr =
+        |args: &[&str]| Command::new("ctr", &[&["--namespace=k8s.io", "images"], args].concat());
+    let table = host.output_of(&ctr(&["ls"]).within(DEADLINE)).await?;
+    let foreign = Vec::from_iter(table.lines().filter_map(|row| {
+        let mut columns = row.split_whitespace();
+        let name = columns.next().filter(|name| new.contains(*name))?;
+        let platforms = columns.find(|column| column.starts_with("linux/"))?;
+        (!platforms.contains(&own)).then_some(name)
+    }));
+    if foreign.is_empty() {
+        return Ok(());
+    }
+    host.output_of(&ctr(&[&["rm"], &foreign[..]].concat())).await?;
+    Err(of_other_architecture(archive, &own))
+}
+
+/// Returns the architecture of the node, as images name it.
+async fn architecture(host: &dyn Host) -> Result<String> {
+    Ok(host.machine().await?.architecture.replace("x86_64", "amd64").replace("aarch64", "arm64"))
+}
+
+fn of_other_architecture(Archive { url, .. }: &Archive, own: &str) -> HostError {
+    HostError::Refused(format!(
+        "{url} has images for another architecture than {own}: add archives with \
+         `architecture: {own}` to spec.images"
+    ))
 }
 
 #[cfg(test)]
@@ -116,6 +157,20 @@ mod tests {
     use quorate_proto::Sha256;
 
     use super::*;
+    use crate::host::fake::FakeHost;
+
+    #[tokio::test]
+    async fn image_of_another_architecture_is_removed() {
+        let host = FakeHost::with_packages(&["containerd"]);
+        host.state().images.held = ["new:1", "older:1"].map(str::to_owned).into();
+        let names = BTreeSet::from(["new:1".to_owned()]);
+        let archive = Archive { url: "http://a/b".to_owned(), sha256: Sha256::of(b""), names };
+        for (architecture, fits, left) in [("x86_64", true, 2), ("aarch64", false, 1)] {
+            host.state().machine.architecture = architecture.to_owned();
+            assert_eq!(reject_foreign(&host, &archive, &archive.names).await.is_ok(), fits);
+            assert_eq!(host.state().images.held.len(), left);
+        }
+    }
 
     #[test]
     fn archive_is_fetched_only_if_it_helps() {

@@ -54,6 +54,15 @@ pub(super) fn run(state: &mut State, program: &str, args: &[&str]) -> Result<Out
             state.images.held.extend(names.lines().map(str::to_owned));
             Ok(printed(""))
         }
+        (_, [_, "images", "ls"]) => {
+            let row = |name| format!("{name} application/json sha256:8e 1.0 MiB linux/amd64 -");
+            Ok(printed(Vec::from_iter(state.images.held.iter().map(row)).join("\n")))
+        }
+        (_, [_, "images", "rm", names @ ..]) => {
+            state.change("removing images")?;
+            state.images.held.retain(|name| !names.contains(&name.as_str()));
+            Ok(printed(""))
+        }
         (_, [_, "plugins", "ls"]) => Ok(printed(
             "io.containerd.snapshotter.v1  native     linux/amd64  ok\n\
              io.containerd.snapshotter.v1  overlayfs  linux/amd64  ok\n\
