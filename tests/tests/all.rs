@@ -8,6 +8,7 @@
 )]
 
 mod administrator;
+mod architectures;
 mod attacks;
 mod bad_days;
 mod ca_rotation;

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use super::packages::{self, Key};
 use super::programs::{digest, fetch, files, make_folder, write};
 use super::{BundleError, ETCD, INDEX, Index, failed, images, needs};
-use crate::spec::ClusterSpec;
+use crate::spec::{Architecture, ClusterSpec};
 
 /// The sources of packages beside those of the specification.
 #[derive(Debug, clap::Args)]
@@ -53,6 +53,8 @@ pub(crate) fn create(
     // An interrupted command may have left it.
     fs::remove_dir_all(&folder).ok();
     let (content, scratch) = (folder.join("content"), folder.join("scratch"));
+    // apt, dnf and skopeo fetch for this machine.
+    let spec = &spec.for_bundle(Architecture::parse(std::env::consts::ARCH));
     let parts = Parts { spec, options, content, scratch, notify };
     let created = collect(&parts).and_then(|index| {
         notify(&format!("writing {}", out.display()));

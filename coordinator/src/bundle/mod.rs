@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) use serve::Content;
 
 use crate::procedure::{all_packages, further_images};
-use crate::spec::ClusterSpec;
+use crate::spec::{Architecture, ClusterSpec};
 
 /// The paths in a bundle.
 pub(crate) const INDEX: &str = "bundle.json";
@@ -42,6 +42,15 @@ impl Index {
     /// Returns the content of its file.
     pub(crate) fn text(&self) -> String {
         format!("{:#}\n", serde_json::json!(self))
+    }
+
+    /// Returns the architecture of the bundle, with which the name of kubeadm's package ends.
+    pub(crate) fn architecture(&self) -> Option<Architecture> {
+        self.files.keys().find_map(|path| {
+            let deb = || path.strip_prefix("deb/kubeadm_")?.strip_suffix(".deb")?.rsplit_once('_');
+            let rpm = || path.strip_prefix("rpm/kubeadm-")?.strip_suffix(".rpm")?.rsplit_once('.');
+            Architecture::parse(deb().or_else(rpm)?.1)
+        })
     }
 
     /// Returns something that a specification needs and the bundle does not have.

@@ -115,6 +115,8 @@ pub enum Blocked {
          ETCD", .id.as_ref().map_or_else(|| "a backup of etcd".to_owned(), |id| format!("the backup {id} of etcd"))
     )]
     NoBackup { id: Option<String> },
+    #[error(transparent)]
+    Architecture(#[from] crate::spec::NoSource),
     #[error(
         "backup {id} is of Kubernetes {version}, whose data {wanted} does not read\nhint: set \
          spec.kubernetes.version to {version}, or choose another backup with `quorate backup list`"

@@ -23,6 +23,7 @@ const ETCD_DISK_MIB: u64 = 2_048;
 /// Checks all reachable nodes.
 pub(crate) fn check(spec: &ClusterSpec, observed: &Observed) -> Result<(), Blocked> {
     different(spec, observed)?;
+    observed.all_facts().try_for_each(|facts| spec.check_sources(facts))?;
     one_time(observed)?;
     spec.nodes.iter().try_for_each(|node| large_enough(spec, observed, node))
 }

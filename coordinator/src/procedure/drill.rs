@@ -56,7 +56,9 @@ impl Steps for BackupDrill {
         let Some(backups) = &spec.backups else { return Err(Blocked::NoBackups) };
         let node = spec.node(&self.node).ok_or(Blocked::NoBackup { id: None })?;
         let mut builder = StepsBuilder::new(spec, &state);
-        let programs = spec.external_etcd.clone().map(EtcdGoal::EtcdInstalled);
+        let facts = observed.facts(&node.name);
+        facts.map(|facts| spec.check_etcd_archive(facts)).transpose()?;
+        let programs = spec.sources(facts).etcd.cloned().map(EtcdGoal::EtcdInstalled);
         let programs = programs.map(|goal| builder.add(&node.name, Goal::Etcd(goal), &[]));
         let request =
             BackupRequest { plan: plan(spec, backups, node), former: self.former, before: None };

@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use quorate_proto::goal::{
-    BalancerProgram, Containerd, Endpoint, EtcdGoal, Firewall, HookPoint, HostGoal, Hosts, Images,
-    Inspection, KernelModules, Package, Packages, Release, RuntimeGoal, Service, Sysctls, node_ip,
+    Archive, BalancerProgram, Containerd, Endpoint, EtcdGoal, Firewall, HookPoint, HostGoal, Hosts,
+    Images, Inspection, KernelModules, Package, Packages, Release, RuntimeGoal, Service, Sysctls,
+    node_ip,
 };
 use quorate_proto::{Goal, StepId};
 
@@ -46,8 +47,9 @@ pub(super) fn prepare(
         node.has_kubelet().then(|| builder.add(&node.name, inspection(spec, node), &[]));
     let hosts = hosts(builder, spec, observed, node);
     let proxy = builder.add(&node.name, Goal::Host(HostGoal::Proxy(spec.proxy_of(node))), &[]);
+    let own = spec.sources(observed.facts(&node.name));
     let mut sources = vec![proxy];
-    if let Some(source) = spec.packages.repository.clone() {
+    if let Some(source) = own.packages.cloned() {
         let source = Goal::Host(HostGoal::PackageSource(source));
         sources.push(builder.add(&node.name, source, &sources));
     }
@@ -73,7 +75,8 @@ pub(super) fn prepare(
             [&sources[..], &[packages.clone(), runs.clone(), registries.clone()]].concat();
         // On a node that has joined, containerd restarts only when all nodes have their images.
         needed.extend((!has_joined).then(|| configured.clone()));
-        let images = builder.add_in_group(disk.clone(), &node.name, images(spec, node), &needed);
+        let images = images(spec, node, own.images);
+        let images = builder.add_in_group(disk.clone(), &node.name, images, &needed);
         all.extend([configured, runs, registries, images].into_iter().chain(inspected));
     }
     if let Some(files) =
@@ -82,7 +85,7 @@ pub(super) fn prepare(
         let files = Goal::Host(HostGoal::ApiServerFiles(files.clone()));
         all.push(builder.add(&node.name, files, &[]));
     }
-    if let Some(release) = spec.external_etcd.clone().filter(|_| node.main_role() == Role::Etcd) {
+    if let Some(release) = own.etcd.cloned().filter(|_| node.main_role() == Role::Etcd) {
         let installed = Goal::Etcd(EtcdGoal::EtcdInstalled(release));
         let needed = [&sources[..], &[packages]].concat();
         all.push(builder.add_in_group(disk, &node.name, installed, &needed));
@@ -255,7 +258,7 @@ pub(crate) fn further_images(spec: &ClusterSpec) -> BTreeSet<String> {
     names
 }
 
-fn images(spec: &ClusterSpec, node: &NodeSpec) -> Goal {
+fn images(spec: &ClusterSpec, node: &NodeSpec, archives: &[Archive]) -> Goal {
     Goal::Runtime(RuntimeGoal::Images(Images {
         release: Release {
             version: spec.version,
@@ -263,6 +266,6 @@ fn images(spec: &ClusterSpec, node: &NodeSpec) -> Goal {
             control_plane: node.roles.contains(&Role::ControlPlane),
         },
         names: further_images(spec),
-        archives: spec.images.clone(),
+        archives: archives.to_vec(),
     }))
 }

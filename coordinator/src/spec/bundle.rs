@@ -6,6 +6,7 @@ use quorate_proto::goal::{Archive, DebRepository, PackageSource, Proxy, RpmRepos
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use super::architecture::{Architecture, Architectures};
 use super::cluster::ClusterSpec;
 use super::companion::{LARGEST, read};
 use super::packages;
@@ -22,22 +23,82 @@ pub(super) struct Bundle {
     /// Of `quorate bundle serve`, or of the folder into which the bundle was unpacked.
     #[schemars(required)]
     url: Option<String>,
+    /// The bundles for nodes of other architectures.
+    #[serde(default)]
+    others: Vec<OtherBundle>,
 }
 
-/// Returns the specification with the sources of the bundle; `None` after reporting an error.
+/// A bundle that was created on a machine of another architecture.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct OtherBundle {
+    /// Of `quorate bundle serve`, or of the folder into which the bundle was unpacked.
+    #[schemars(required)]
+    url: Option<String>,
+    /// Path of its bundle.json, relative to this file.
+    #[schemars(required)]
+    index_file: Option<String>,
+}
+
+/// Returns the specification with the sources of the bundles; `None` after reporting an error.
 pub(super) fn with(
     file: &Bundle,
     mut spec: ClusterSpec,
     folder: &Path,
     report: &mut Report,
 ) -> Option<ClusterSpec> {
-    let url = file.url.as_deref()?.trim_end_matches('/');
-    packages::url("spec.bundle.url", url, &["http", "https", "file"], report);
-    let text = report.parsed(PATH, read(&folder.join(bundle::INDEX), LARGEST), CREATE)?;
-    let index: Index = report.parsed(PATH, serde_json::from_str(&text), CREATE)?;
+    let index = read_index(PATH, &folder.join(bundle::INDEX), CREATE, report);
+    let mut all = vec![with_one(PATH, file.url.as_deref()?, index, &spec, report)?];
+    for (place, OtherBundle { url, index_file }) in file.others.iter().enumerate() {
+        let path = format!("{PATH}.others[{place}]");
+        let hint = "copy the bundle.json of that bundle to the path in indexFile";
+        let index = read_index(&path, &folder.join(index_file.as_ref()?), hint, report);
+        let (architecture, other) = with_one(&path, url.as_deref()?, index, &spec, report)?;
+        if architecture.is_none() || all.iter().any(|(known, _)| *known == architecture) {
+            let hint = "create it on a machine with the architecture of the other nodes";
+            report.error(&path, "this bundle is not for another architecture", hint);
+        }
+        all.push((architecture, other));
+    }
+    let (architecture, first) = all.first()?;
+    spec.packages.clone_from(&first.packages);
+    spec.images.clone_from(&first.images);
+    spec.external_etcd =
+        all.iter().find_map(|(_, it)| it.external_etcd.clone()).or(spec.external_etcd);
+    *spec.architectures = Architectures::default();
+    let Architectures { bundles, images, etcd } = &mut *spec.architectures;
+    bundles.is_exhaustive = architecture.is_some();
+    etcd.is_exhaustive = architecture.is_some() && spec.external_etcd.is_some();
+    let written = spec.proxy.no.len();
+    for (architecture, own) in all {
+        spec.proxy.no.extend(own.proxy.no.into_iter().skip(written));
+        bundles.own.extend(architecture.zip(own.packages.repository));
+        images.own.extend(architecture.zip(Some(own.images)));
+        etcd.own.extend(architecture.zip(own.external_etcd));
+    }
+    Some(spec)
+}
+
+fn read_index(path: &str, file: &Path, hint: &str, report: &mut Report) -> Option<Index> {
+    let text = report.parsed(path, read(file, LARGEST), hint)?;
+    report.parsed(path, serde_json::from_str(&text), hint)
+}
+
+/// Returns the architecture of a bundle, and the specification for nodes that use it.
+fn with_one(
+    path: &str,
+    url: &str,
+    index: Option<Index>,
+    spec: &ClusterSpec,
+    report: &mut Report,
+) -> Option<(Option<Architecture>, ClusterSpec)> {
+    let url = url.trim_end_matches('/');
+    packages::url(&format!("{path}.url"), url, &["http", "https", "file"], report);
+    let index = index?;
+    let mut spec = spec.for_bundle(index.architecture());
     if let Some(lacking) = index.lacks(&spec) {
         let message = format!("the bundle was created without {lacking}");
-        report.error(PATH, message, "run `quorate bundle create` again");
+        report.error(path, message, "run `quorate bundle create` again");
         return None;
     }
     if spec.proxy != Proxy::default() {
@@ -64,5 +125,5 @@ pub(super) fn with(
     if let Some((release, (url, _))) = spec.external_etcd.as_mut().zip(file(bundle::ETCD)) {
         release.url = url;
     }
-    Some(spec)
+    Some((index.architecture(), spec))
 }

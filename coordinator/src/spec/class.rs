@@ -45,6 +45,7 @@ pub const FIELDS: &[Field] = &[
     field("spec.etcd", Procedure, "the data must be moved to other members"),
     field("spec.etcd.external.version", Procedure, "an upgrade restarts one member at a time"),
     field("spec.etcd.external.archive", Free, "new members install it"),
+    field("spec.etcd.external.archives", Free, "new members install them"),
     field("spec.loadBalancer", Free, "HAProxy and nginx reload without closing connections"),
     field(
         "spec.loadBalancer.virtualIP",

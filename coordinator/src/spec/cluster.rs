@@ -13,6 +13,7 @@ use quorate_proto::{NodeName, Secret, Version};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::architecture::Architectures;
 use super::kubeadm::Kubeadm;
 use super::labels::ZONE;
 use super::reference::Section;
@@ -41,6 +42,7 @@ pub struct ClusterSpec {
     pub containerd: Containerd,
     pub packages: PackageSettings,
     pub images: Vec<Archive>,
+    pub architectures: Box<Architectures>,
     /// As in the file: see [`Self::proxy_of`].
     pub proxy: Proxy,
     pub registries: Registries,

@@ -3,6 +3,7 @@
 use quorate_proto::goal::EtcdRelease;
 use quorate_proto::{Sha256, Version};
 
+use super::architecture::{Architecture, Specific};
 use super::cluster::Role;
 use super::report::Report;
 use super::{file, packages, ranges};
@@ -26,8 +27,13 @@ const RECOMMENDED: [Version; 3] = [
     Version { major: 3, minor: 7, patch: 1 },
 ];
 
-/// Returns the release of an external etcd; `None` if etcd runs on the control planes.
-pub(super) fn external(file: &file::Spec, report: &mut Report) -> Option<EtcdRelease> {
+/// Returns the release of an external etcd; `None` if etcd runs on the control planes. Archives
+/// for one architecture are added to `specific`.
+pub(super) fn external(
+    file: &file::Spec,
+    specific: &mut Specific<EtcdRelease>,
+    report: &mut Report,
+) -> Option<EtcdRelease> {
     let entries = file.nodes.as_deref().unwrap_or_default();
     let with_role = |role| entries.iter().filter(move |entry| entry.has(role));
     let Some(file::etcd::Etcd::Set(file::etcd::EtcdSettings::External(external))) = &file.etcd
@@ -53,14 +59,45 @@ pub(super) fn external(file: &file::Spec, report: &mut Report) -> Option<EtcdRel
     }
     members_of(count(with_role(Role::Etcd)), "members of etcd", report);
     let version = version(external, report);
-    let archive = external.archive.as_ref()?;
+    let file::etcd::EtcdArchives { amd64, arm64 } = &*external.archives;
+    if external.archive.is_none() && amd64.is_none() && arm64.is_none() {
+        let hint = "add archive: {url: URL, sha256: DIGEST}, or archives: {amd64: .., arm64: ..}";
+        report.error("spec.etcd.external", "the archive of etcd is missing", hint);
+    }
+    let general = release("spec.etcd.external.archive", external.archive.as_ref(), version, report);
+    let named = general.as_ref().and_then(|release| named_architecture(&release.url));
+    specific.is_exhaustive = general.is_none() || named.is_some();
+    specific.own.extend(named.zip(general.clone()));
+    for (architecture, archive) in [(Architecture::Amd64, amd64), (Architecture::Arm64, arm64)] {
+        let path = format!("spec.etcd.external.archives.{architecture}");
+        let Some(release) = release(&path, archive.as_ref(), version, report) else { continue };
+        if let Some(other) = named_architecture(&release.url).filter(|it| *it != architecture) {
+            let hint = format!("write the URL and the digest of that for linux-{architecture}");
+            report.error(&format!("{path}.url"), format!("this is the release for {other}"), hint);
+        }
+        specific.own.insert(architecture, release);
+    }
+    general.or_else(|| specific.own.values().next().cloned())
+}
+
+/// Returns the architecture in the name of a release, such as `etcd-v3.6.14-linux-arm64.tar.gz`.
+fn named_architecture(url: &str) -> Option<Architecture> {
+    Architecture::parse(url.strip_suffix(".tar.gz")?.rsplit_once("-linux-")?.1)
+}
+
+fn release(
+    path: &str,
+    archive: Option<&file::etcd::EtcdArchive>,
+    version: Option<Version>,
+    report: &mut Report,
+) -> Option<EtcdRelease> {
+    let archive = archive?;
     if let Some(url) = &archive.url {
-        let path = "spec.etcd.external.archive.url";
-        packages::url(path, url, &["http", "https", "file"], report);
+        packages::url(&format!("{path}.url"), url, &["http", "https", "file"], report);
     }
     let hint = "write what sha256sum prints for the archive";
     let digest = archive.sha256.clone().map(Sha256::try_from)?;
-    let sha256 = report.parsed("spec.etcd.external.archive.sha256", digest, hint);
+    let sha256 = report.parsed(&format!("{path}.sha256"), digest, hint);
     Some(EtcdRelease { version: version?, url: archive.url.clone()?, sha256: sha256? })
 }
 

@@ -7,6 +7,7 @@ use quorate_proto::Sha256;
 use quorate_proto::goal::Archive;
 use serde_json::json;
 
+use super::architecture::{Architecture, Specific};
 use super::companion::{LARGEST, read};
 use super::report::Report;
 use super::version::is_dns_name;
@@ -14,10 +15,14 @@ use super::{file, packages, schema};
 
 const FILE: &str = "spec.images.archivesFile";
 
-/// Returns the archives, first those in the specification.
+/// Archives, each with the architecture that it names.
+type Listed = Vec<(Option<Architecture>, Archive)>;
+
+/// Returns the general archives, first those in the specification, and adds the others to `specific`.
 pub(super) fn archives(
     file: &file::images::Images,
     folder: &Path,
+    specific: &mut Specific<Vec<Archive>>,
     report: &mut Report,
 ) -> Vec<Archive> {
     let mut all = checked("spec.images.archives", &file.archives, report);
@@ -31,11 +36,17 @@ pub(super) fn archives(
     if file.archives.is_empty() && file.archives_file.is_none() {
         report.default("spec.images.archives", "none, images are pulled from their registries");
     }
-    all
+    let mut general = Vec::new();
+    for (architecture, archive) in all {
+        architecture.map_or(&mut general, |it| specific.own.entry(it).or_default()).push(archive);
+    }
+    let stand_in = specific.own.values().next().filter(|_| general.is_empty()).cloned();
+    specific.is_exhaustive = stand_in.is_some();
+    stand_in.unwrap_or(general)
 }
 
 /// Returns the archives in a separate file, whose problems are shown there.
-fn listed(name: &str, text: &str, report: &mut Report) -> Vec<Archive> {
+fn listed(name: &str, text: &str, report: &mut Report) -> Listed {
     let mut inner = Report::new(name, text);
     let list = json!({"type": "array", "items": schema::archive()});
     let archives: Option<Vec<file::images::Archive>> =
@@ -45,7 +56,7 @@ fn listed(name: &str, text: &str, report: &mut Report) -> Vec<Archive> {
     archives
 }
 
-fn checked(path: &str, archives: &[file::images::Archive], report: &mut Report) -> Vec<Archive> {
+fn checked(path: &str, archives: &[file::images::Archive], report: &mut Report) -> Listed {
     let mut good = Vec::new();
     for (index, archive) in archives.iter().enumerate() {
         let path = format!("{path}[{index}]");
@@ -59,7 +70,8 @@ fn checked(path: &str, archives: &[file::images::Archive], report: &mut Report) 
         let digest = archive.sha256.clone().map(Sha256::try_from);
         let digest = digest.and_then(|d| report.parsed(&format!("{path}.sha256"), d, hint));
         if let (Some(url), Some(sha256)) = (archive.url.clone(), digest) {
-            good.push(Archive { url, sha256, names: archive.names.iter().cloned().collect() });
+            let names = archive.names.iter().cloned().collect();
+            good.push((archive.architecture, Archive { url, sha256, names }));
         }
     }
     good

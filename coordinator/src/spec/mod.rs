@@ -6,6 +6,7 @@
 
 mod adopted;
 mod api_server_files;
+mod architecture;
 mod backup;
 mod bundle;
 pub mod class;
@@ -40,6 +41,8 @@ mod yaml;
 use std::path::Path;
 
 pub use adopted::{Adopted, Existing, ExistingNode, adopted, obstacle};
+pub(crate) use architecture::Architecture;
+pub use architecture::{Architectures, NoSource};
 pub use cluster::{
     ClusterSpec, LoadBalancer, Network, NodeSpec, PackageSettings, Plugin, Registries, Role,
     VirtualIp,
@@ -135,7 +138,8 @@ fn cluster(
     let file = file.spec.as_ref()?;
     let version = version::version(file.kubernetes.as_ref(), report);
     let nodes = file.nodes.as_ref().map(|nodes| nodes::nodes(nodes, report)).unwrap_or_default();
-    let external_etcd = etcd::external(file, report);
+    let mut architectures = Box::<Architectures>::default();
+    let external_etcd = etcd::external(file, &mut architectures.etcd, report);
     let serving = endpoint::serving(file, &nodes, report);
     let network = file.network.as_ref().and_then(|network| {
         let endpoint = endpoint::address(file);
@@ -158,7 +162,7 @@ fn cluster(
     let encryption = kubeadm::encryption(file, report);
     let containerd = kubeadm::containerd(&file.containerd, &file.kubeadm, version, report);
     let packages = packages::packages(file, version, folder, report);
-    let images = images::archives(&file.images, folder, report);
+    let images = images::archives(&file.images, folder, &mut architectures.images, report);
     let proxy = proxy::proxy(file.proxy.as_ref(), report);
     let registries = registries::registries(&file.registries, folder, report);
     let backups = backup::backups(file.backup.as_ref(), report);
@@ -189,6 +193,7 @@ fn cluster(
         containerd,
         packages: packages?,
         images,
+        architectures,
         proxy,
         registries,
         backups,

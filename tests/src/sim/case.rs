@@ -404,6 +404,7 @@ impl SimCluster {
             | Blocked::EtcdServes
             | Blocked::MayServeFormerData { .. }
             | Blocked::NoBackup { .. }
+            | Blocked::Architecture(_)
             | Blocked::BackupVersion { .. }
             | Blocked::QuorumCanReturn { .. }
             | Blocked::OlderSurvivor { .. }

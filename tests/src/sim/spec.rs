@@ -37,6 +37,7 @@ pub fn sample(planes: u8, workers: u16) -> ClusterSpec {
             dns_domain: "cluster.local".to_owned(),
         },
         external_etcd: None,
+        architectures: Box::default(),
         plugin: Plugin::Manifest { manifest, images: BTreeSet::new(), has_vxlan: true },
         load_balancer: Some(LoadBalancer {
             program: BalancerProgram::Haproxy(HealthCheck::Readyz),

@@ -33,11 +33,23 @@ pub(in crate::spec) struct ExternalEtcd {
     /// A released version from v3.5 to v3.7, such as v3.6.14.
     #[schemars(required)]
     pub(in crate::spec) version: Option<String>,
-    #[schemars(required)]
+    /// For nodes whose architecture is not in `archives`.
     pub(in crate::spec) archive: Option<EtcdArchive>,
+    #[serde(default)]
+    pub(in crate::spec) archives: Box<EtcdArchives>,
 }
 
-/// The archive of the release for the architecture of the nodes, such as
+/// The archive of the release for each architecture.
+#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(in crate::spec) struct EtcdArchives {
+    /// For nodes with `x86_64`.
+    pub(in crate::spec) amd64: Option<EtcdArchive>,
+    /// For nodes with `aarch64`.
+    pub(in crate::spec) arm64: Option<EtcdArchive>,
+}
+
+/// The archive of the release for one architecture, such as
 /// <https://github.com/etcd-io/etcd/releases/download/v3.6.14/etcd-v3.6.14-linux-amd64.tar.gz>.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]

@@ -3,6 +3,8 @@
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use crate::spec::Architecture;
+
 /// The source of images; without archives nodes pull from the registries.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
@@ -27,4 +29,6 @@ pub(in crate::spec) struct Archive {
     /// The images in it. Without them it is imported wherever an image is missing.
     #[serde(default)]
     pub(in crate::spec) names: Vec<String>,
+    /// Of the nodes that import it. Default: all whose architecture no archive names.
+    pub(in crate::spec) architecture: Option<Architecture>,
 }
