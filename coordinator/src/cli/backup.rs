@@ -36,7 +36,10 @@ pub(super) struct NowArgs {
     cluster: ClusterArgs,
 }
 
-/// List the verified backups, newest first
+/// List the backups, newest first
+///
+/// A snapshot whose check could not be completed is listed as unverified. `quorate restore` uses it
+/// only if --snapshot names it.
 #[derive(Debug, clap::Args)]
 pub(super) struct ListArgs {
     #[command(flatten)]
