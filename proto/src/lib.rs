@@ -18,6 +18,7 @@ mod goal_id;
 mod id;
 pub mod image_names;
 pub mod metrics;
+pub mod openpgp;
 mod plain;
 pub mod redact;
 mod refusal;
