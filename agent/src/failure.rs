@@ -14,7 +14,8 @@ const LINES: usize = 40;
 /// Returns the explanation of an error of `apply`. `activity` is the last one: the kubelet's log
 /// explains failures of kubeadm, and of waits for Kubernetes.
 pub async fn of(host: &dyn Host, activity: Option<ActivityKind>, error: &HostError) -> Failure {
-    let (causes, output) = (causes(error), output(error));
+    let (mut causes, output) = (causes(error), output(error));
+    causes.extend(of_packages(output).filter(|_| activity == Some(ActivityKind::Packages)));
     let mut said: Vec<&str> = causes.iter().chain(output).map(String::as_str).collect();
     let mut journal = match activity {
         Some(ActivityKind::Kubeadm | ActivityKind::Wait) => journal::journal(host, "kubelet").await,
@@ -33,6 +34,26 @@ pub async fn of(host: &dyn Host, activity: Option<ActivityKind>, error: &HostErr
     let transient = matches!(error, HostError::NotYet(_)) || got_no_answer(output);
     let output = last_lines(output);
     Failure { causes, output, journal, advice, transient }
+}
+
+/// Returns the first error of apt, dpkg or dnf, with the next line if it announces one. Their exit
+/// status is the same for all errors, and their last line only sums up.
+fn of_packages(output: &[String]) -> Option<String> {
+    const ERRORS: [&str; 8] = [
+        "E: ",
+        "dpkg: error",
+        "dpkg: dependency problems",
+        "The following packages have unmet",
+        "Error:",
+        "Failed to download",
+        "Failed to resolve",
+        "Transaction failed",
+    ];
+    let lines = output.iter().map(|line| line.trim());
+    let mut lines = lines.skip_while(|line| !ERRORS.iter().any(|error| line.starts_with(error)));
+    let first = lines.next()?;
+    let detail = lines.next().filter(|_| first.ends_with(':'));
+    Some(detail.map_or_else(|| first.to_owned(), |detail| format!("{first} {detail}")))
 }
 
 /// Returns whether kubeadm got no answer when it read its configuration, before it changed
@@ -163,6 +184,21 @@ mod tests {
         let error = HostError::Failed { command, status: 137, output };
         let failure = of(&FakeHost::bare(), Some(ActivityKind::Kubeadm), &error).await;
         insta::assert_snapshot!(failure.advice.unwrap());
+    }
+
+    #[tokio::test]
+    async fn first_error_of_apt_is_a_cause() {
+        let output = [
+            "Setting up vendor (1) ...",
+            "dpkg: error processing package vendor (--configure):",
+            " installed vendor package post-installation script subprocess returned error exit status 1",
+            "E: Sub-process /usr/bin/dpkg returned an error code (1)",
+        ];
+        let cause = output[1..3].concat();
+        let (command, output) = ("apt-get install".to_owned(), output.map(str::to_owned).into());
+        let error = HostError::Failed { command, status: 100, output };
+        let failure = of(&FakeHost::bare(), Some(ActivityKind::Packages), &error).await;
+        assert_eq!(failure.causes[1..], [cause]);
     }
 
     #[tokio::test]
