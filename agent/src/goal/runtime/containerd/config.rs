@@ -24,6 +24,7 @@ const MERGED: &str = "# quorate sets some keys of this file, and keeps all other
 const CRI: &str = "io.containerd.grpc.v1.cri";
 const IMAGES: &str = "io.containerd.cri.v1.images";
 const RUNTIME: &str = "io.containerd.cri.v1.runtime";
+const LOCAL_PULL: &str = "use_local_image_pull";
 
 /// A file that differs. `None` stands for a missing file.
 pub(super) struct Change {
@@ -51,6 +52,20 @@ pub(super) async fn changes(
     goal: &Containerd,
     release: Release,
 ) -> Result<Vec<Change>> {
+    // Version 0.1.0 wrote a key into a table in which it has no effect. That is corrected with the
+    // next change, so that an upgrade of quorate restarts nothing.
+    if differences(host, goal, release, false).await?.is_empty() {
+        return Ok(Vec::new());
+    }
+    differences(host, goal, release, true).await
+}
+
+async fn differences(
+    host: &dyn Host,
+    goal: &Containerd,
+    release: Release,
+    moves_local_pull: bool,
+) -> Result<Vec<Change>> {
     let found = host.text(CONFIG).await?.unwrap_or_default();
     let mut config = parse(CONFIG, &found)?;
     let unchanged = config.to_string();
@@ -60,6 +75,9 @@ pub(super) async fn changes(
     let reads_certs = !ignores_certs(host).await?;
     let configure = |config: &mut DocumentMut| {
         configure(config, goal, version, release);
+        if moves_local_pull && get(config, &["plugins", CRI, LOCAL_PULL]).is_some() {
+            table(config, &["plugins", CRI]).and_then(|cri| cri.remove(LOCAL_PULL));
+        }
         configure_certs(config, reads_certs, version, release);
     };
     configure(&mut config);
@@ -180,9 +198,11 @@ fn configure_certs(config: &mut DocumentMut, reads_certs: bool, version: i64, re
     }
     let (is_list, folders) = (folders.len() > 1, folders.join(":"));
     set(config, &registry("config_path"), folders);
-    if is_list && release >= (Release { major: 2, minor: 1 }) {
-        // Its newer way of pulling takes the list for one folder (containerd#12415).
-        set(config, &["plugins", images, "use_local_image_pull"], true);
+    let is_misplaced = version < 3 && get(config, &["plugins", CRI, LOCAL_PULL]).is_some();
+    if is_list && !is_misplaced && release >= (Release { major: 2, minor: 1 }) {
+        // Its newer way of pulling takes the list for one folder (containerd#12415). It reads
+        // this key only from the newer table, also in a file of version 2.
+        set(config, &["plugins", IMAGES, LOCAL_PULL], true);
     }
 }
 
@@ -396,6 +416,27 @@ mod tests {
             let text = changed(&with(&config), release).await;
             assert_eq!(text.contains("use_local_image_pull"), needs, "{text}");
         }
+    }
+
+    #[tokio::test]
+    async fn local_pull_moves_with_the_next_change() {
+        let tables = |host: &FakeHost| {
+            let config = host.state().text(CONFIG).parse().unwrap();
+            [CRI, IMAGES].map(|plugin| get(&config, &["plugins", plugin, LOCAL_PULL]).is_some())
+        };
+        let host =
+            with(&format!("version = 2\n[plugins.'{CRI}'.registry]\nconfig_path = '/own'\n"));
+        changed(&host, (1, 7)).await;
+        let former = host
+            .state()
+            .text(CONFIG)
+            .replace("sandbox_image", "use_local_image_pull = true\nsandbox_image");
+        changed(&host, (2, 2)).await;
+        assert_eq!(tables(&host), [false, true]);
+        assert_eq!(changed(&with(&former), (2, 2)).await, "");
+        let host = with(&former.replace("pause:3.10.1", "pause:3.9"));
+        changed(&host, (2, 2)).await;
+        assert_eq!(tables(&host), [false, true]);
     }
 
     #[tokio::test]
