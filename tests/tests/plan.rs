@@ -1,5 +1,7 @@
 //! Tests of desired steps and plans, with different specifications.
 
+mod packages;
+
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 

@@ -90,6 +90,10 @@ pub(crate) enum BundleError {
         "the bundle has no repository for {0}\nhint: add .deb files, or .rpm files if cluster.yaml has rpmRepository"
     )]
     Unfit(String),
+    #[error(
+        "{url} is not used: {why}\nhint: check the url and the fingerprint in spec.packages.upstream"
+    )]
+    Key { url: String, why: quorate_proto::openpgp::KeyError },
 }
 
 /// Returns a function that adds the attempt and its file to an error.

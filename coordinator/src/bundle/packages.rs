@@ -9,7 +9,8 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use quorate_proto::goal::{DebRepository, RpmRepository};
+use quorate_proto::goal::{DebRepository, Package, PackageSource, RpmRepository, Upstream};
+use quorate_proto::openpgp::Pinned;
 
 use super::create::Parts;
 use super::programs::{files, make_folder, run, write};
@@ -52,8 +53,8 @@ impl Drop for Key {
 /// Creates the repositories for which the specification has a source, by default that for apt.
 /// Returns the path of the program kubeadm.
 pub(super) fn collect(parts: &Parts<'_>, key: &Key) -> Result<PathBuf, BundleError> {
-    let source = parts.spec.packages.repository.as_ref();
-    let (deb, rpm) = source.map_or((None, None), |it| (it.deb.as_ref(), it.rpm.as_ref()));
+    let source = source(parts)?;
+    let (deb, rpm) = source.as_ref().map_or((None, None), |it| (it.deb.as_ref(), it.rpm.as_ref()));
     let has_debs = deb.is_some() || rpm.is_none();
     let fits = |file: &&PathBuf| match file.extension().and_then(OsStr::to_str) {
         Some("deb") => has_debs,
@@ -76,6 +77,53 @@ pub(super) fn collect(parts: &Parts<'_>, key: &Key) -> Result<PathBuf, BundleErr
     Ok(root.join("usr/bin/kubeadm"))
 }
 
+/// Returns the source of the specification. pkgs.k8s.io has both formats, so it is reduced to those
+/// for which there are sources of a distribution, and gets its key.
+fn source(parts: &Parts<'_>) -> Result<Option<PackageSource>, BundleError> {
+    let Some(mut source) = parts.spec.packages.repository.clone() else { return Ok(None) };
+    let Some(upstream) = source.upstream.take() else { return Ok(Some(source)) };
+    let repositories = files(&parts.options.rpm_repositories).unwrap_or_default();
+    if !repositories.iter().any(|name| name.ends_with(".repo")) {
+        source.rpm = None;
+    } else if parts.options.deb_sources.is_empty() && !Path::new("/etc/apt").exists() {
+        source.deb = None;
+    }
+    if let Some(deb) = &mut source.deb {
+        deb.key = upstream_key(&upstream, Upstream::DEB_KEY)?;
+    }
+    if let Some(rpm) = &mut source.rpm {
+        rpm.key = upstream_key(&upstream, Upstream::RPM_KEY)?;
+    }
+    Ok(Some(source))
+}
+
+/// Returns the key of the cluster's minor version or, if it has expired, that of a newer one.
+fn upstream_key(upstream: &Upstream, path: &str) -> Result<String, BundleError> {
+    let mut copies = upstream.minors.iter().map(|minor| {
+        let url = format!("{minor}/{path}");
+        let options = ["--fail", "--silent", "--show-error", "--location", "--max-time", "60"];
+        let text = run("curl", Command::new("curl").args(options).args(["--url", &url]))?;
+        Pinned::read(&String::from_utf8_lossy(&text), &upstream.fingerprint)
+            .map_err(|why| BundleError::Key { url, why })
+    });
+    let own = copies.next().transpose()?;
+    let now_s = jiff::Timestamp::now().as_second();
+    // A mirror may lack the newer versions.
+    let valid = own.clone().into_iter().chain(copies.flatten()).find(|key| key.end_s > now_s);
+    Ok(valid.or(own).map(|key| key.text).unwrap_or_default())
+}
+
+/// Returns the packages of all nodes, without a revision if any is accepted.
+fn packages(parts: &Parts<'_>) -> impl Iterator<Item = Package> {
+    let settings = &parts.spec.packages;
+    all_packages(parts.spec).into_iter().map(|(name, version)| match version {
+        Some(it) if it == settings.kubernetes => {
+            Package::pinned(&name, settings.accepted_kubernetes())
+        }
+        version => Package { name, version, held: false },
+    })
+}
+
 /// Returns the path of kubeadm's package.
 fn debs(parts: &Parts<'_>, own: Option<&DebRepository>, key: &Key) -> Result<PathBuf, BundleError> {
     (parts.notify)("fetching deb packages");
@@ -85,8 +133,8 @@ fn debs(parts: &Parts<'_>, own: Option<&DebRepository>, key: &Key) -> Result<Pat
     [apt.join("lists/partial"), folder.join("partial")]
         .iter()
         .try_for_each(|it| make_folder(it))?;
-    let apt_get = || {
-        let mut command = Command::new("apt-get");
+    let command = |program| {
+        let mut command = Command::new(program);
         for (option, path) in [
             ("Dir::Cache", apt.clone()),
             ("Dir::Cache::Archives", folder.clone()),
@@ -100,15 +148,25 @@ fn debs(parts: &Parts<'_>, own: Option<&DebRepository>, key: &Key) -> Result<Pat
         command.args([
             "--option=Debug::NoLocking=1",
             "--option=APT::Sandbox::User=root",
-            "--assume-yes",
+            "--option=APT::Get::Assume-Yes=true",
         ]);
         command
     };
+    let apt_get = || command("apt-get");
     run("apt", apt_get().args(["--error-on=any", "update"]))?;
-    let names = all_packages(parts.spec).into_iter().map(|(name, version)| match version {
-        Some(version) => format!("{name}={version}"),
-        None => name,
-    });
+    let mut names = Vec::new();
+    for package in packages(parts) {
+        let Some(wanted) = &package.version else {
+            names.push(package.name);
+            continue;
+        };
+        let listed = run("apt", command("apt-cache").args(["madison", &package.name]))?;
+        let listed = String::from_utf8_lossy(&listed);
+        let mut versions = listed.lines().filter_map(|line| Some(line.split('|').nth(1)?.trim()));
+        // apt-get reports a version that is missing.
+        let version = versions.find(|version| package.accepts(version)).unwrap_or(wanted);
+        names.push(format!("{}={version}", package.name));
+    }
     run(
         "apt",
         apt_get().args(["--download-only", "--no-install-recommends", "install"]).args(names),
@@ -180,8 +238,14 @@ fn rpms(parts: &Parts<'_>, own: &RpmRepository, key: &Key) -> Result<PathBuf, Bu
     write(&dnf.join("quorate.repo"), repository)?;
     let others =
         std::path::absolute(&parts.options.rpm_repositories).map_err(failed("find", &dnf))?;
+    // dnf would search its variables in the empty root. Those beside the repositories come last,
+    // and so override those of this machine.
+    let variables = format!("/etc/dnf/vars,{}", others.with_file_name("dnf/vars").display());
+    let has_dnf_5 = run("dnf", Command::new("dnf5").arg("--version")).is_ok();
+    let (program, destination) =
+        if has_dnf_5 { ("dnf5", "--setopt=destdir") } else { ("dnf", "--destdir") };
     let install = || {
-        let mut command = Command::new("dnf");
+        let mut command = Command::new(program);
         command.args([
             "install",
             "--assumeyes",
@@ -189,14 +253,17 @@ fn rpms(parts: &Parts<'_>, own: &RpmRepository, key: &Key) -> Result<PathBuf, Bu
             "--setopt=install_weak_deps=False",
         ]);
         command.args([
-            format!("--destdir={}", folder.display()),
+            format!("{destination}={}", folder.display()),
+            format!("--setopt=varsdir={variables}"),
             format!("--installroot={at}/root"),
             format!("--releasever={}", parts.options.rpm_release),
             format!("--setopt=reposdir={at},{}", others.display()),
         ]);
         command
     };
-    let names = all_packages(parts.spec).into_iter().map(|(name, version)| match version {
+    let names = packages(parts).map(|Package { name, version, .. }| match version {
+        // The pattern also matches containerd.io, which only provides the name.
+        Some(version) if name == "containerd" => format!("containerd*-{version}"),
         Some(version) => format!("{name}-{}", version.split('-').next().unwrap_or_default()),
         None => name.replace("libnginx-", "nginx-"),
     });

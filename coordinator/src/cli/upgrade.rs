@@ -76,12 +76,12 @@ impl UpgradeArgs {
         let last = session.loaded.spec.version;
         self.check_stops(last)?;
         for version in self.pending_stops(&session).await {
-            let exit = self.upgrade(self.cluster.open_as(Some(version))?, last).await?;
+            let exit = Box::pin(self.upgrade(self.cluster.open_as(Some(version))?, last)).await?;
             if exit != Exit::Success || self.dry_run {
                 return Ok(exit);
             }
         }
-        self.upgrade(session, last).await
+        Box::pin(self.upgrade(session, last)).await
     }
 
     /// Checks that each version is of a later minor version than the one before.

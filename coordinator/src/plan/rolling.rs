@@ -374,13 +374,15 @@ impl Disruption {
 }
 
 /// Returns whether a step waits for the API servers of other nodes, or for the drain that does: it
-/// changes a component that may not be newer than they are.
+/// changes a component that may not be newer than they are, or containerd.
 fn follows_api_servers(step: &Step) -> bool {
     let waits = |before: &StepId| match before.goal.kind() {
-        Some(Kind::NodeDrained) => true,
+        Some(Kind::NodeDrained | Kind::ContainerdVersion) => true,
         kind => kind == Some(Kind::StaticPods) && before.node != step.id.node,
     };
-    step.drained_node().is_some() || step.after.iter().any(waits)
+    step.drained_node().is_some()
+        || step.goal.kind() == Kind::ContainerdVersion
+        || step.after.iter().any(waits)
 }
 
 /// Returns the disruptions by node, in the order of the plan.

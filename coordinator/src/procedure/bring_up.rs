@@ -8,12 +8,13 @@
 //! also lists what it needs indirectly.
 
 mod checks;
+mod drains;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_proto::goal::{
-    ClusterGoal, Drain, DrainPurpose, Entry, EtcdGoal, Evictions, HostGoal, Kind, KubeNode,
-    KubeadmGoal, Material, Offer, Service,
+    ClusterGoal, Entry, EtcdGoal, Evictions, HostGoal, Kind, KubeNode, KubeadmGoal, Material,
+    Offer, Service,
 };
 use quorate_proto::{Goal, NodeName, StepId};
 
@@ -143,9 +144,11 @@ struct BringUpSteps<'a> {
     older_kubelets: BTreeSet<NodeName>,
     /// The steps after which no API server has an older minor version.
     upgraded: Vec<StepId>,
+    /// The steps after which all API servers are ready.
+    serving: Vec<StepId>,
     /// The steps that save etcd before the first upgraded component starts.
     snapshots: Vec<StepId>,
-    /// The steps that drain nodes for the change of their kubelet.
+    /// The steps that drain nodes for the change of their kubelet or of containerd.
     node_drains: BTreeMap<NodeName, StepId>,
     evictions: Evictions,
     /// The steps after which a new endpoint leads to all API servers.
@@ -201,6 +204,7 @@ impl<'a> BringUpSteps<'a> {
             members: Vec::new(),
             older_kubelets: older_kubelets(spec, observed),
             upgraded: Vec::new(),
+            serving: Vec::new(),
             snapshots: Vec::new(),
             node_drains: BTreeMap::new(),
             evictions,
@@ -377,6 +381,7 @@ impl<'a> BringUpSteps<'a> {
         let member = is_stacked.then(|| chain.etcd_member());
         let serving = chain.phase(KubeadmGoal::ApiServerReady);
         self.members.extend(member);
+        self.serving.push(serving.clone());
         if !self.older_kubelets.is_empty() {
             self.upgraded.extend([static_pods, serving.clone()]);
         }
@@ -451,54 +456,15 @@ impl<'a> BringUpSteps<'a> {
         observed: &Observed,
     ) {
         for plane in planes {
+            let start = self.drain_for_upgrade(plane.node, observed);
             if !self.older_kubelets.contains(&plane.node.name) {
                 continue;
             }
-            let start = self.drain_for_upgrade(plane.node, observed);
             // The init control plane never joins, also if another one creates the token.
             let token = (plane.entry != Entry::Init).then_some(token);
             let mut chain = Chain::new(&mut self.builder, plane.node, plane.entry, token, start);
             chain.phase(KubeadmGoal::KubeletStarted);
         }
-    }
-
-    /// Returns the steps before a kubelet starts with the specified version, which may not be newer
-    /// than an API server. Adds the drain of the node if the minor version changes.
-    fn drain_for_upgrade(&mut self, node: &NodeSpec, observed: &Observed) -> Vec<StepId> {
-        let name = &node.name;
-        let mut steps = self.upgraded.clone();
-        // The kubelet of a node that is not Ready may never end its pods.
-        let is_running = observed.has_joined(name) && !observed.is_not_ready(name);
-        if self.older_kubelets.contains(name) && is_running {
-            let drain = Drain {
-                node: name.clone(),
-                purpose: DrainPurpose::Change,
-                evictions: self.evictions,
-            };
-            let drain = Goal::Cluster(ClusterGoal::NodeDrained(drain));
-            let drain = self.builder.add(&self.primary.name, drain, &steps);
-            self.node_drains.insert(name.clone(), drain.clone());
-            steps.push(drain);
-        }
-        steps
-    }
-
-    /// Lets nodes accept pods again that are drained in this run, or were in an interrupted one.
-    /// The kubelet of an unreachable node may still change.
-    fn return_drained(&mut self, observed: &Observed) -> Result<(), Blocked> {
-        let nodes = self.spec.kubernetes_nodes();
-        for node in nodes.filter(|node| observed.why_unreachable(&node.name).is_none()) {
-            let name = &node.name;
-            let drain = self.node_drains.get(name).cloned();
-            if drain.is_some() || observed.is_drained(name) {
-                let kubelet = StepId::new(name, Kind::KubeletStarted);
-                let after: Vec<StepId> = drain.into_iter().chain([kubelet]).collect();
-                let returned = Goal::Cluster(ClusterGoal::NodeReturned(name.clone()));
-                let by = self.state.ends_drain_of(node, self.spec, observed)?;
-                self.builder.add(&by.name, returned, &after);
-            }
-        }
-        Ok(())
     }
 
     /// Adds the joins of workers, which wait for one API server, not for all.

@@ -17,6 +17,7 @@ mod hand_over;
 mod join;
 mod kubelets;
 mod maintain;
+mod packages;
 mod prepare;
 mod remove;
 mod renewal;
@@ -177,6 +178,8 @@ impl Procedure {
         if !matches!(self, Self::Restore(_) | Self::AbortRestore(_)) {
             restore::check_complete(observed)?;
         }
-        self.of().steps(spec, observed)
+        let mut desired = self.of().steps(spec, observed)?;
+        packages::fit_to_agents(&mut desired.steps, spec, observed)?;
+        Ok(desired)
     }
 }

@@ -190,13 +190,18 @@ fn kernel(builder: &mut StepsBuilder, spec: &ClusterSpec, node: &NodeSpec) -> Ve
     swap.into_iter().chain([modules, sysctls]).collect()
 }
 
-/// On a node that has joined, the version of the kubelet is not part of the preparation: it changes
-/// in the step that restarts the kubelet.
+/// On a node that has joined, the versions of the kubelet and of containerd are not part of the
+/// preparation: they change in the steps that restart them.
 fn packages(spec: &ClusterSpec, node: &NodeSpec, has_joined: bool) -> Packages {
     let pinned = |name: &str| Package::pinned(name, &spec.packages.kubernetes);
     let mut packages = Vec::new();
     if node.has_kubelet() {
-        packages.push(Package::any(spec.packages.containerd));
+        let runtime = spec.packages.runtime();
+        if has_joined && runtime.held {
+            packages.extend([Package::any(&runtime.name), Package::held(&runtime.name)]);
+        } else {
+            packages.push(runtime);
+        }
         packages.extend(TOOLS.map(Package::any));
         packages.extend(["kubeadm", "kubectl"].map(pinned));
         packages.push(if has_joined { Package::held("kubelet") } else { pinned("kubelet") });

@@ -114,7 +114,8 @@ fn with_one(
     });
     let rpm = has(bundle::RPM)
         .then(|| RpmRepository { url: format!("{url}/{}", bundle::RPM), key: index.key.clone() });
-    spec.packages.repository = Some(PackageSource { name: PackageSource::BUNDLE.into(), deb, rpm });
+    spec.packages.repository =
+        Some(PackageSource { name: PackageSource::BUNDLE.into(), deb, rpm, upstream: None });
     let file = |path: &str| Some((format!("{url}/{path}"), index.files.get(path)?.clone()));
     let archive = |(path, names): (&String, _)| {
         let (url, sha256) = file(path)?;

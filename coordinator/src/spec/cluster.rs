@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use quorate_proto::diagnosis::Practice;
 use quorate_proto::goal::{
     ApiServerFiles, Archive, Backups, BalancerProgram, Containerd, Endpoint, EtcdRelease, Manifest,
-    NodeLabels, PackageSource, Proxy, Registry, Subnets,
+    NodeLabels, Package, PackageSource, Proxy, Registry, Subnets,
 };
 use quorate_proto::{NodeName, Secret, Version};
 use schemars::JsonSchema;
@@ -166,8 +166,30 @@ pub struct PackageSettings {
     pub repository: Option<PackageSource>,
     /// The version of kubeadm, kubelet and kubectl, such as `1.35.4-1.1`.
     pub kubernetes: String,
+    /// Whether the revision in `kubernetes` is only for agents of version 0.1.0, which need one.
+    pub any_revision: bool,
     /// The name of the package of containerd.
     pub containerd: &'static str,
+    /// `None` for any.
+    pub containerd_version: Option<Version>,
+}
+
+impl PackageSettings {
+    /// Returns the version of kubeadm, kubelet and kubectl, without a revision if any is accepted.
+    pub fn accepted_kubernetes(&self) -> &str {
+        let parts = self.kubernetes.split_once('-').filter(|_| self.any_revision);
+        parts.map_or(&self.kubernetes, |(version, _)| version)
+    }
+
+    /// Returns the package of containerd, which is held if it has a version.
+    pub fn runtime(&self) -> Package {
+        match self.containerd_version {
+            Some(version) => {
+                Package::pinned(self.containerd, version.to_string().trim_start_matches('v'))
+            }
+            None => Package::any(self.containerd),
+        }
+    }
 }
 
 impl NodeSpec {

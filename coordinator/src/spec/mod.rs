@@ -104,8 +104,11 @@ fn parse_as(
     let mut report = Report::new(source_name, text);
     let hint = "correct the YAML here or just before it; indent with spaces";
     let mut file: Option<file::File> = report.read(&schema::whole(), hint);
+    let mut is_stop = false;
     match (variant, file.as_mut().and_then(|file| file.spec.as_mut())) {
         (Variant::Version(version), Some(spec)) => {
+            let written = spec.kubernetes.as_ref().and_then(|it| it.version.as_ref()?.parse().ok());
+            is_stop = written != Some(version);
             spec.kubernetes = Some(file::Kubernetes { version: Some(version.to_string()) });
             let packages = &mut spec.packages.kubernetes;
             let revision =
@@ -117,7 +120,9 @@ fn parse_as(
         (Variant::AsWritten, _) | (_, None) => {}
     }
     let spec = file.and_then(|file| cluster(&file, text, folder, &mut report));
-    let spec = report.finish(spec)?;
+    let mut spec = report.finish(spec)?;
+    // The revision in the file is that of another version.
+    spec.packages.any_revision |= is_stop;
     let sha256 = Sha256::of(text.as_bytes());
     Ok(Loaded { spec, sha256, warnings: report.problems, defaults: report.defaults })
 }

@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
-use quorate_proto::Version;
-use quorate_proto::goal::{DebRepository, PackageSource, RpmRepository};
+use jiff::Timestamp;
+use quorate_proto::goal::{DebRepository, PackageSource, RpmRepository, Upstream};
+use quorate_proto::{Version, openpgp};
 
 use super::cluster::PackageSettings;
 use super::companion::{LARGEST, read};
@@ -12,6 +13,10 @@ use super::report::Report;
 
 const REPOSITORY: &str = "spec.packages.repository";
 const RPM_REPOSITORY: &str = "spec.packages.rpmRepository";
+const UPSTREAM: &str = "spec.packages.upstream";
+const UPSTREAM_URL: &str = "https://pkgs.k8s.io";
+/// Of the key "isv:kubernetes OBS Project" of 2022-08-25. An extension does not change it.
+const UPSTREAM_FINGERPRINT: &str = "DE15B14486CD377B9E876E1A234654DA9A296436";
 const KUBERNETES: &str = "spec.packages.kubernetes";
 /// In URLs, it is replaced by the minor version of Kubernetes, such as 1.35.
 const MINOR: &str = "{minor}";
@@ -39,14 +44,20 @@ pub(super) fn packages(
     for url in urls {
         *url = url.replace(MINOR, &format!("{}.{}", version?.major, version?.minor));
     }
-    if deb.is_none() && rpm.is_none() {
+    let upstream = upstream(file, version, report);
+    if deb.is_none() && rpm.is_none() && upstream.is_none() {
         report.default(REPOSITORY, "the sources configured on the nodes");
     }
     let name = name.unwrap_or_else(|| NAME.to_owned());
     let is_given = deb.is_some() || rpm.is_some();
-    let repository = is_given.then_some(PackageSource { name, deb, rpm });
+    let repository =
+        is_given.then_some(PackageSource { name, deb, rpm, upstream: None }).or(upstream);
     let plain = version?.to_string().trim_start_matches('v').to_owned();
-    let kubernetes = report.or(KUBERNETES, file.kubernetes.clone(), format!("{plain}-1.1"));
+    let any_revision = file.kubernetes.is_none();
+    if any_revision {
+        report.default(KUBERNETES, &format!("{plain}, any revision"));
+    }
+    let kubernetes = file.kubernetes.clone().unwrap_or_else(|| format!("{plain}-1.1"));
     let upstream = kubernetes.split_once('-').map_or(kubernetes.as_str(), |(upstream, _)| upstream);
     if upstream != plain {
         let message = format!("package version {kubernetes} does not match Kubernetes v{plain}");
@@ -58,7 +69,81 @@ pub(super) fn packages(
         file::packages::RuntimePackage::Docker => "containerd.io",
     });
     let containerd = report.or("spec.containerd.package", containerd, "containerd");
-    Some(PackageSettings { repository, kubernetes, containerd })
+    let containerd_version =
+        spec.containerd.version.as_ref().and_then(|it| containerd_version(it, report));
+    Some(PackageSettings { repository, kubernetes, any_revision, containerd, containerd_version })
+}
+
+fn containerd_version(text: &str, report: &mut Report) -> Option<Version> {
+    const PATH: &str = "spec.containerd.version";
+    let Ok(version) = text.parse::<Version>() else {
+        let hint = "write three numbers without the revision of the package, such as 2.2.1";
+        report.error(PATH, format!("{text:?} is not a version of containerd"), hint);
+        return None;
+    };
+    if (version.major, version.minor) < (1, 6) {
+        report.error(
+            PATH,
+            format!("containerd {text} lacks the CRI v1 that kubelets need"),
+            "use 1.6 or newer",
+        );
+    }
+    Some(version)
+}
+
+/// Returns pkgs.k8s.io or its mirror, if the file selects it.
+fn upstream(
+    file: &file::packages::Packages,
+    version: Option<Version>,
+    report: &mut Report,
+) -> Option<PackageSource> {
+    let mirror = match file.upstream.as_ref()? {
+        file::packages::Upstream::Used(is_used) => is_used.then(Default::default)?,
+        file::packages::Upstream::Mirror(mirror) => mirror.clone(),
+    };
+    if file.repository.is_some() || file.rpm_repository.is_some() {
+        let hint = "remove upstream, or both repository and rpmRepository";
+        report.error(UPSTREAM, "upstream and another repository are both set", hint);
+    }
+    let path = format!("{UPSTREAM}.url");
+    let server = report.or(&path, mirror.url, UPSTREAM_URL.to_owned());
+    url(&path, &server, &["http", "https", "file"], report);
+    if server.contains("/core:") || server.contains(['$', '{', '?', '#']) {
+        let hint = format!("write only the part before /core:/stable:/, as in {UPSTREAM_URL}");
+        report.error(&path, "this is not the root of a mirror", hint);
+    }
+    let path = format!("{UPSTREAM}.fingerprint");
+    let fingerprint = report.or(&path, mirror.fingerprint, UPSTREAM_FINGERPRINT.to_owned());
+    let fingerprint = fingerprint.replace(' ', "").to_uppercase();
+    if fingerprint.len() != 40 || !fingerprint.chars().all(|digit| digit.is_ascii_hexdigit()) {
+        let hint = "write the 40 hexadecimal digits that `gpg --show-keys Release.key` prints";
+        report.error(&path, "this is not the fingerprint of a key", hint);
+    }
+    let own = version?.minor;
+    let of = |minor| format!("{}/core:/stable:/v1.{minor}", server.trim_end_matches('/'));
+    let newer = Version::MINORS.rev().filter(|minor| *minor > own);
+    Some(PackageSource {
+        name: NAME.to_owned(),
+        deb: Some(DebRepository {
+            url: format!("{}/deb/", of(own)),
+            suite: "/".to_owned(),
+            components: Vec::new(),
+            key: String::new(),
+        }),
+        rpm: Some(RpmRepository { url: format!("{}/rpm/", of(own)), key: String::new() }),
+        upstream: Some(Upstream {
+            fingerprint,
+            minors: [own].into_iter().chain(newer).map(of).collect(),
+        }),
+    })
+}
+
+/// Returns the warning for a key that has expired, or does soon.
+pub(super) fn expiry(key: &str, now_s: i64) -> Option<String> {
+    let end_s = openpgp::end_s(key).filter(|end_s| end_s - now_s <= openpgp::WARNING_S)?;
+    let day = Timestamp::from_second(end_s).ok()?.strftime("%Y-%m-%d");
+    let verb = if end_s <= now_s { "expired" } else { "expires" };
+    Some(format!("the signing key {verb} on {day}: after that, joins and upgrades fail"))
 }
 
 fn name(file: &file::packages::Repository, report: &mut Report) -> String {
@@ -158,6 +243,11 @@ fn key(
         let hint = "give the armored key: gpg --armor --export, or gpg --enarmor of a .gpg file";
         report.error(&path, "this is not an armored public key", hint);
         return None;
+    }
+    if let Some(message) = expiry(&key, Timestamp::now().as_second()) {
+        let hint = "fetch the extended key from the publisher; for pkgs.k8s.io, write `packages: \
+                    {upstream: true}` instead, with which nodes do that";
+        report.warn(&path, message, hint);
     }
     Some(key)
 }

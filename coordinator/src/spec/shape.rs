@@ -30,6 +30,9 @@ impl Fit<'_> {
             ([mapping, list], kind) if wanted(list) == "array" => {
                 self.plain(tree, if matches!(kind, Kind::List(_)) { list } else { mapping }, path)
             }
+            ([switch, mapping], kind) if wanted(switch) == "boolean" => {
+                self.plain(tree, if matches!(kind, Kind::Map(_)) { mapping } else { switch }, path)
+            }
             (forms, Kind::Map(entries)) => {
                 let name = entries.first().map(|(key, _)| key.name.clone()).unwrap_or_default();
                 let chosen = forms.iter().find(|form| property(form, &name).is_some());

@@ -23,6 +23,7 @@ pub enum HostGoal {
     Sysctls(Sysctls),
     PackageSource(PackageSource),
     Packages(Packages),
+    PackagesAvailable(Box<Availability>),
     ServiceRunning(Service),
     /// An NTP client is active, and the clock is synchronised.
     TimeSync,
@@ -195,6 +196,37 @@ pub struct PackageSource {
     pub deb: Option<DebRepository>,
     /// For nodes with dnf.
     pub rpm: Option<RpmRepository>,
+    /// With it, the repositories have no `key`: the node fetches that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub upstream: Option<Upstream>,
+}
+
+/// The key of pkgs.k8s.io, or of a mirror with its layout.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Upstream {
+    /// Of the only key that is accepted: 40 hexadecimal digits in upper case.
+    pub fingerprint: String,
+    /// The URL of the cluster's minor version, then those of newer ones: the repository of an old
+    /// version may keep a copy of the key from before its extension.
+    pub minors: Vec<String>,
+}
+
+impl Upstream {
+    /// The path of the key for apt, below the URL of a minor version.
+    pub const DEB_KEY: &str = "deb/Release.key";
+    /// The same for dnf.
+    pub const RPM_KEY: &str = "rpm/repodata/repomd.xml.key";
+}
+
+/// No package that the node has to install is known to be missing from its repositories.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Availability {
+    /// Those that a distribution may lack.
+    pub packages: Vec<Package>,
+    /// The source that the node gets before it installs them.
+    pub source: Option<PackageSource>,
 }
 
 impl PackageSource {
@@ -235,7 +267,7 @@ pub struct Packages {
 #[serde(deny_unknown_fields)]
 pub struct Package {
     pub name: String,
-    /// The exact version, such as `1.35.4-1.1`. `None` accepts any version.
+    /// Such as `1.35.4-1.1`, or `1.35.4` for any revision. `None` accepts any version.
     pub version: Option<String>,
     /// Whether upgrades of the system leave the package out. Without a version it is only held, and
     /// not installed.
@@ -257,6 +289,17 @@ impl Package {
     /// Returns a package that is held at a version.
     pub fn pinned(name: &str, version: &str) -> Self {
         Self { name: name.to_owned(), version: Some(version.to_owned()), held: true }
+    }
+
+    /// Returns whether a version of a packager is the wanted one. Without a revision, `2.2.1`
+    /// accepts `1:2.2.1+ds1-5`, but neither `2.2.10-1` nor `2.2.1~rc1-1`.
+    pub fn accepts(&self, found: &str) -> bool {
+        let Some(wanted) = self.version.as_deref().filter(|it| *it != found) else { return true };
+        let without_epoch = found.split_once(':').map_or(found, |(_, version)| version);
+        let is_packaging = |rest: &str| {
+            rest.is_empty() || ["-", "+", "~ds", "~dfsg"].iter().any(|it| rest.starts_with(it))
+        };
+        !wanted.contains('-') && without_epoch.strip_prefix(wanted).is_some_and(is_packaging)
     }
 }
 

@@ -25,15 +25,15 @@ pub use etcd::{
     EtcdRelease, EtcdSigning, EtcdSubject, MemberRemoval, RestorePlan,
 };
 pub use host::{
-    ApiServerFiles, ConfigFile, DebRepository, Firewall, Hook, HookPoint, HostGoal, Hosts,
-    Injection, Inspection, KernelModules, Package, PackageSource, Packages, Proxy, Reboot, Reset,
-    RpmRepository, Service, Sysctls,
+    ApiServerFiles, Availability, ConfigFile, DebRepository, Firewall, Hook, HookPoint, HostGoal,
+    Hosts, Injection, Inspection, KernelModules, Package, PackageSource, Packages, Proxy, Reboot,
+    Reset, RpmRepository, Service, Sysctls, Upstream,
 };
 pub use kubeadm::{
     CaRotation, CaStage, Cluster, Endpoint, Entry, ExternalEtcd, ExtraArgs, KubeNode, KubeadmGoal,
     Peer, REGISTRY, SIGNING_CA, encryption_keys, encryption_path, node_ip,
 };
-pub use runtime::{Archive, Containerd, Images, Registry, Release, RuntimeGoal};
+pub use runtime::{Archive, Containerd, ContainerdVersion, Images, Registry, Release, RuntimeGoal};
 pub use subnets::{Subnets, SubnetsError};
 pub use table::{Interruption, Kind, Lifetime, Material, Traits};
 pub use validate::{Invalid, NODES};

@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::host::Proxy;
+use super::host::{Package, Proxy};
 use crate::digest::Sha256;
+use crate::id::NodeName;
 use crate::version::Version;
 
 /// A goal of containerd.
@@ -13,6 +14,7 @@ use crate::version::Version;
 #[serde(rename_all = "kebab-case")]
 pub enum RuntimeGoal {
     Containerd(Containerd),
+    ContainerdVersion(ContainerdVersion),
     Registries(Vec<Registry>),
     Images(Images),
 }
@@ -44,6 +46,24 @@ pub struct Containerd {
     /// For pulls of images.
     #[serde(default)]
     pub proxy: Proxy,
+}
+
+/// A node that has joined runs this version of containerd.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ContainerdVersion {
+    pub node: NodeName,
+    pub package: Package,
+    /// Their keys in config.toml depend on the version.
+    pub settings: Containerd,
+}
+
+impl ContainerdVersion {
+    /// Returns whether the runtime of a Node object, such as `containerd://2.2.1`, has the version.
+    pub fn is_reported_as(&self, runtime: &str) -> bool {
+        let version = runtime.strip_prefix("containerd://");
+        version.is_some_and(|version| self.package.accepts(version.trim_start_matches('v')))
+    }
 }
 
 /// The images that the node needs are in containerd.

@@ -250,6 +250,10 @@ table! {
             => text("installing packages", "packages are installed and held")
                 .by_hand("apt-mark showhold || dnf versionlock list").within_s(900)
                 .before_disruptions();
+        PackagesAvailable "packages-available"
+            => text("searching the package sources", "no package source is known to be missing")
+                .by_hand("apt-cache policy || dnf repolist").within_s(900)
+                .before_disruptions();
         ServiceRunning "service-running" named |service| &service.unit,
             => text("starting {}", "{} is running")
                 .by_hand("systemctl status {}");
@@ -279,6 +283,10 @@ table! {
         Containerd "containerd"
             => text("configuring containerd", "containerd is configured")
                 .by_hand("containerd config dump")
+                .interrupts(Interruption::Containerd);
+        ContainerdVersion "containerd-version"
+            => text("upgrading containerd", "containerd has the specified version")
+                .by_hand("containerd --version").within_s(900)
                 .interrupts(Interruption::Containerd);
         Registries "registries"
             => text("configuring registries", "registries are configured")
@@ -431,7 +439,7 @@ table! {
         EtcdStopped "etcd-stopped" shown |restore| restore.id.clone(),
             => text("stopping etcd and the API server",
                 "etcd and the API server have ended, and their data are in /var/lib/etcd/before-{}")
-                .by_hand("crictl ps").by_admin();
+                .by_hand("ctr --namespace k8s.io tasks list").by_admin();
         EtcdRestored "etcd-restored"
             => text("restoring etcd", "etcd has the restored data")
                 .by_hand("ls /var/lib/etcd/member").by_admin();

@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 
-use super::{Goal, HostGoal};
+use super::{Goal, HostGoal, Package, RuntimeGoal};
 use crate::id::{OperationId, Term};
 
 /// Most nodes of a cluster: the limit up to which Kubernetes is tested
@@ -54,12 +54,27 @@ impl Goal {
     /// # Errors
     /// The first text that could be read as an option, a further line or another folder.
     pub fn validate(&self) -> Result<(), Invalid> {
-        if let Self::Host(HostGoal::Packages(goal)) = self {
-            let texts = goal.packages.iter().flat_map(|it| [Some(&it.name), it.version.as_ref()]);
-            texts.flatten().try_for_each(|text| package(text))?;
-        }
+        let names = self.packages().iter().flat_map(|it| [Some(&it.name), it.version.as_ref()]);
+        names.flatten().try_for_each(|text| package(text))?;
         // The type contains only plain data, so serialisation cannot fail.
         texts(&serde_json::to_value(self).unwrap_or_default(), false)
+    }
+
+    /// Returns the packages that the goal names.
+    pub fn packages(&self) -> &[Package] {
+        match self {
+            Self::Host(HostGoal::Packages(goal)) => &goal.packages,
+            Self::Host(HostGoal::PackagesAvailable(goal)) => &goal.packages,
+            Self::Runtime(RuntimeGoal::ContainerdVersion(goal)) => {
+                std::slice::from_ref(&goal.package)
+            }
+            Self::Host(_)
+            | Self::Runtime(_)
+            | Self::Balancer(_)
+            | Self::Etcd(_)
+            | Self::Kubeadm(..)
+            | Self::Cluster(_) => &[],
+        }
     }
 }
 

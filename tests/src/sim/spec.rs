@@ -59,6 +59,8 @@ pub fn sample(planes: u8, workers: u16) -> ClusterSpec {
         },
         packages: PackageSettings {
             containerd: "containerd",
+            containerd_version: None,
+            any_revision: true,
             repository: None,
             kubernetes: "1.35.4-1.1".to_owned(),
         },

@@ -47,6 +47,7 @@ impl SimCluster {
     fn is_true(&self, node: &NodeName, goal: &Goal) -> bool {
         let kind = goal.kind();
         match goal {
+            _ if kind == Kind::PackagesAvailable => true,
             Goal::Balancer(BalancerGoal::BackendDrained(_)) => self.has_applied(node, kind),
             Goal::Balancer(BalancerGoal::BackendUp(plane)) => {
                 self.endpoint_answers() && self.serves(plane)

@@ -4,10 +4,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_proto::goal::{DebRepository, Package, PackageSource};
+use quorate_proto::goal::{DebRepository, Package, PackageSource, Upstream};
 use quorate_proto::{ActivityKind, Secret};
 
-use super::package_manager::{PackageManager, SourceFile, State, Versions, os_release};
+use super::package_manager::{
+    PackageManager, RUNTIMES, SourceFile, State, Versions, is_runtime, os_release,
+    with_alternatives,
+};
 use super::proxy;
 use crate::goal::Work;
 use crate::host::{Command, Host, HostError, Profile, Result, Unit};
@@ -25,9 +28,13 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(600);
 const TOO_OLD: [(&str, &str); 4] =
     [("debian", "10"), ("debian", "11"), ("ubuntu", "18.04"), ("ubuntu", "20.04")];
 
-/// The packages of containerd, of the distribution and of Docker. One replaces the other, so an
-/// installed one is used whichever is requested.
-const RUNTIMES: [&str; 2] = ["containerd", "containerd.io"];
+const SOURCES: &str = "/etc/apt/sources.list.d";
+/// It has files while dpkg runs, and after an interruption.
+const JOURNAL: &str = "/var/lib/dpkg/updates";
+/// Debian and Ubuntu do not have these packages.
+const OF_VENDORS: [&str; 2] = ["kubeadm", "containerd.io"];
+/// Parts of the URLs of their archives.
+const ARCHIVES: [&str; 3] = [".debian.org/", ".ubuntu.com/", "/etc/apt/mirrors/debian"];
 
 pub(super) struct Apt;
 
@@ -35,9 +42,8 @@ pub(super) struct Apt;
 impl PackageManager for Apt {
     async fn states(&self, host: &dyn Host, of: &[Package]) -> Result<BTreeMap<String, State>> {
         let format = "--showformat=${Package}\\t${Version}\\t${db:Status-Abbrev}\\n";
-        let names = of.iter().map(|package| package.name.as_str());
-        let runtime = of.iter().find(|package| RUNTIMES.contains(&package.name.as_str()));
-        let names = names.chain(RUNTIMES.into_iter().filter(|_| runtime.is_some()));
+        let names = with_alternatives(of);
+        let runtime = of.iter().find(|package| is_runtime(&package.name));
         let args: Vec<&str> = ["--show", format, "--"].into_iter().chain(names).collect();
         // Status 1 means that a package is unknown. The output then lacks it.
         let output = host.run(&Command::new("dpkg-query", &args)).await?;
@@ -58,7 +64,7 @@ impl PackageManager for Apt {
         work: &Work<'_>,
     ) -> Result<bool> {
         // apt refuses to run until an interrupted dpkg has finished.
-        let journal = host.list("/var/lib/dpkg/updates").await?;
+        let journal = host.list(JOURNAL).await?;
         if journal.is_empty() && states.values().all(|state| state.installed) {
             return Ok(false);
         }
@@ -77,16 +83,76 @@ impl PackageManager for Apt {
         Ok(true)
     }
 
+    async fn obstacle(&self, host: &dyn Host) -> Result<Option<String>> {
+        let all = ["--show", "--showformat=${Package}\\t${Version}\\t${db:Status-Abbrev}\\n"];
+        let listed = host.run(&Command::new("dpkg-query", &all)).await?.stdout;
+        let (mut names, mut why) = (with_status(&listed, 'F'), "its script postinst has failed");
+        let unpacked = with_status(&listed, 'U');
+        if names.is_empty() && !unpacked.is_empty() {
+            let trial = Command::new("dpkg", &["--no-act", "--configure", "--pending"]);
+            let errors = host.run(&trial).await?.stderr;
+            names = unpacked;
+            names.retain(|name| errors.contains(&format!("prevent configuration of {name}:")));
+            why = "a package that it depends on is missing";
+        }
+        if names.is_empty() || !host.list(JOURNAL).await?.is_empty() {
+            return Ok(None);
+        }
+        let names = names.join(" ");
+        Ok(Some(format!(
+            "dpkg cannot configure {names}, so every installation fails: {why}. `dpkg --configure \
+             {names}` shows the error; fix it and run `apt-get --fix-broken install`, or run \
+             `apt-get remove {names}`"
+        )))
+    }
+
     async fn is_newer(&self, host: &dyn Host, version: &str, than: &str) -> Result<bool> {
         let compare = ["--compare-versions", version, "gt", than];
         Ok(host.run(&Command::new("dpkg", &compare)).await?.status == 0)
     }
 
     async fn versions(&self, host: &dyn Host, of: &[&Package]) -> Result<Versions> {
-        let names = of.iter().map(|package| package.name.as_str());
+        let names = with_alternatives(of.iter().copied());
         let args: Vec<&str> = ["madison", "--"].into_iter().chain(names).collect();
         let command = with_sources(host, Command::new("apt-cache", &args)).await?;
         Ok(parse_madison(&host.run(&command).await?.stdout))
+    }
+
+    /// Lists may be old, so only a package without any version counts.
+    async fn lacking(&self, host: &dyn Host, of: &[&Package]) -> Result<Versions> {
+        let (urls, lists) =
+            (source_urls(host, None).await?, host.list("/var/lib/apt/lists").await?);
+        let is_certain = |package: &&Package| {
+            let of_vendor = OF_VENDORS.contains(&package.name.as_str());
+            let cannot_have = |url: &str| of_vendor && ARCHIVES.iter().any(|it| url.contains(it));
+            urls.iter().all(|url| cannot_have(url) || is_fetched(url, &lists))
+        };
+        let certain: Vec<&Package> = of.iter().copied().filter(is_certain).collect();
+        if certain.is_empty() {
+            return Ok(Versions::new());
+        }
+        let args = [vec!["madison", "--"], with_alternatives(certain.iter().copied())].concat();
+        let known = parse_madison(&host.output_of(&Command::new("apt-cache", &args)).await?);
+        // containerd.io provides containerd.
+        let lacks = |it: &&Package| !known.keys().any(|name| name.starts_with(&it.name));
+        Ok(certain.into_iter().filter(lacks).map(|it| (it.name.clone(), Vec::new())).collect())
+    }
+
+    /// apt's own downloader needs no curl, and uses apt's proxies and passwords.
+    async fn fetch_key(&self, host: &dyn Host, minor: &str) -> Result<String> {
+        let url = format!("{minor}/{}", Upstream::DEB_KEY);
+        let url = url.strip_prefix("file:").map_or_else(|| url.clone(), |it| format!("copy:{it}"));
+        // A check and an operation may fetch it simultaneously.
+        let path = format!("/var/lib/quorate-executor/key-{}", host.uptime_ms());
+        // The executor lacks the capability to change its user.
+        let options = ["-oAPT::Sandbox::User=root", "-oAcquire::Retries=0"];
+        let args = [&options[..], &["download-file", &url, &path]].concat();
+        let mut command = Command::new("/usr/lib/apt/apt-helper", &args);
+        command.env = proxy::variables(host).await?;
+        let fetched = host.output_of(&command).await;
+        let text = host.read_part(&path, 0, 1 << 20).await;
+        host.remove(&path).await?;
+        fetched.and(text).map(|text| String::from_utf8_lossy(&text).into_owned())
     }
 
     async fn refresh(&self, host: &dyn Host, work: &Work<'_>) -> Result<()> {
@@ -109,6 +175,10 @@ impl PackageManager for Apt {
         let mut args =
             vec!["--no-install-recommends", "--allow-change-held-packages", "install", "--"];
         args.extend(names.iter().map(String::as_str));
+        let pins_runtime = missing.iter().any(|it| is_runtime(&it.name) && it.version.is_some());
+        if pins_runtime && replaces_only_runtime(host, &args).await? {
+            args.splice(..0, ALLOW_REMOVAL);
+        }
         run(host, &Unit::new(Profile::Packages, with_sources(host, apt_get(&args)).await?), work)
             .await
     }
@@ -130,27 +200,14 @@ impl PackageManager for Apt {
 
     /// apt rejects a repository that two files have with different keys.
     async fn has_other_source(&self, host: &dyn Host, file: &SourceFile) -> Result<bool> {
-        let own = file.path();
-        let is_read = |name: &String| name.ends_with(".list") || name.ends_with(".sources");
-        let files = host.list(file.folder).await?.into_iter().filter(is_read);
-        let files = files.map(|name| format!("{}/{name}", file.folder));
-        for path in files.chain(["/etc/apt/sources.list".to_owned()]).filter(|path| *path != own) {
-            let text = host.text(&path).await?.unwrap_or_default();
-            let mut words = text
-                .lines()
-                .filter(|line| !line.trim_start().starts_with('#'))
-                .flat_map(str::split_whitespace);
-            if words.any(|word| word.trim_end_matches('/') == file.url.trim_end_matches('/')) {
-                return Ok(true);
-            }
-        }
-        Ok(false)
+        let urls = source_urls(host, Some(&file.path())).await?;
+        Ok(urls.iter().any(|url| url.trim_end_matches('/') == file.url.trim_end_matches('/')))
     }
 
     fn source_file(&self, source: &PackageSource) -> Option<SourceFile> {
         let repository = source.deb.as_ref()?;
         Some(SourceFile {
-            folder: "/etc/apt/sources.list.d",
+            folder: SOURCES,
             name: format!("{}.sources", source.name),
             text: stanza(repository),
             url: repository.url.clone(),
@@ -187,6 +244,48 @@ impl PackageManager for Apt {
     }
 }
 
+/// The package to replace is held.
+const ALLOW_REMOVAL: [&str; 3] = ["-o", "APT::Get::Remove=true", "--ignore-hold"];
+
+/// Returns whether an installation removes the other package of containerd, and nothing else but
+/// runc, which Docker's contains.
+async fn replaces_only_runtime(host: &dyn Host, install: &[&str]) -> Result<bool> {
+    let trial = apt_get(&[&ALLOW_REMOVAL[..], &["--simulate"], install].concat());
+    let actions = host.run(&with_sources(host, trial).await?).await?.stdout;
+    let removed = actions.lines().filter_map(|line| line.strip_prefix("Remv ")?.split(' ').next());
+    let removed: Vec<&str> = removed.collect();
+    Ok(!removed.is_empty() && removed.iter().all(|name| is_runtime(name) || *name == "runc"))
+}
+
+/// Returns the URLs in the files with sources.
+async fn source_urls(host: &dyn Host, except: Option<&str>) -> Result<Vec<String>> {
+    let is_read = |name: &String| name.ends_with(".list") || name.ends_with(".sources");
+    let files = host.list(SOURCES).await?.into_iter().filter(is_read);
+    let files = files.map(|name| format!("{SOURCES}/{name}"));
+    let mut urls = Vec::new();
+    for path in files.chain(["/etc/apt/sources.list".to_owned()]) {
+        let text = host.text(&path).await?.filter(|_| except != Some(&path)).unwrap_or_default();
+        let lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
+        let words = lines.flat_map(str::split_whitespace);
+        urls.extend(words.filter(|word| word.contains(":/")).map(str::to_owned));
+    }
+    Ok(urls)
+}
+
+/// Returns whether apt has a list of packages from a URL. It names these files after their URLs.
+fn is_fetched(url: &str, lists: &[String]) -> bool {
+    let place = url.split_once(':').map_or(url, |(_, it)| it.strip_prefix("//").unwrap_or(it));
+    let start = format!("{}_", place.trim_end_matches('/').replace('/', "_"));
+    lists.iter().any(|name| name.starts_with(&start) && name.contains("_Packages"))
+}
+
+/// Returns the packages in the output of dpkg-query that have a status.
+fn with_status(listed: &str, status: char) -> Vec<&str> {
+    let has =
+        |line: &&str| line.rsplit('\t').next().and_then(|it| it.chars().nth(1)) == Some(status);
+    listed.lines().filter(has).filter_map(|line| line.split('\t').next()).collect()
+}
+
 fn parse_states(listed: &str) -> BTreeMap<String, State> {
     let state = |line: &str| -> Option<(String, State)> {
         let mut fields = line.split('\t');
@@ -195,7 +294,12 @@ fn parse_states(listed: &str) -> BTreeMap<String, State> {
         let (held, status) = (abbrev.next() == Some('h'), abbrev.next()?);
         let known = !matches!(status, 'n' | 'c'); // not installed; only its configuration is left
         let installed = status == 'i' && abbrev.all(|error| error == ' ');
-        known.then(|| (name.to_owned(), State { version: version.to_owned(), installed, held }))
+        known.then(|| {
+            (
+                name.to_owned(),
+                State { name: name.to_owned(), version: version.to_owned(), installed, held },
+            )
+        })
     };
     listed.lines().filter_map(state).collect()
 }
@@ -351,12 +455,16 @@ mod tests {
         let listed = "kubelet\t1.35.4-1.1\thi \nkubeadm\t1.35.4-1.1\tii \nhaproxy\t2.6\tiF \n\
                       gone\t\tun \nold\t1.0\trc \nbroken\t1\tiiR\nno tabs here\n";
         let states = parse_states(listed);
-        let state =
-            |version: &str, installed, held| State { version: version.to_owned(), installed, held };
-        assert_eq!(states["kubelet"], state("1.35.4-1.1", true, true));
-        assert_eq!(states["kubeadm"], state("1.35.4-1.1", true, false));
-        assert_eq!(states["haproxy"], state("2.6", false, false));
-        assert_eq!(states["broken"], state("1", false, false));
+        let state = |name: &str, version: &str, installed, held| State {
+            name: name.to_owned(),
+            version: version.to_owned(),
+            installed,
+            held,
+        };
+        assert_eq!(states["kubelet"], state("kubelet", "1.35.4-1.1", true, true));
+        assert_eq!(states["kubeadm"], state("kubeadm", "1.35.4-1.1", true, false));
+        assert_eq!(states["haproxy"], state("haproxy", "2.6", false, false));
+        assert_eq!(states["broken"], state("broken", "1", false, false));
         assert_eq!(states.len(), 4);
     }
 

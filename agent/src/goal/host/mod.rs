@@ -11,9 +11,12 @@ mod hosts;
 pub(in crate::goal) mod inspected;
 mod kernel_modules;
 mod mounts;
+mod package_key;
 pub(in crate::goal) mod package_manager;
+mod package_remedy;
 mod package_source;
 pub(in crate::goal) mod packages;
+mod packages_available;
 pub(in crate::goal) mod proxy;
 mod rebooted;
 mod reset;
@@ -36,6 +39,7 @@ modules!(HostGoal {
     HostGoal::Sysctls(goal) => sysctls(goal),
     HostGoal::PackageSource(source) => package_source(source),
     HostGoal::Packages(goal) => packages(goal),
+    HostGoal::PackagesAvailable(goal) => packages_available(goal),
     HostGoal::ServiceRunning(service) => service_running(service),
     HostGoal::TimeSync => time_sync(),
     HostGoal::Firewall(goal) => firewall(goal),

@@ -8,7 +8,7 @@ use quorate_proto::goal::{Package, PackageSource};
 use super::apt::Apt;
 use super::dnf::Dnf;
 use crate::goal::Work;
-use crate::host::{Command, Host, HostError, Result};
+use crate::host::{Command, Host, Result};
 
 /// Distributions that use dnf, by their ID or the ID of a similar one (os-release(5)).
 const WITH_DNF: [&str; 2] = ["fedora", "rhel"];
@@ -17,20 +17,36 @@ const WITH_DNF: [&str; 2] = ["fedora", "rhel"];
 pub(in crate::goal) async fn package_manager(
     host: &dyn Host,
 ) -> Result<&'static dyn PackageManager> {
-    let ids = os_release(host, ["ID", "ID_LIKE"]).await?;
-    if !ids.iter().flat_map(|ids| ids.split(' ')).any(|id| WITH_DNF.contains(&id)) {
+    if !has_dnf(host).await? {
         return Ok(&Apt);
     }
-    // Its options and the format of its locks are different.
-    let version = host.run_remembered(&Command::new("dnf", &["--version"])).await?.stdout;
-    if version.starts_with("dnf5") {
-        return Err(HostError::Refused(
-            "this node has dnf 5, which quorate does not support: use a distribution with dnf 4, \
-             such as RHEL 9"
-                .to_owned(),
-        ));
-    }
-    Ok(&Dnf)
+    let version = match host.run_remembered(&Command::new("dnf", &["--version"])).await {
+        Err(error) if error.program_missing() => {
+            host.run_remembered(&Command::new("dnf5", &["--version"])).await.or(Err(error))?
+        }
+        version => version?,
+    };
+    Ok(if version.stdout.starts_with("dnf5") { &Dnf::V5 } else { &Dnf::V4 })
+}
+
+pub(super) async fn has_dnf(host: &dyn Host) -> Result<bool> {
+    let ids = os_release(host, ["ID", "ID_LIKE"]).await?;
+    Ok(ids.iter().flat_map(|ids| ids.split(' ')).any(|id| WITH_DNF.contains(&id)))
+}
+
+/// The packages of containerd, of the distribution and of Docker. One replaces the other, so an
+/// installed one is used whichever is requested.
+pub(super) const RUNTIMES: [&str; 2] = ["containerd", "containerd.io"];
+
+pub(super) fn is_runtime(name: &str) -> bool {
+    RUNTIMES.contains(&name)
+}
+
+/// Returns the names of packages, and of those that can replace them.
+pub(super) fn with_alternatives<'a>(of: impl IntoIterator<Item = &'a Package>) -> Vec<&'a str> {
+    let names =
+        |it: &'a Package| if is_runtime(&it.name) { RUNTIMES.to_vec() } else { vec![&*it.name] };
+    of.into_iter().flat_map(names).collect()
 }
 
 /// Returns fields of /etc/os-release without their quotes. Missing ones are empty.
@@ -48,6 +64,8 @@ pub(super) async fn os_release<const N: usize>(
 /// The state of a known package.
 #[derive(Debug, PartialEq, Eq)]
 pub(in crate::goal) struct State {
+    /// Of the installed package, which may replace the requested one.
+    pub name: String,
     pub version: String,
     /// Unpacked and configured.
     pub installed: bool,
@@ -70,10 +88,22 @@ pub(in crate::goal) trait PackageManager: Sync {
         work: &Work<'_>,
     ) -> Result<bool>;
 
+    /// Returns why no package can be installed until a person repairs another one.
+    async fn obstacle(&self, _host: &dyn Host) -> Result<Option<String>> {
+        Ok(None)
+    }
+
     async fn is_newer(&self, host: &dyn Host, version: &str, than: &str) -> Result<bool>;
 
     /// Returns the versions that the repositories had at the last [`Self::refresh`].
     async fn versions(&self, host: &dyn Host, of: &[&Package]) -> Result<Versions>;
+
+    /// Returns those of the packages that certainly no repository has, with their other versions.
+    /// It does not fetch the large lists of the distribution.
+    async fn lacking(&self, host: &dyn Host, of: &[&Package]) -> Result<Versions>;
+
+    /// Returns the text of the key below the URL of a minor version of pkgs.k8s.io.
+    async fn fetch_key(&self, host: &dyn Host, minor: &str) -> Result<String>;
 
     /// Fetches the package lists of all repositories.
     async fn refresh(&self, host: &dyn Host, work: &Work<'_>) -> Result<()>;

@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use quorate_proto::goal::{Package, Packages};
 use quorate_proto::{Drift, Finding};
 
-use super::package_manager::{PackageManager, State, Versions, package_manager};
+use super::package_manager::{PackageManager, State, Versions, package_manager, with_alternatives};
+use super::package_remedy::no_source;
 use crate::goal::Work;
 use crate::host::{Host, HostError, Result};
 
@@ -18,7 +19,15 @@ pub(in crate::goal) async fn check(host: &dyn Host, goal: &Packages) -> Result<F
     let look = async {
         let manager = package_manager(host).await?;
         let states = manager.states(host, &goal.packages).await?;
-        refuse_downgrades(manager, host, &missing(goal, &states), &states).await?;
+        let missing = missing(&goal.packages, &states);
+        refuse_downgrades(manager, host, &missing, &states).await?;
+        // `apply` repairs an interrupted installation of the goal's own packages.
+        if !missing.is_empty()
+            && states.values().all(|state| state.installed)
+            && let Some(refused) = Finding::refused(manager.obstacle(host).await?)
+        {
+            return Ok(refused);
+        }
         let drift = |package| drift(package, states.get(&package.name));
         Ok(Finding::from_drifts(goal.packages.iter().filter_map(drift)))
     };
@@ -44,29 +53,30 @@ pub(in crate::goal) async fn apply(
     if manager.repair(host, &states, work).await? {
         states = manager.states(host, &goal.packages).await?;
     }
-    let missing = missing(goal, &states);
+    let missing = missing(&goal.packages, &states);
     if !missing.is_empty() {
         refuse_downgrades(manager, host, &missing, &states).await?;
-        install(manager, host, &missing, work).await?;
+        install(manager, host, &missing, &states, work).await?;
         // An upgrade removes the hold.
         states = manager.states(host, &goal.packages).await?;
     }
-    let is_held = |name: &str| states.get(name).is_none_or(|state| state.held);
-    let held = goal.packages.iter().filter(|package| package.held);
-    let hold: Vec<&str> =
-        held.map(|package| package.name.as_str()).filter(|name| !is_held(name)).collect();
+    let held = goal.packages.iter().filter(|it| it.held).filter_map(|it| states.get(&it.name));
+    let hold: Vec<&str> = held.filter(|it| !it.held).map(|it| it.name.as_str()).collect();
     if hold.is_empty() {
         return Ok(());
     }
     manager.hold(host, &hold, work).await
 }
 
-fn missing<'a>(goal: &'a Packages, states: &BTreeMap<String, State>) -> Vec<&'a Package> {
+pub(super) fn missing<'a>(
+    packages: &'a [Package],
+    states: &BTreeMap<String, State>,
+) -> Vec<&'a Package> {
     let is_missing = |package: &&Package| {
         let state = states.get(&package.name).filter(|state| state.installed);
-        state.is_none_or(|state| package.version.as_ref().is_some_and(|v| *v != state.version))
+        state.is_none_or(|state| !package.accepts(&state.version))
     };
-    goal.packages.iter().filter(|package| !is_only_held(package)).filter(is_missing).collect()
+    packages.iter().filter(|package| !is_only_held(package)).filter(is_missing).collect()
 }
 
 /// Whether another goal installs the package.
@@ -81,11 +91,9 @@ fn drift(package: &Package, state: Option<&State>) -> Option<Drift> {
         None if is_only_held(package) => return None,
         None => "not installed".to_owned(),
         Some(state) if !state.installed => "partly installed".to_owned(),
-        Some(State { version, held, .. }) => match &package.version {
-            Some(wanted) if wanted != version => version.clone(),
-            _ if package.held && !held => format!("{version}, not held"),
-            _ => return None,
-        },
+        Some(state) if !package.accepts(&state.version) => state.version.clone(),
+        Some(state) if package.held && !state.held => format!("{}, not held", state.version),
+        Some(_) => return None,
     };
     Some(Drift::new(what, found, wanted))
 }
@@ -101,7 +109,10 @@ async fn refuse_downgrades(
         let (Some(wanted), Some(state)) = (&package.version, states.get(&package.name)) else {
             continue;
         };
-        if state.version != *wanted && manager.is_newer(host, &state.version, wanted).await? {
+        // With its epoch, every version would be newer than one without.
+        let epoch = state.version.split_once(':').filter(|_| !wanted.contains(':'));
+        let found = epoch.map_or(state.version.as_str(), |(_, version)| version);
+        if !package.accepts(&state.version) && manager.is_newer(host, found, wanted).await? {
             return Err(HostError::Refused(format!(
                 "{} {} is installed and newer than the requested {wanted}, and quorate does not \
                  downgrade packages: request the installed version, or downgrade the package \
@@ -119,52 +130,91 @@ async fn install(
     manager: &dyn PackageManager,
     host: &dyn Host,
     missing: &[&Package],
+    states: &BTreeMap<String, State>,
     work: &Work<'_>,
 ) -> Result<()> {
     if host.read(REFRESHED).await?.is_some()
-        && are_known(missing, &manager.versions(host, missing).await?)
+        && let Some(selected) = select_all(missing, states, &manager.versions(host, missing).await?)
     {
-        match manager.install(host, missing, work).await {
+        match manager.install(host, &Vec::from_iter(&selected), work).await {
             Err(HostError::Failed { .. }) => {}
             result => return result,
         }
     }
+    let selected = search(manager, host, missing, states, work).await?;
+    host.write(REFRESHED, b"", 0o600).await?;
+    let installed = manager.install(host, &Vec::from_iter(&selected), work).await;
+    if let Err(HostError::Failed { output, .. }) = &installed
+        && let Some(package) = missing.iter().find(|it| is_reported_unknown(&it.name, output))
+    {
+        return Err(HostError::Refused(no_source(host, package, &[]).await?));
+    }
+    installed
+}
+
+fn is_reported_unknown(name: &str, output: &[String]) -> bool {
+    let errors = ["Unable to locate package", "Unable to find a match", "No match for argument"];
+    let mut lines = output.iter().filter(|line| errors.iter().any(|error| line.contains(error)));
+    lines.any(|line| line.split(' ').any(|word| word == name))
+}
+
+/// Fetches the package lists, and returns the packages as the sources name them.
+///
+/// # Errors
+/// `Refused` for a version that no source has.
+pub(super) async fn search(
+    manager: &dyn PackageManager,
+    host: &dyn Host,
+    missing: &[&Package],
+    states: &BTreeMap<String, State>,
+    work: &Work<'_>,
+) -> Result<Vec<Package>> {
     let refreshed = manager.refresh(host, work).await;
     let known = manager.versions(host, missing).await?;
     match refreshed {
         // The source of another vendor may be broken.
-        Err(HostError::Failed { .. }) if are_known(missing, &known) => {}
+        Err(HostError::Failed { .. }) if select_all(missing, states, &known).is_some() => {}
         refreshed => refreshed?,
     }
-    refuse_unknown(missing, &known)?;
-    host.write(REFRESHED, b"", 0o600).await?;
-    manager.install(host, missing, work).await
-}
-
-fn are_known(packages: &[&Package], versions: &Versions) -> bool {
-    packages.iter().all(|Package { name, version, .. }| {
-        let known = versions.get(name);
-        known.is_some_and(|known| version.as_ref().is_none_or(|version| known.contains(version)))
-    })
-}
-
-/// Rejects a version that no source has.
-fn refuse_unknown(missing: &[&Package], known: &Versions) -> Result<()> {
-    // A package without versions may be virtual.
-    let pinned = missing.iter().filter_map(|package| Some((package, package.version.as_ref()?)));
-    for (Package { name, .. }, wanted) in pinned {
-        let available = known.get(name).map(Vec::as_slice).unwrap_or_default();
-        if !available.contains(wanted) {
-            let available =
-                if available.is_empty() { "none".to_owned() } else { available.join(", ") };
-            return Err(HostError::Refused(format!(
-                "no package source of this node has {name} {wanted}; available versions: \
-                 {available}. Use one of them in spec.packages.kubernetes, or add the repository \
-                 that has yours in spec.packages.repository"
-            )));
+    let mut selected = Vec::new();
+    for package in missing {
+        match select(package, states.get(&package.name), &known) {
+            Some(found) => selected.push(found),
+            // A package without versions may be virtual.
+            None if package.version.is_none() => selected.push((*package).clone()),
+            None => {
+                let available = known.get(&package.name).map(Vec::as_slice).unwrap_or_default();
+                return Err(HostError::Refused(no_source(host, package, available).await?));
+            }
         }
     }
-    Ok(())
+    Ok(selected)
+}
+
+fn select_all(
+    packages: &[&Package],
+    states: &BTreeMap<String, State>,
+    known: &Versions,
+) -> Option<Vec<Package>> {
+    packages.iter().map(|package| select(package, states.get(&package.name), known)).collect()
+}
+
+/// Returns a package with the full version that a source has. apt lists the newest revision first.
+///
+/// An installed package of containerd is replaced only by the requested one, and only if it lacks
+/// the version.
+fn select(package: &Package, state: Option<&State>, known: &Versions) -> Option<Package> {
+    if package.version.is_none() {
+        return known.contains_key(&package.name).then(|| package.clone());
+    }
+    let names = match state {
+        Some(state) => vec![state.name.as_str(), &package.name],
+        None => [vec![package.name.as_str()], with_alternatives([package])].concat(),
+    };
+    names.into_iter().find_map(|name| {
+        let version = known.get(name)?.iter().find(|version| package.accepts(version))?;
+        Some(Package::pinned(name, version))
+    })
 }
 
 #[cfg(test)]
@@ -175,7 +225,7 @@ mod tests {
     fn package_drifts_by_version_hold_and_state() {
         let pinned = Package::pinned("kubelet", "1.2");
         let found = |version: &str, installed, held| {
-            let state = State { version: version.to_owned(), installed, held };
+            let state = State { name: String::new(), version: version.to_owned(), installed, held };
             drift(&pinned, Some(&state)).map(|drift| drift.found)
         };
         assert_eq!(found("1.2", true, true), None);
@@ -183,7 +233,8 @@ mod tests {
         assert_eq!(found("1.1", true, true).unwrap(), "1.1");
         assert_eq!(found("1.2", false, true).unwrap(), "partly installed");
         assert_eq!(drift(&pinned, None).unwrap().found, "not installed");
-        let state = State { version: "1".to_owned(), installed: true, held: false };
+        let state =
+            State { name: String::new(), version: "1".to_owned(), installed: true, held: false };
         assert_eq!(drift(&Package::any("socat"), Some(&state)), None);
         let held = Package::held("kubelet");
         assert_eq!(drift(&held, Some(&state)).unwrap().found, "1, not held");

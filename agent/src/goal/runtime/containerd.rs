@@ -13,7 +13,7 @@ use crate::goal::host::service_running::{ServiceState, reload_units, systemctl};
 use crate::goal::{Work, own_file, pending_restart};
 use crate::host::{Command, Host, HostError, Result};
 
-const UNIT: &str = "containerd";
+pub(super) const UNIT: &str = "containerd";
 
 pub(super) async fn check(host: &dyn Host, goal: &Containerd) -> Result<Finding> {
     let service = ServiceState::of(host, UNIT).await?;
@@ -94,7 +94,11 @@ async fn write(host: &dyn Host, path: &str, content: Option<&[u8]>) -> Result<()
 async fn restart(host: &dyn Host) -> Result<()> {
     reload_units(host).await?;
     systemctl(host, "restart", UNIT).await?;
-    // containerd also runs if its CRI has rejected the configuration.
+    check_cri(host).await
+}
+
+/// containerd also runs if its CRI has rejected the configuration.
+pub(super) async fn check_cri(host: &dyn Host) -> Result<()> {
     let plugin =
         host.run(&Command::new("ctr", &["plugins", "ls", "--detailed", "id==cri"])).await?;
     let error = plugin.stdout.lines().find_map(|line| line.trim().strip_prefix("Message:"));

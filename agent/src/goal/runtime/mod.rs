@@ -1,6 +1,7 @@
 //! Goals of the container runtime: its configuration and its images.
 
 mod containerd;
+mod containerd_version;
 mod images;
 mod registries;
 
@@ -10,6 +11,7 @@ use super::modules;
 
 modules!(RuntimeGoal {
     RuntimeGoal::Containerd(goal) => containerd(goal),
+    RuntimeGoal::ContainerdVersion(goal) => containerd_version(goal),
     RuntimeGoal::Registries(goal) => registries(goal),
     RuntimeGoal::Images(goal) => images(goal),
 });

@@ -17,7 +17,7 @@ use quorate_proto::{
 };
 use tokio::sync::mpsc;
 
-use super::{etcd, foreign};
+use super::{etcd, foreign, packages};
 use crate::goal::balancer;
 use crate::goal::host::inspected;
 use crate::goal::{Work, cluster, of};
@@ -49,6 +49,13 @@ fn samples() -> Vec<Sample> {
         sample(sysctls(), with_modules),
         sample(package_source(), FakeHost::bare),
         sample(packages(), FakeHost::bare),
+        sample(packages::upstream(), packages::with_upstream),
+        sample(
+            packages::available(&[Package::pinned("containerd", "2.2.1")], None),
+            packages::with_newer_runtimes,
+        ),
+        sample(packages::runtime("containerd", "2.2.1"), packages::with_newer_runtimes),
+        sample(packages::runtime("containerd.io", "2.3.0"), packages::with_newer_runtimes),
         sample(containerd(), node),
         sample(containerd(), stopped_containerd),
         sample(
@@ -358,6 +365,7 @@ pub(super) fn package_source() -> Goal {
             key: "key".to_owned(),
         }),
         rpm: None,
+        upstream: None,
     }))
 }
 

@@ -3,6 +3,7 @@
 mod conformance;
 mod etcd;
 mod foreign;
+mod packages;
 mod refusals;
 
 pub(in crate::goal) use conformance::{apply, balanced, balancer_of, virtual_ip};

@@ -24,6 +24,12 @@ pub struct Apt {
     pub stale: bool,
     /// The source of another vendor fails.
     pub has_broken_source: bool,
+    /// A package whose script postinst fails.
+    pub half_configured: Option<String>,
+    /// Files of repositories by their URLs.
+    pub served: BTreeMap<String, String>,
+    /// The number of requests for such files.
+    pub requests: usize,
     known: BTreeMap<String, Vec<String>>,
     installed: BTreeMap<String, Installed>,
 }
@@ -44,7 +50,8 @@ impl Apt {
         };
         let packaged =
             ["containerd", "haproxy", "keepalived", "kubeadm", "kubelet", "kubectl", "nginx"];
-        !packaged.contains(&package) || self.installed.contains_key(package)
+        let of_docker = package == "containerd" && self.installed.contains_key("containerd.io");
+        !packaged.contains(&package) || of_docker || self.installed.contains_key(package)
     }
 
     /// Returns whether the fetched package lists contain a package.
@@ -78,6 +85,7 @@ pub(super) fn install(state: &mut State) {
         state.apt.offered.entry(name.to_owned()).or_default().push(version.to_owned());
     }
     state.apt.repositories.insert("http://repository/".to_owned());
+    state.put("/etc/apt/sources.list", "deb http://mirror/debian bookworm main\n");
 }
 
 /// Installs available packages without counting changes.
@@ -117,7 +125,20 @@ pub(super) fn run(
     }
 }
 
+pub(super) fn download(state: &mut State, args: &[&str]) -> Output {
+    state.apt.requests += 1;
+    let [.., url, path] = args else { return failed(100, "E: Must specify at least one pair\n") };
+    let Some(text) = state.apt.served.get(*url).cloned() else {
+        return failed(100, format!("E: Failed to fetch {url}  404  Not Found\n"));
+    };
+    state.put(path, &text);
+    printed("")
+}
+
 fn query(apt: &Apt, names: &[&str]) -> Output {
+    if let (Some(name), []) = (&apt.half_configured, names) {
+        return printed(format!("{name}\t1\tiF \n"));
+    }
     let mut output = printed("");
     for name in names {
         if let Some(found) = apt.installed.get(*name) {
@@ -177,7 +198,17 @@ fn get(state: &mut State, args: &[&str], operands: &[&str]) -> Result<Output, Ho
         .filter(|other| state.apt.installed.contains_key(*other))
         .cloned()
         .collect();
-    if !gone.is_empty() && args.contains(&"APT::Get::Remove=false") {
+    if args.contains(&"--simulate") {
+        let is_held = |name| state.apt.installed.get(name).is_some_and(|it| it.held);
+        if gone.iter().any(is_held) && !args.contains(&"--ignore-hold") {
+            return Ok(failed(100, "E: you have held broken packages.\n"));
+        }
+        return Ok(printed(
+            Vec::from_iter(gone.iter().map(|it| format!("Remv {it} [1]\n"))).concat(),
+        ));
+    }
+    let removes = args.iter().rev().find_map(|arg| arg.strip_prefix("APT::Get::Remove="));
+    if !gone.is_empty() && removes == Some("false") {
         let stdout = format!("The following packages will be REMOVED:\n  {}\n", gone.join(" "));
         let stderr = "E: Packages need to be removed but remove is disabled.\n".to_owned();
         return Ok(Output { status: 100, stdout, stderr });

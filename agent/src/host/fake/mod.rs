@@ -195,6 +195,7 @@ impl State {
             "apt-cache" | "apt-get" | "apt-mark" | "dpkg" | "dpkg-query" => {
                 apt::run(self, command, &args)
             }
+            "/usr/lib/apt/apt-helper" => Ok(apt::download(self, &args)),
             "systemctl" => systemd::run(self, &args),
             "systemd-detect-virt" => Ok(systemd::detect_container(self)),
             "timedatectl" => Ok(systemd::clock_status(self)),

@@ -10,6 +10,9 @@ pub(in crate::spec) struct Containerd {
     /// The package that nodes without containerd install. Default: containerd; that of Docker is
     /// containerd.io.
     pub(in crate::spec) package: Option<RuntimePackage>,
+    /// Such as 2.2.1, in any revision of the package. Nodes are upgraded to it one by one, drained.
+    /// Default: any version.
+    pub(in crate::spec) version: Option<String>,
     /// The pause image. Default: the one that kubeadm of this version uses.
     pub(in crate::spec) sandbox_image: Option<String>,
     /// Whether systemd manages cgroups; must match the cgroupDriver of the kubelet. Default: true.
@@ -30,14 +33,34 @@ pub(in crate::spec) enum RuntimePackage {
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(in crate::spec) struct Packages {
+    /// `true` for pkgs.k8s.io on nodes with apt and with dnf, or a mirror of it. Nodes fetch its key
+    /// and check the fingerprint. Default: false.
+    pub(in crate::spec) upstream: Option<Upstream>,
     /// The apt repository of kubeadm, kubelet and kubectl. Default: the sources that are configured
     /// on the nodes.
     pub(in crate::spec) repository: Option<Repository>,
     /// The same for nodes with dnf. Default: the repositories that are configured on the nodes.
     pub(in crate::spec) rpm_repository: Option<RpmRepository>,
-    /// The version of kubeadm, kubelet and kubectl. Default: that of Kubernetes with -1.1, as
-    /// pkgs.k8s.io has it: 1.35.4-1.1.
+    /// The version of kubeadm, kubelet and kubectl, such as 1.35.4-1.1. Default: that of
+    /// Kubernetes, in any revision.
     pub(in crate::spec) kubernetes: Option<String>,
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(untagged)]
+pub(in crate::spec) enum Upstream {
+    Used(bool),
+    Mirror(Mirror),
+}
+
+/// A server with the layout of pkgs.k8s.io.
+#[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(in crate::spec) struct Mirror {
+    /// The part before `/core:/stable:/`. Default: `https://pkgs.k8s.io`.
+    pub(in crate::spec) url: Option<String>,
+    /// Of the key that signs the repositories: 40 hexadecimal digits. Default: that of pkgs.k8s.io.
+    pub(in crate::spec) fingerprint: Option<String>,
 }
 
 /// An apt repository.

@@ -72,7 +72,7 @@ fn defaults_are_reported() {
         "spec.apiPort 6443",
         "spec.network.podSubnet 10.244.0.0/16",
         "spec.network.plugin.flannel.port 8472",
-        "spec.packages.kubernetes 1.35.4-1.1",
+        "spec.packages.kubernetes 1.35.4, any revision",
         "spec.joins.workers 50",
         "spec.updates.maxUnavailable 1",
         "spec.kubeadm.imageRepository registry.k8s.io",

@@ -4,6 +4,7 @@ mod bad;
 mod components;
 mod downloads;
 mod good;
+mod sources;
 
 use std::fs;
 

@@ -1,0 +1,95 @@
+//! The key of pkgs.k8s.io, which a node fetches and compares with its fingerprint.
+
+use std::time::Duration;
+
+use quorate_proto::Drift;
+use quorate_proto::goal::{PackageSource, Upstream};
+use quorate_proto::openpgp::Pinned;
+
+use super::package_manager::PackageManager;
+use crate::host::{Host, HostError, Result, within};
+
+/// Less than the timeout of a check.
+const SEARCH_TIME: Duration = Duration::from_secs(3);
+
+/// Returns the key that the node has for an upstream source, if it has the right one.
+pub(super) async fn installed(
+    manager: &dyn PackageManager,
+    host: &dyn Host,
+    source: &PackageSource,
+) -> Result<Option<Pinned>> {
+    let Some((upstream, file)) = source.upstream.as_ref().zip(manager.source_file(source)) else {
+        return Ok(None);
+    };
+    let path = file.key.as_ref().map_or_else(|| file.path(), |(path, _)| path.clone());
+    Ok(host.text(&path).await?.and_then(|text| Pinned::read(&text, &upstream.fingerprint).ok()))
+}
+
+/// Returns the source with this key in its repositories.
+pub(super) fn with(source: &PackageSource, key: Option<&Pinned>) -> PackageSource {
+    let mut source = source.clone();
+    if let Some(key) = key {
+        source.deb.iter_mut().for_each(|deb| deb.key.clone_from(&key.text));
+        source.rpm.iter_mut().for_each(|rpm| rpm.key.clone_from(&key.text));
+    }
+    source
+}
+
+/// Returns a drift if the installed key has been extended. Only one that ends soon is fetched.
+pub(super) async fn drift(
+    manager: &dyn PackageManager,
+    host: &dyn Host,
+    source: &PackageSource,
+) -> Result<Option<Drift>> {
+    let key = installed(manager, host, source).await?;
+    let Some((upstream, key)) = source.upstream.as_ref().zip(key) else { return Ok(None) };
+    let has_expired = key.end_s <= host.clock_s().await;
+    let search = longest(manager, host, upstream, Some(key.clone()));
+    let is_outdated = match within(host, SEARCH_TIME, search).await {
+        Some(Ok(longest)) => longest != key,
+        // `apply` has more time, and reports the error.
+        Some(Err(_)) | None => has_expired,
+    };
+    let found = if has_expired { "expired" } else { "expires within 60 days" };
+    Ok(is_outdated
+        .then(|| Drift::new(format!("signer {}", upstream.fingerprint), found, "extended")))
+}
+
+/// Returns the copy of the key that is valid longest. The search ends at one that does not end soon.
+///
+/// # Errors
+/// If the repository of the cluster's own minor version has no key, or another one.
+pub(super) async fn longest(
+    manager: &dyn PackageManager,
+    host: &dyn Host,
+    upstream: &Upstream,
+    mut best: Option<Pinned>,
+) -> Result<Pinned> {
+    let now_s = host.clock_s().await;
+    for (at, minor) in upstream.minors.iter().enumerate() {
+        if best.as_ref().is_some_and(|key| !key.ends_soon(now_s)) {
+            break;
+        }
+        match fetch(manager, host, minor, &upstream.fingerprint).await {
+            Ok(key) if best.as_ref().is_none_or(|best| key.end_s > best.end_s) => best = Some(key),
+            Err(error) if at == 0 => return Err(error),
+            // A mirror may lack the newer versions.
+            Ok(_) | Err(_) => {}
+        }
+    }
+    best.ok_or_else(|| HostError::Refused("the package source has no URL of a key".to_owned()))
+}
+
+async fn fetch(
+    manager: &dyn PackageManager,
+    host: &dyn Host,
+    minor: &str,
+    fingerprint: &str,
+) -> Result<Pinned> {
+    Pinned::read(&manager.fetch_key(host, minor).await?, fingerprint).map_err(|why| {
+        HostError::Refused(format!(
+            "the signing key of {minor} was not installed: {why}. Check the URL and the proxy; if \
+             the publisher has announced a new key, set spec.packages.upstream.fingerprint"
+        ))
+    })
+}

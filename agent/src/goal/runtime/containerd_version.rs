@@ -1,0 +1,80 @@
+//! Goal: a node that has joined runs the specified version of containerd.
+//!
+//! The package restarts containerd, so the node is drained before. Remaining containers keep
+//! running.
+
+use std::time::Duration;
+
+use quorate_proto::goal::{ContainerdVersion, Package, Packages};
+use quorate_proto::{Drift, Finding};
+use serde_json::Value;
+
+use super::containerd::{self, UNIT};
+use crate::goal::cluster::read;
+use crate::goal::host::packages;
+use crate::goal::host::service_running::ServiceState;
+use crate::goal::{Work, pending_restart, wait};
+use crate::host::{Host, Result};
+
+/// Exists until the node works with the new version, so that no other node follows before.
+const UNTESTED: &str = "/var/lib/quorate-executor/containerd-untested";
+/// Its content if the node was Ready before the change.
+const READY: &str = "ready";
+/// A kubelet reports a changed status within ten seconds, or a minute on a slow machine.
+const TIMEOUT: Duration = Duration::from_secs(180);
+
+pub(super) async fn check(host: &dyn Host, goal: &ContainerdVersion) -> Result<Finding> {
+    // The hold is part of the node's preparation, and needs no drain.
+    let packages = vec![Package { held: false, ..goal.package.clone() }];
+    Ok(match packages::check(host, &Packages { packages }).await? {
+        Finding::Drifted(drifts) => Finding::from_drifts(drifts.into_iter().map(Drift::in_use)),
+        // A drift that is not in use counts as a defect, which makes this node the first one.
+        Finding::Satisfied if host.read(UNTESTED).await?.is_some() => Finding::from_drifts([
+            Drift::new("upgrade of containerd", "interrupted", "complete").in_use(),
+            Drift::new(format!("node {}", goal.node), "not tested yet", "Ready"),
+        ]),
+        other @ (Finding::Satisfied | Finding::Refused { .. } | Finding::Unknown { .. }) => other,
+    })
+}
+
+pub(super) async fn apply(
+    host: &dyn Host,
+    work: &Work<'_>,
+    goal: &ContainerdVersion,
+) -> Result<()> {
+    if check(host, goal).await?.is_satisfied() {
+        return Ok(());
+    }
+    if host.read(UNTESTED).await?.is_none() {
+        let was_ready = read::own_node(host, &goal.node).await.is_ok_and(|node| is_ready(&node));
+        host.write(UNTESTED, if was_ready { READY.as_bytes() } else { b"" }, 0o600).await?;
+    }
+    let former = ServiceState::of(host, UNIT).await?;
+    packages::apply(host, work, &Packages { packages: vec![goal.package.clone()] }).await?;
+    // Not every package restarts its service.
+    pending_restart::record(host, &former).await?;
+    ServiceState::of(host, UNIT).await?.enable(host).await?;
+    containerd::apply(host, work, &goal.settings).await?;
+    containerd::check_cri(host).await?;
+    if host.text(UNTESTED).await?.as_deref() == Some(READY) {
+        let what = format!("{} is Ready with the new containerd", goal.node);
+        let found = || async { Ok(reported(goal, &read::own_node(host, &goal.node).await?)) };
+        wait::until(found, host, work, &what, TIMEOUT).await?;
+    }
+    host.remove(UNTESTED).await
+}
+
+fn is_ready(node: &Value) -> bool {
+    read::condition(node, "Ready").is_some_and(|ready| read::text(ready, "/status") == "True")
+}
+
+/// Returns whether the kubelet has reported its node as Ready since the change.
+fn reported(goal: &ContainerdVersion, node: &Value) -> Finding {
+    let runtime = read::text(node, "/status/nodeInfo/containerRuntimeVersion");
+    let wanted = goal.package.version.as_deref().unwrap_or_default();
+    let version = (!goal.is_reported_as(runtime))
+        .then(|| Drift::new("runtime of the kubelet", runtime, wanted));
+    let ready =
+        (!is_ready(node)).then(|| Drift::new(format!("node {}", goal.node), "not Ready", "Ready"));
+    Finding::from_drifts(version.into_iter().chain(ready))
+}

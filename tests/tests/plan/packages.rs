@@ -1,0 +1,101 @@
+//! Plans for packages with agents of different versions, and for an upgrade of containerd.
+
+use quorate::plan::{Blocked, Observed, Step};
+use quorate::procedure::{Procedure, Upgrade};
+use quorate::spec::ClusterSpec;
+use quorate_proto::goal::Kind;
+use quorate_proto::{Drift, Finding};
+use quorate_tests::sim::name;
+
+use crate::plan::{change_node, facts_mut, planned, running_cluster};
+
+const NODES: [&str; 5] = ["cp-1", "cp-2", "cp-3", "worker-1", "worker-2"];
+
+fn cluster(containerd: Option<&str>) -> (ClusterSpec, Observed) {
+    let (mut world, mut observed) = running_cluster(3, 2);
+    for node in NODES {
+        facts_mut(&mut observed, node).agent_version = "0.2.0".to_owned();
+    }
+    world.spec.packages.containerd_version = containerd.map(|it| it.parse().unwrap());
+    (world.spec, observed)
+}
+
+/// Returns the steps of these kinds, which are outdated, and fails if two could run simultaneously.
+fn sequence(
+    procedure: &Procedure,
+    spec: &ClusterSpec,
+    observed: &Observed,
+    kinds: &[Kind],
+) -> Vec<String> {
+    let finding = |step: &Step| {
+        let drift = Drift::new("version", "older", "newer");
+        let drift = if step.goal.interrupts().is_some() { drift.in_use() } else { drift };
+        Finding::from_drifts(kinds.contains(&step.goal.kind()).then_some(drift))
+    };
+    let plan = planned(&procedure.desired_steps(spec, observed).unwrap(), observed, finding);
+    let mut open: Vec<&Step> = plan.steps.iter().map(|pending| &pending.step).collect();
+    let mut order = Vec::new();
+    while !open.is_empty() {
+        let waits = |step: &&Step| open.iter().any(|other| step.after.contains(&other.id));
+        let (later, mut next): (Vec<&Step>, Vec<&Step>) = open.iter().copied().partition(waits);
+        assert!(!next.is_empty(), "steps wait for each other after {order:?}");
+        next.retain(|step| kinds.contains(&step.goal.kind()));
+        order.extend(next.iter().map(|step| step.id.to_string()));
+        assert!(next.len() <= 1, "{order:?}");
+        open = later;
+    }
+    order
+}
+
+const DRAINED: [Kind; 3] = [Kind::NodeDrained, Kind::ContainerdVersion, Kind::NodeReturned];
+
+#[test]
+fn containerd_changes_on_one_drained_node() {
+    let (spec, observed) = cluster(Some("2.2.1"));
+    insta::assert_snapshot!(sequence(&Procedure::BringUp, &spec, &observed, &DRAINED).join("\n"));
+}
+
+#[test]
+fn containerd_and_kubelet_share_a_drain() {
+    let (mut spec, mut observed) = cluster(Some("2.2.1"));
+    change_node(&mut observed, "worker-2", |node| node.ready = false);
+    let kinds = [&DRAINED[..], &[Kind::StaticPods, Kind::KubeletStarted]].concat();
+    spec.version = "v1.36.0".parse().unwrap();
+    let upgrade = Procedure::Upgrade(Upgrade::of(&spec));
+    insta::assert_snapshot!(sequence(&upgrade, &spec, &observed, &kinds).join("\n"));
+}
+
+#[test]
+fn node_with_the_version_has_no_drain() {
+    let (spec, mut observed) = cluster(Some("2.2.1"));
+    for node in &NODES[1..] {
+        change_node(&mut observed, node, |it| it.runtime = Some("containerd://2.2.1+ds1".into()));
+    }
+    let desired = Procedure::BringUp.desired_steps(&spec, &observed).unwrap();
+    assert_eq!(
+        Vec::from_iter(desired.steps.iter().filter_map(Step::drained_node)),
+        [&name("cp-1")]
+    );
+}
+
+#[test]
+fn old_agent_gets_a_revision_and_no_new_goal() {
+    let (mut spec, mut observed) = cluster(None);
+    facts_mut(&mut observed, "worker-2").agent_version = "0.1.0".to_owned();
+    let desired = Procedure::BringUp.desired_steps(&spec, &observed).unwrap();
+    for (node, is_old) in [("worker-1", false), ("worker-2", true)] {
+        let goal = |kind| {
+            let mut steps = desired.steps.iter().filter(|step| step.id.node == name(node));
+            steps.find(|step| step.goal.kind() == kind).map(|step| format!("{:?}", step.goal))
+        };
+        assert_eq!(goal(Kind::PackagesAvailable).is_none(), is_old);
+        for kind in [Kind::Packages, Kind::KubeletStarted] {
+            assert_eq!(goal(kind).unwrap().contains("1.35.4-1.1"), is_old);
+        }
+    }
+    spec.packages.containerd_version = "2.2.1".parse().ok();
+    let blocked = Procedure::BringUp.desired_steps(&spec, &observed).unwrap_err();
+    assert!(
+        matches!(&blocked, Blocked::Refused(it) if it.len() == 1 && it[0].0 == name("worker-2"))
+    );
+}
