@@ -246,7 +246,7 @@ pub enum Blocked {
     UnknownMember { member: MemberAt },
     #[error(
         "etcd member {member} is unhealthy, so no other member can join\nhint: start its machine; on a \
-         control plane `crictl ps -a --name etcd` shows whether the member is running, on a node of its own \
+         control plane `pgrep -a etcd` shows whether the member is running, on a node of its own \
          `systemctl status etcd`. If the machine is permanently lost, remove the node from cluster.yaml and \
          run {}", .member.removal()
     )]
@@ -315,7 +315,7 @@ pub enum Blocked {
     NoLeader,
     #[error(
         "no etcd member is reachable, although the cluster was initialised\nhint: start the machines of the \
-         members that are down; on the others see `crictl ps -a --name etcd` and `journalctl -u kubelet` \
+         members that are down; on the others see /var/log/pods/kube-system_etcd-* and `journalctl -u kubelet` \
          or, with an external etcd, `journalctl -u etcd`"
     )]
     EtcdUnreachable,
@@ -339,7 +339,7 @@ pub enum Blocked {
     /// A check has no result, and no pending step would change that.
     #[error(
         "cannot determine whether {step} is satisfied: {why}\nhint: run the same command again; if that \
-         does not help, see `crictl ps -a` and `journalctl -u kubelet` on {}", .step.node
+         does not help, run `quorate doctor`, or see `journalctl -u kubelet` on {}", .step.node
     )]
     Undetermined { step: StepId, why: String },
     /// Checks found problems that need a manual decision.

@@ -159,7 +159,7 @@ table! {
     LearnerBehind "learner-behind"
         => row("the new etcd member does not catch up",
             "check that ports 2379 and 2380 are open in both directions between the control \
-             planes, and read the new member's log with `crictl logs`; then run `quorate apply` \
+             planes, and read the new member's log in /var/log/pods; then run `quorate apply` \
              again")
             .in_output(&["can only promote a learner member which is in sync with leader"]);
     LearnerMarkLeft "learner-mark-left"
