@@ -13,17 +13,23 @@ pub struct Signature {
     pub severity: Severity,
     /// Texts that must all be in the output of a failed step, on any lines.
     pub(super) output: &'static [&'static str],
+    /// Texts of which one is enough in that output.
+    pub(super) any_output: &'static [&'static str],
     /// Texts of which one must be in the log of a component that fails.
     pub(super) log: &'static [&'static str],
 }
 
 const fn row(text: &'static str, remedy: &'static str) -> Signature {
-    Signature { text, remedy, severity: Error, output: &[], log: &[] }
+    Signature { text, remedy, severity: Error, output: &[], any_output: &[], log: &[] }
 }
 
 impl Signature {
     const fn in_output(self, output: &'static [&'static str]) -> Self {
         Self { output, ..self }
+    }
+
+    const fn any_in_output(self, any_output: &'static [&'static str]) -> Self {
+        Self { any_output, ..self }
     }
 
     const fn in_log(self, log: &'static [&'static str]) -> Self {
@@ -52,6 +58,37 @@ table! {
             "check `journalctl -k -g 'out of memory'` on the node, then run the same command \
              again, which continues from here")
             .in_output(&["ended with status 137"]);
+    // The texts are those of apt with gpgv, apt with sqv, and dnf. apt adds "is not signed" to the
+    // first two causes, and dnf 4 does not distinguish them.
+    PackageKeyExpired "package-key-expired"
+        => row("the key of a package repository has expired",
+            "download its key again, for pkgs.k8s.io from the newest minor version, replace that \
+             in spec.packages, and run `quorate apply`; with `upstream: true`, that command \
+             fetches the key as soon as it is extended")
+            .any_in_output(&["EXPKEYSIG", "key is not live", "signature: key has expired"])
+            .severity(Warning);
+    PackageKeyWrong "package-key-wrong"
+        => row("the node has no valid key for the signature of a package repository",
+            "download the current key of the repository that the output names, replace that in \
+             spec.packages or in the node's own source, then run the same command again")
+            .any_in_output(&[
+                "NO_PUBKEY",
+                "which is needed to verify signature",
+                "GPG signature verification error",
+                "Public key for ",
+                "Public key is not installed",
+            ]);
+    PackagesNotSigned "packages-not-signed"
+        => row("a package or its repository has no signature",
+            "check the URL that the output names, and that no proxy answers in its place; a mirror \
+             needs InRelease or repodata/repomd.xml.asc; then run the same command again")
+            .any_in_output(&[
+                "Release' is not signed",
+                "Release' is no longer signed",
+                "GPG signature is not available",
+                ".rpm is not signed",
+                "The package is not signed",
+            ]);
     BalancerNotRouting "balancer-not-routing"
         => row("the load balancer does not yet route to the first API server",
             "check that `curl -k https://ENDPOINT/livez` returns ok, then run `quorate apply` \

@@ -33,8 +33,8 @@ impl Cause {
         let lines: Vec<&str> = lines.into_iter().collect();
         let contains = |fragment: &&str| lines.iter().any(|line| line.contains(fragment));
         Self::ALL.iter().copied().find(|cause| {
-            let fragments = cause.row().output;
-            !fragments.is_empty() && fragments.iter().all(contains)
+            let Signature { output, any_output, .. } = cause.row();
+            (!output.is_empty() && output.iter().all(contains)) || any_output.iter().any(contains)
         })
     }
 
@@ -92,6 +92,32 @@ mod tests {
             for text in cause.row().log {
                 assert_eq!(Cause::in_log(text), Some(cause));
             }
+        }
+    }
+
+    /// The lines are from apt 2.6, apt 3.0 with sqv, dnf 4.14 and dnf 5.4.
+    #[test]
+    fn failures_of_signatures_are_distinguished() {
+        use Cause::{PackageKeyExpired, PackageKeyWrong, PackagesNotSigned};
+        let unsigned = "E: The repository 'file:/srv/deb ./ InRelease' is not signed.";
+        for (line, cause) in [
+            ("signatures were invalid: EXPKEYSIG C25AB59D30070B37", PackageKeyExpired),
+            ("The primary key is not live   because: Expired on 2025-01-31", PackageKeyExpired),
+            ("the public key is not available: NO_PUBKEY C25AB59D30070B37", PackageKeyWrong),
+            ("Missing key 2E5B7C71, which is needed to verify signature.", PackageKeyWrong),
+            ("", PackagesNotSigned),
+        ] {
+            assert_eq!(Cause::in_output([line, unsigned]), Some(cause), "{line}");
+        }
+        let invalid = |why| format!("repomd.xml GPG signature verification error: {why}");
+        let missing = "GPG verification is enabled, but GPG signature is not available.";
+        for (line, cause) in [
+            (invalid("Bad PGP signature: key has expired"), PackageKeyExpired),
+            (invalid("Bad GPG signature"), PackageKeyWrong),
+            (invalid("Signing key not found"), PackageKeyWrong),
+            (missing.to_owned(), PackagesNotSigned),
+        ] {
+            assert_eq!(Cause::in_output([&*line]), Some(cause), "{line}");
         }
     }
 
