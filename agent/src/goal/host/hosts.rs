@@ -21,6 +21,12 @@ const SET_ASIDE: &str = "# quorate set aside: ";
 const CLOUD_INIT: &str = "/etc/cloud/cloud.cfg";
 /// It sorts after the files of distributions and clouds.
 const CLOUD_INIT_OWN: &str = "/etc/cloud/cloud.cfg.d/zz-quorate.cfg";
+/// User-data and vendor-data, which override /etc/cloud. The first one with a setting decides.
+const OF_INSTANCE: [&str; 3] = [
+    "/var/lib/cloud/instance/cloud-config.txt",
+    "/var/lib/cloud/instance/vendor2-cloud-config.txt",
+    "/var/lib/cloud/instance/vendor-cloud-config.txt",
+];
 
 pub(super) async fn check(host: &dyn Host, goal: &Hosts) -> Result<Finding> {
     let file = Shared::read(host, PATH).await?;
@@ -37,6 +43,12 @@ pub(super) async fn check(host: &dyn Host, goal: &Hosts) -> Result<Finding> {
         let wanted = format!("turned off in {CLOUD_INIT_OWN}");
         drifts.push(Drift::new(format!("manage_etc_hosts in {path}"), found, wanted).foreign());
     }
+    if let Some((template, _)) = stale_template(host, goal).await? {
+        let found = format!("cloud-init overwrites {PATH} at each boot");
+        let wanted = "the nodes are also in its template";
+        drifts.push(Drift::new("manage_etc_hosts in user-data", found, wanted).foreign());
+        drifts.extend(template.announcement());
+    }
     Ok(Finding::from_drifts(drifts))
 }
 
@@ -45,8 +57,57 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &Hosts) -> Res
     if managed_by_cloud_init(host).await?.is_some() {
         own_file::put(host, CLOUD_INIT_OWN, &format!("{WRITTEN}manage_etc_hosts: false\n")).await?;
     }
+    if let Some((template, wanted)) = stale_template(host, goal).await? {
+        template.write(host, &wanted).await?;
+    }
     let file = Shared::read(host, PATH).await?;
     file.write(host, &rewrite(goal, &file.text)).await
+}
+
+/// Returns the template from which cloud-init writes /etc/hosts with its wanted text, if they
+/// differ. No file of the machine can turn off a setting of the user-data.
+async fn stale_template(
+    host: &dyn Host,
+    goal: &Hosts,
+) -> Result<Option<(Shared<'static>, String)>> {
+    if !instance_uses_template(host).await? {
+        return Ok(None);
+    }
+    let path = match host.read("/etc/redhat-release").await? {
+        Some(_) => "/etc/cloud/templates/hosts.redhat.tmpl",
+        None => "/etc/cloud/templates/hosts.debian.tmpl",
+    };
+    let template = Shared::read(host, path).await?;
+    let name = host.text("/proc/sys/kernel/hostname").await?.unwrap_or_default();
+    let short = name.trim().split('.').next().unwrap_or_default();
+    let is_node = goal.entries.keys().any(|node| node.as_str().eq_ignore_ascii_case(short));
+    let lines = template.text.split_inclusive('\n').map(|line| match entry(line) {
+        // The full name stays, unless it is the name of the node.
+        Some((address, names)) if is_node && names == ["{{fqdn}}", "{{hostname}}"] => {
+            let unless_same = "{{ '# ' if fqdn == hostname else '' }}";
+            format!("{SET_ASIDE}{}\n{unless_same}{address} {{{{fqdn}}}}\n", line.trim_end())
+        }
+        Some(_) | None => line.to_owned(),
+    });
+    let wanted = rewrite(goal, &lines.collect::<String>());
+    // Without a template, cloud-init writes nothing.
+    Ok((!template.text.is_empty() && template.text != wanted).then_some((template, wanted)))
+}
+
+async fn instance_uses_template(host: &dyn Host) -> Result<bool> {
+    if host.read("/etc/cloud/cloud-init.disabled").await?.is_some() {
+        return Ok(false);
+    }
+    for path in OF_INSTANCE {
+        // cloud-init has merged and formatted these files, so each setting begins a line.
+        let text = host.text(path).await?.unwrap_or_default();
+        if let Some(value) = text.lines().find_map(|line| line.strip_prefix("manage_etc_hosts:")) {
+            let value = value.trim().trim_matches('\'').to_lowercase();
+            // With `localhost` it only adds a line.
+            return Ok(["true", "1", "on", "yes", "template"].contains(&value.as_str()));
+        }
+    }
+    Ok(false)
 }
 
 /// Returns the file that lets cloud-init write /etc/hosts, unless quorate has overridden it.
@@ -134,7 +195,11 @@ fn without_conflicts(goal: &Hosts, line: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use quorate_proto::Goal;
+    use quorate_proto::goal::HostGoal;
+
     use super::*;
+    use crate::host::fake::FakeHost;
 
     fn goal() -> Hosts {
         let entry =
@@ -148,6 +213,30 @@ mod tests {
     }
 
     const OURS: &str = "10.0.0.1 cp-1\nfd00::2 cp-2\n";
+
+    #[tokio::test]
+    async fn template_follows_user_data() {
+        let path = "/etc/cloud/templates/hosts.debian.tmpl";
+        let shipped = "127.0.1.1 {{fqdn}} {{hostname}}\n";
+        let full_name = "{{ '# ' if fqdn == hostname else '' }}127.0.1.1 {{fqdn}}\n";
+        for (value, name, wanted) in [
+            ("true", "cp-1", format!("{SET_ASIDE}{shipped}{full_name}{}", block(OURS))),
+            ("template", "vm-7", format!("{shipped}{}", block(OURS))),
+            ("localhost", "cp-1", shipped.to_owned()),
+            ("false", "cp-1", shipped.to_owned()),
+        ] {
+            let host = FakeHost::bare();
+            host.state().put(PATH, &block(OURS));
+            host.state().put(path, shipped);
+            host.state().put("/proc/sys/kernel/hostname", name);
+            host.state().put(OF_INSTANCE[0], &format!("manage_etc_hosts: {value}\n"));
+            host.state().put(OF_INSTANCE[2], "manage_etc_hosts: true\n");
+            assert_eq!(check(&host, &goal()).await.unwrap().is_satisfied(), wanted == shipped);
+            crate::goal::tests::apply(&Goal::Host(HostGoal::Hosts(goal())), &host).await.unwrap();
+            assert_eq!(host.state().text(path), wanted);
+            assert_eq!(check(&host, &goal()).await.unwrap(), Finding::Satisfied);
+        }
+    }
 
     #[test]
     fn other_lines_do_not_change() {
