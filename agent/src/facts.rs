@@ -3,6 +3,7 @@
 mod ca_rotation;
 mod certificates;
 mod etcd_log;
+pub(crate) mod mounts;
 
 use std::time::Duration;
 
@@ -54,6 +55,8 @@ pub async fn kubernetes(host: &dyn Host) -> Result<KubernetesFacts> {
         restore: backup::restore::record(host).await?,
         drift: drift::record(host).await?,
         hooks: host.list(HookPoint::FOLDER).await?,
+        restricted_folders: mounts::restricted(host).await?,
+        containerd_version: containerd_version(host).await,
     })
 }
 
@@ -192,6 +195,12 @@ async fn kubelet_version(host: &dyn Host) -> Option<Version> {
     // It fails if the kubelet is not installed.
     let output = host.run_remembered(&Command::new("kubelet", &["--version"])).await.ok()?;
     output.stdout.trim().strip_prefix("Kubernetes ")?.parse().ok()
+}
+
+/// containerd prints `containerd PACKAGE VERSION COMMIT`.
+async fn containerd_version(host: &dyn Host) -> Option<String> {
+    let output = host.run_remembered(&Command::new("containerd", &["--version"])).await.ok()?;
+    output.stdout.split_whitespace().nth(2).map(str::to_owned)
 }
 
 #[cfg(test)]

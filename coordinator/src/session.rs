@@ -22,7 +22,7 @@ use crate::driver::{
     past_runs, watch_for_drift,
 };
 use crate::fleet::{Channels, Fleet, FleetError, GrpcFleet, Pushed, TrustCalls};
-use crate::plan::{Blocked, Plan};
+use crate::plan::{Blocked, Plan, fitness_warnings};
 use crate::procedure::Procedure;
 use crate::run::{Outcome, PastRun, View};
 use crate::site::{
@@ -208,7 +208,13 @@ impl Session {
         if !against.is_empty() {
             return Err(SessionError::Blocked(against));
         }
-        assess(fleet, &loaded.spec, procedure).await.map_err(SessionError::Blocked)
+        let mut found =
+            assess(fleet, &loaded.spec, procedure).await.map_err(SessionError::Blocked)?;
+        // They would distract from a repair.
+        if matches!(procedure, Procedure::BringUp | Procedure::Upgrade(_)) {
+            found.plan.warnings.extend(fitness_warnings(&loaded.spec, &found.observed));
+        }
+        Ok(found)
     }
 
     /// Runs a procedure, as the only run of its state folder.

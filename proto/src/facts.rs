@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use crate::audit::AuditHead;
 use crate::backup::{BackupRecord, RestoreRecord};
+use crate::diagnosis::RestrictedFolder;
 use crate::digest::Sha256;
 use crate::goal_id::GoalId;
 use crate::id::{NodeName, OperationId, Term};
@@ -116,6 +117,11 @@ pub struct KubernetesFacts {
     /// The names of the files in /etc/quorate/hooks.
     #[serde(default)]
     pub hooks: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub restricted_folders: Vec<RestrictedFolder>,
+    /// The version that the installed containerd prints, such as `1.6.20~ds1`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub containerd_version: Option<String>,
 }
 
 /// The result of a node's last check of the goals that were applied to it.

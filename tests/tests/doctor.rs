@@ -6,12 +6,13 @@ use std::net::{IpAddr, SocketAddr};
 use insta::assert_snapshot;
 use quorate::doctor::{Gathered, Report, Verdict, bundle};
 use quorate::driver::Survey;
+use quorate::plan::fitness_warnings;
 use quorate::procedure::Procedure;
 use quorate::spec::{ClusterSpec, NodeSpec, Role, VirtualIp};
 use quorate::ui::doctor_text;
 use quorate_proto::diagnosis::{
     Budget, Cause, Component, Disk, DnsAnswer, Evidence, Link, ManifestFile, NodeObject, Objects,
-    PodObject, PortState, Practice, Readiness, RunState, Severity,
+    PodObject, PortState, Practice, Readiness, RestrictedFolder, RunState, Severity,
 };
 use quorate_proto::{Drift, Finding};
 use quorate_tests::sim::{Rules, SimCluster, name, observe, sample};
@@ -403,4 +404,38 @@ fn bundle_hides_planted_secrets() {
     assert_snapshot!(
         entries.iter().find(|it| it.path == "nodes/cp-1/logs/kubelet.log").unwrap().text
     );
+}
+
+#[test]
+fn old_containerd_is_one_warning() {
+    let (mut cluster, practice) = (Examined::healthy(), Practice::ContainerdVersion);
+    assert_eq!(cluster.verdict(practice), Verdict::Unknown);
+    let observed = &mut cluster.gathered.survey.observed;
+    for (node, version) in [("cp-1", "1.6.20~ds1"), ("cp-2", "v2.2.1"), ("worker-1", "1.7.24")] {
+        facts_mut(observed, node).kubernetes.containerd_version = Some(version.to_owned());
+    }
+    let [warning] = fitness_warnings(&cluster.spec, observed).try_into().unwrap();
+    assert_snapshot!(format!("{warning}\n{}", serde_json::to_string(&warning).unwrap()));
+    assert_eq!(cluster.verdict(practice), Verdict::NotFollowed);
+    assert!(cluster.report().is_healthy());
+    for (specified, verdict) in [("2.2.1", Verdict::Followed), ("2.0.7", Verdict::NotFollowed)] {
+        cluster.spec.packages.containerd_version = specified.parse().ok();
+        assert_eq!(cluster.verdict(practice), verdict);
+    }
+}
+
+#[test]
+fn restricted_folder_counts_where_it_is_used() {
+    let mut cluster = Examined::healthy();
+    let observed = &mut cluster.gathered.survey.observed;
+    let folders =
+        [("/var/lib/etcd", true), ("/var/lib/containerd", false)].map(|(it, is_read_only)| {
+            RestrictedFolder { folder: it.to_owned(), mount: it.to_owned(), is_read_only }
+        });
+    for node in ["lb-1", "cp-2", "worker-1"] {
+        facts_mut(observed, node).kubernetes.restricted_folders = folders.to_vec();
+    }
+    let warnings = fitness_warnings(&cluster.spec, observed);
+    assert_snapshot!(warnings.iter().map(|it| format!("{it}\n")).collect::<String>());
+    assert_eq!(cluster.findings(), ["folder-restricted cp-2"]);
 }

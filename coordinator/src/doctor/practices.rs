@@ -6,6 +6,7 @@ use quorate_proto::diagnosis::{Link, Objects, Practice, Recommendation};
 use serde::Serialize;
 
 use super::{Cluster, capacity};
+use crate::plan::{containerd_releases, old_containerd};
 use crate::spec::{ClusterSpec, NodeSpec, Role, first_few, plural};
 use crate::status::BackupStatus;
 use crate::ui::duration;
@@ -76,6 +77,7 @@ fn against(practice: Practice, cluster: Cluster<'_>) -> Option<Vec<String>> {
         Practice::Disks => disks(cluster),
         Practice::PodLimits => pod_limits(objects?),
         Practice::Balancers => balancers(spec).into_iter().collect(),
+        Practice::ContainerdVersion => containerd_version(cluster)?,
     })
 }
 
@@ -228,6 +230,12 @@ fn pod_limits(objects: &Objects) -> Vec<String> {
 fn balancers(spec: &ClusterSpec) -> Option<String> {
     let node = spec.single_way_to_endpoint()?;
     Some(format!("all clients reach the API through {}", node.name))
+}
+
+fn containerd_version(Cluster { spec, observed, .. }: Cluster<'_>) -> Option<Vec<String>> {
+    let warning = old_containerd(spec, observed).map(|it| it.to_string()).unwrap_or_default();
+    let without_hint = warning.lines().take(1).map(str::to_owned);
+    (!containerd_releases(spec, observed).is_empty()).then(|| without_hint.collect())
 }
 
 fn percent(part: u64, all: u64) -> u64 {

@@ -3,11 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use quorate_proto::{Finding, GoalId, NodeName, StepId, UnderWay};
+use quorate_proto::diagnosis::RestrictedFolder;
+use quorate_proto::{Finding, GoalId, NodeName, StepId, UnderWay, Version};
 use serde::{Deserialize, Serialize};
 
 use super::quorum::Count;
 use super::{ConcurrencyGroup, Step};
+use crate::spec::first_few;
 
 /// The pending steps of a procedure, and what blocks the others.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -109,4 +111,22 @@ pub enum Warning {
     Unspecified { node: String, ready: bool },
     #[error("{node} is still {} for an earlier run, and this run follows it", goal.doing())]
     UnderWay { node: NodeName, goal: GoalId },
+    #[error(
+        "containerd {} on {} is older than its makers recommend for Kubernetes {kubernetes} ({} or \
+         newer)\nhint: set spec.containerd.version in cluster.yaml, and run `quorate apply`",
+        found.join(", "), some_of(nodes), recommended.join(", ")
+    )]
+    OldContainerd {
+        nodes: Vec<NodeName>,
+        found: Vec<String>,
+        kubernetes: Version,
+        /// The first release of each branch.
+        recommended: Vec<String>,
+    },
+    #[error("{}: {folder}", some_of(nodes))]
+    RestrictedFolder { nodes: Vec<NodeName>, folder: RestrictedFolder },
+}
+
+fn some_of(nodes: &[NodeName]) -> String {
+    first_few(&Vec::from_iter(nodes.iter().map(ToString::to_string)), 3)
 }

@@ -312,6 +312,10 @@ table! {
         => row("several nodes have the same machine ID",
             "run `rm /etc/machine-id; systemd-machine-id-setup` on all of them but one")
             .severity(Warning);
+    FolderRestricted "folder-restricted"
+        => row("the options of the mount {} prevent the work of the node",
+            "run `mount -o remount,rw,exec {}` on the node, and correct /etc/fstab; a disk with \
+             errors in `dmesg` needs a repair first");
     PortBlocked "port-blocked"
         => row("connections to port {} are blocked",
             "open the port between the nodes: `iptables-save` and `nft list ruleset` on the node \

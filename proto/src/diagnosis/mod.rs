@@ -3,6 +3,7 @@
 
 mod causes;
 mod evidence;
+mod folders;
 mod objects;
 mod practices;
 
@@ -11,6 +12,7 @@ pub use evidence::{
     Component, Disk, DnsAnswer, DnsProbes, EtcdEvidence, Evidence, Link, ManifestFile, PodLog,
     PortState, Probes, Readiness, RunState,
 };
+pub use folders::RestrictedFolder;
 pub use objects::{Budget, NodeObject, Objects, PodObject, Resources};
 pub use practices::{Practice, Recommendation};
 use serde::Serialize;

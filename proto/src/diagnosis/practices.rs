@@ -76,4 +76,8 @@ table! {
             "use two load balancers and `virtualIP`, or `nodeLocal`: see `quorate endpoint change \
              --help`",
             "https://kubernetes.io/docs/setup/production-environment/tools/kubeadm/ha-topology/");
+    ContainerdVersion "containerd-version"
+        => row("containerd is as new as its makers recommend for this Kubernetes",
+            "set spec.containerd.version in cluster.yaml, and run `quorate apply`",
+            "https://github.com/containerd/containerd/blob/main/RELEASES.md");
 }

@@ -52,6 +52,7 @@ impl SimCluster {
                 restore: None,
                 drift: None,
                 ca_rotation: CaRotationFacts::default(),
+                ..KubernetesFacts::default()
             },
             etcd: self.etcd_facts(name),
         }

@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use quorate_proto::goal::Hosts;
 use quorate_proto::{ActivityKind, Drift, Finding};
 
-use super::mounts;
+use crate::facts::mounts;
 use crate::goal::Work;
 use crate::goal::own_file::{self, Shared, WRITTEN};
 use crate::host::{Host, Result};

@@ -10,7 +10,6 @@ mod hook_run;
 mod hosts;
 pub(in crate::goal) mod inspected;
 mod kernel_modules;
-mod mounts;
 mod package_key;
 pub(in crate::goal) mod package_manager;
 mod package_remedy;

@@ -8,6 +8,7 @@ use quorate_proto::diagnosis::{Cause, Disk, PortState};
 use crate::doctor::symptom::Confidence::High;
 use crate::doctor::symptom::{Part, Symptom};
 use crate::doctor::{Cluster, majority};
+use crate::plan::restricted_folders;
 use crate::run::REJECTED;
 use crate::spec::NodeSpec;
 use crate::ui::duration;
@@ -25,6 +26,7 @@ pub(super) fn add(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
     clocks(cluster, found);
     machine_ids(cluster, found);
     certificates(cluster, found);
+    folders(cluster, found);
     for (node, evidence) in cluster.examined() {
         let full = evidence.disks.iter().filter_map(lack);
         found.extend(
@@ -49,6 +51,14 @@ fn unreachable(cluster: Cluster<'_>, node: &NodeSpec, why: &str) -> Symptom {
     }
     let others = if states.is_empty() { "" } else { "; other nodes do not reach it either" };
     Symptom::new(Cause::MachineDown, Part::Machine, High, format!("{why}{others}"))
+}
+
+fn folders(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
+    let all = restricted_folders(cluster.spec, cluster.observed);
+    for (folder, nodes) in all.iter().filter(|(it, _)| !it.affects_only_volumes()) {
+        let symptom = Symptom::new(Cause::FolderRestricted, Part::Disk, High, folder.to_string());
+        found.extend(nodes.iter().map(|node| symptom.clone().about(&folder.mount).on(node)));
+    }
 }
 
 fn clocks(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {

@@ -7,13 +7,11 @@ use quorate_proto::goal::Inspection;
 
 use super::leftovers::{is_of_kubernetes, saved_rules};
 use super::{cni_files, kubelet_flags};
-use crate::goal::host::mounts;
+use crate::facts::mounts;
 use crate::goal::read;
 use crate::host::{Command, Host, Result};
 use crate::kubeadm::{CA, MANIFESTS, manifest};
 
-/// Folders with programs: of the network plugin, of containers, and in volumes.
-const EXECUTED: [&str; 3] = ["/opt/cni/bin", "/var/lib/containerd", "/var/lib/kubelet"];
 /// kubeadm selects it on nodes that run systemd-resolved.
 const OF_RESOLVED: &str = "/run/systemd/resolve/resolv.conf";
 const RESOLV_CONF: &str = "/etc/resolv.conf";
@@ -22,16 +20,8 @@ const RESOLV_CONF: &str = "/etc/resolv.conf";
 pub(super) async fn of_new(host: &dyn Host, goal: &Inspection) -> Result<Vec<String>> {
     let mut found = network(host, goal).await?;
     found.extend(name_servers(host, goal).await?);
-    let mounts = mounts::of(host).await?;
-    for folder in EXECUTED {
-        if let Some(mount) = mounts::with(&mounts, folder).filter(|mount| mount.is_noexec) {
-            found.push(format!(
-                "programs in {folder} cannot run, because {0} is mounted with noexec: run `mount -o \
-                 remount,exec {0}`, and remove the option from /etc/fstab",
-                mount.path
-            ));
-        }
-    }
+    let folders = mounts::restricted(host).await?;
+    found.extend(folders.iter().filter(|it| it.is_of_kubelet()).map(ToString::to_string));
     found.extend(other_units(host).await?);
     found.extend(other_kubernetes(host).await?);
     found.extend(rejected_forwarding(host).await?);

@@ -106,3 +106,14 @@ async fn other_settings_of_a_joined_node_are_refused() {
     }
     assert_snapshot!(shown(&goal(), &host).await);
 }
+
+#[tokio::test]
+async fn mounts_are_those_outside_of_the_sandbox() {
+    let of_machine = "1 0 8:1 / / rw - ext4 /dev/a rw,errors=remount-ro\n\
+                      2 1 8:2 / /var/lib/containerd rw,noexec - ext4 /dev/b rw\n\
+                      3 1 8:3 / /var/log rw,noexec - ext4 /dev/c ro\n\
+                      4 1 8:4 / /var/lib/etcd ro - ext4 /dev/d rw\n";
+    let former = "1 0 8:1 / / rw,noexec - ext4 /dev/a rw\n";
+    let host = with(&[("/proc/1/mountinfo", of_machine), ("/proc/self/mountinfo", former)]);
+    assert_snapshot!(shown(&goal(), &host).await);
+}
