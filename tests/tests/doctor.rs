@@ -439,3 +439,13 @@ fn restricted_folder_counts_where_it_is_used() {
     assert_snapshot!(warnings.iter().map(|it| format!("{it}\n")).collect::<String>());
     assert_eq!(cluster.findings(), ["folder-restricted cp-2"]);
 }
+
+#[test]
+fn needrestart_counts_for_services_of_the_role() {
+    let (mut cluster, practice) = (Examined::healthy(), Practice::PlannedRestarts);
+    assert_eq!(cluster.verdict(practice), Verdict::Unknown);
+    for (node, verdict) in [("cp-1", Verdict::Followed), ("lb-1", Verdict::NotFollowed)] {
+        cluster.node(node).restarted = Some(vec!["haproxy".to_owned()]);
+        assert_eq!(cluster.verdict(practice), verdict);
+    }
+}

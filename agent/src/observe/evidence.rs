@@ -16,8 +16,8 @@ use quorate_proto::plain;
 use serde_json::Value;
 
 use super::etcd::{self, EtcdMetrics, whole};
-use super::logs;
 use super::servers::{Servers, readiness};
+use super::{logs, needrestart};
 use crate::failure::redacted;
 use crate::goal::{backends, read};
 use crate::host::{Command, Host, HostError, Result, within};
@@ -90,6 +90,7 @@ async fn of_machine(host: &dyn Host) -> Evidence {
         backends: backends(host).await,
         disks: or_note(disks(host).await, &mut missing),
         links: or_note(links(host).await, &mut missing),
+        restarted: or_note(needrestart::restarted(host).await.map(Some), &mut missing),
         cni: cni.iter().map(|file| plain(file).into_owned()).collect(),
         missing,
         ..Evidence::default()

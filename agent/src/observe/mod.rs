@@ -5,6 +5,7 @@ mod evidence;
 mod logs;
 mod measure;
 mod metrics;
+mod needrestart;
 mod objects;
 mod servers;
 #[cfg(test)]

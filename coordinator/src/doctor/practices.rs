@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use quorate_proto::diagnosis::{Link, Objects, Practice, Recommendation};
 use serde::Serialize;
 
+use super::symptoms::services;
 use super::{Cluster, capacity};
 use crate::plan::{containerd_releases, old_containerd};
 use crate::spec::{ClusterSpec, NodeSpec, Role, first_few, plural};
@@ -78,6 +79,7 @@ fn against(practice: Practice, cluster: Cluster<'_>) -> Option<Vec<String>> {
         Practice::PodLimits => pod_limits(objects?),
         Practice::Balancers => balancers(spec).into_iter().collect(),
         Practice::ContainerdVersion => containerd_version(cluster)?,
+        Practice::PlannedRestarts => planned_restarts(cluster)?,
     })
 }
 
@@ -236,6 +238,17 @@ fn containerd_version(Cluster { spec, observed, .. }: Cluster<'_>) -> Option<Vec
     let warning = old_containerd(spec, observed).map(|it| it.to_string()).unwrap_or_default();
     let without_hint = warning.lines().take(1).map(str::to_owned);
     (!containerd_releases(spec, observed).is_empty()).then(|| without_hint.collect())
+}
+
+fn planned_restarts(cluster: Cluster<'_>) -> Option<Vec<String>> {
+    let known = cluster.examined().filter_map(|(node, it)| Some((node, it.restarted.as_ref()?)));
+    known.clone().next()?;
+    let against = known.filter_map(|(node, restarted)| {
+        let own = services(cluster.spec, node).into_iter().map(|(name, _)| name.to_owned());
+        let own: Vec<String> = own.filter(|name| restarted.contains(name)).collect();
+        (!own.is_empty()).then(|| format!("{}: needrestart restarts {}", node.name, own.join(", ")))
+    });
+    Some(against.collect())
 }
 
 fn percent(part: u64, all: u64) -> u64 {

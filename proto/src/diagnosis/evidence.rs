@@ -55,6 +55,8 @@ pub struct Evidence {
     pub cni: Vec<String>,
     pub ports: BTreeMap<SocketAddr, PortState>,
     pub dns: BTreeMap<IpAddr, DnsAnswer>,
+    /// The services that needrestart restarts without a question; `None` if that is unknown.
+    pub restarted: Option<Vec<String>>,
     /// Why parts of the evidence are missing.
     pub missing: Vec<String>,
 }

@@ -80,4 +80,10 @@ table! {
         => row("containerd is as new as its makers recommend for this Kubernetes",
             "set spec.containerd.version in cluster.yaml, and run `quorate apply`",
             "https://github.com/containerd/containerd/blob/main/RELEASES.md");
+    PlannedRestarts "planned-restarts"
+        => row("upgrades of libraries do not restart the services of the cluster",
+            "run `echo '$nrconf{override_rc}{qr(^(containerd|kubelet|etcd|haproxy|nginx|keepalived))} \
+             = 0;' >/etc/needrestart/conf.d/kubernetes.conf` on these nodes, and restart them with \
+             `quorate node maintain --all --reboot` after upgrades",
+            "https://discourse.ubuntu.com/t/44671");
 }

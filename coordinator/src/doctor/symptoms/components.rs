@@ -40,7 +40,10 @@ pub(super) fn add(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
     }
 }
 
-fn services(spec: &ClusterSpec, node: &NodeSpec) -> Vec<(&'static str, Part)> {
+pub(in crate::doctor) fn services(
+    spec: &ClusterSpec,
+    node: &NodeSpec,
+) -> Vec<(&'static str, Part)> {
     let balancer = spec.load_balancer.as_ref().map(|it| it.program.unit()).unwrap_or_default();
     let shares_address = spec.virtual_ip().is_some() && node.roles.contains(&Role::LoadBalancer);
     let all = [

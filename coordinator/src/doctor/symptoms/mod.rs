@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 
 use quorate_proto::NodeName;
 
+pub(super) use self::components::services;
 use super::Cluster;
 use super::symptom::Symptom;
 
