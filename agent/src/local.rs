@@ -8,6 +8,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 use quorate_proto::Refusal;
 use quorate_proto::audit::FrontEndChange;
+use quorate_proto::diagnosis::Fsync;
 use quorate_proto::wire::Command;
 use quorate_proto::wire::node::SignedCommand;
 use quorate_trust::BundleError;
@@ -18,6 +19,7 @@ use crate::executor::{Call, Execute, Replies, Reply, Request};
 use crate::failure::redacted;
 use crate::goal::cluster_settings;
 use crate::host::HostError;
+use crate::kubeadm::ETCD_DATA;
 use crate::observe::{self, Collector};
 use crate::operators::{Operators, TrustedError, VerifyError};
 use crate::worker::{RequestError, Worker};
@@ -73,6 +75,9 @@ impl Local {
             Call::Served => reply(facts::served(&*host).await.map(Reply::Served)),
             Call::Examine(probes) => {
                 one(Reply::Evidence(Box::new(observe::examine(&*host, &probes).await)))
+            }
+            Call::Fsync => {
+                reply(host.sync_times_us(ETCD_DATA).await.map(Fsync::of).map(Reply::Fsync))
             }
             Call::Objects => reply(observe::objects(&*host).boxed().await.map(Reply::Objects)),
             Call::Measure(measurement) => match observe::measure(host, measurement).await {

@@ -1,6 +1,8 @@
 //! The service of node.proto at the front end. It checks who may call, and forwards calls to the
 //! executor, which verifies commands again.
 
+mod survey;
+
 use std::future::ready;
 use std::sync::Arc;
 
@@ -29,7 +31,8 @@ pub fn service(
     node: NodeName,
     access: Access,
 ) -> InterceptedService<NodeServer<NodeService>, Access> {
-    let service = NodeServer::new(NodeService { executor, node, access: access.clone() })
+    let ports = survey::Ports::default();
+    let service = NodeServer::new(NodeService { executor, node, access: access.clone(), ports })
         .max_decoding_message_size(MESSAGE_BYTES)
         .max_encoding_message_size(MESSAGE_BYTES);
     InterceptedService::new(service, access)
@@ -40,6 +43,7 @@ pub struct NodeService {
     executor: Arc<dyn Execute>,
     node: NodeName,
     access: Access,
+    ports: survey::Ports,
 }
 
 impl NodeService {
@@ -105,6 +109,7 @@ impl Node for NodeService {
         request: Request<node::CheckRequest>,
     ) -> Result<Response<node::CheckReply>, Status> {
         let caller = self.authorise(&request, Right::Check)?;
+        let _released = self.ports.release().await;
         let call = Call::Check { goals: request.into_inner().try_into().map_err(|e| invalid(&e))? };
         match self.ask(caller, call).await? {
             (Reply::Findings(findings), _) => Ok(Response::new(findings.into())),
@@ -117,6 +122,8 @@ impl Node for NodeService {
         request: Request<SignedCommand>,
     ) -> Result<Response<Self::EnsureStream>, Status> {
         let caller = self.authorise(&request, Right::Ensure)?;
+        // From its first reply on, the facts show the operation.
+        let _released = self.ports.release().await;
         let peer = request.extensions().get::<Peer>().cloned();
         let (first, others) = self.ask(caller, Call::Command(request.into_inner())).await?;
         let events = stream::iter([Ok(first)]).chain(others).map(|reply| match reply {
@@ -187,6 +194,12 @@ impl Node for NodeService {
             (Reply::Evidence(evidence), _) => Ok(Response::new(Document::of(&evidence))),
             (other, _) => Err(unexpected(&other)),
         }
+    }
+
+    async fn survey(&self, request: Request<Document>) -> Result<Response<Document>, Status> {
+        let caller = self.authorise(&request, Right::Survey)?;
+        let step = request.get_ref().read().map_err(|error| invalid(&error))?;
+        Ok(Response::new(Document::of(&self.survey_step(caller, step).await?)))
     }
 
     async fn objects(

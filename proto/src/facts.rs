@@ -124,6 +124,16 @@ pub struct KubernetesFacts {
     pub containerd_version: Option<String>,
 }
 
+impl KubernetesFacts {
+    /// Returns whether the node has no server of a cluster, and none can start by itself.
+    pub fn is_bare(&self) -> bool {
+        let serves = self.kubelet_conf || self.etcd_data || self.in_force.balances;
+        // With its key, the authority may be one that the administrator has prepared.
+        let is_joining = self.ca.is_some() && !self.ca_key;
+        !serves && !is_joining && self.static_pods.is_empty() && self.restore.is_none()
+    }
+}
+
 /// The result of a node's last check of the goals that were applied to it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DriftRecord {

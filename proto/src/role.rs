@@ -87,11 +87,12 @@ pub enum Right {
     PutBundle,
     BeginRenewal,
     FinishRenewal,
+    Survey,
 }
 
 impl Right {
     /// All rights.
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 19] = [
         Self::Describe,
         Self::Claim,
         Self::Check,
@@ -110,6 +111,7 @@ impl Right {
         Self::PutBundle,
         Self::BeginRenewal,
         Self::FinishRenewal,
+        Self::Survey,
     ];
 
     /// Returns the method, as `package.Service/Method`, and the least role with this right.
@@ -127,6 +129,7 @@ impl Right {
             Self::Served => ("quorate.node.v1.Node/Served", Role::Viewer),
             // Logs and the names of workloads are not for every viewer.
             Self::Examine => ("quorate.node.v1.Node/Examine", Role::Operator),
+            Self::Survey => ("quorate.node.v1.Node/Survey", Role::Operator),
             Self::Objects => ("quorate.node.v1.Node/Objects", Role::Operator),
             Self::Measure => ("quorate.node.v1.Node/Measure", Role::Operator),
             Self::Watch => ("quorate.node.v1.Node/Watch", Role::Operator),
@@ -170,6 +173,7 @@ impl fmt::Display for Right {
             Self::Settings => "the settings of the cluster",
             Self::Served => "the served certificates",
             Self::Examine => "the examination of a node",
+            Self::Survey => "the survey of a machine",
             Self::Objects => "the objects of the cluster",
             Self::Measure => "a measurement",
             Self::Watch => "a change of the watched goals",

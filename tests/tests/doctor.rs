@@ -1,5 +1,7 @@
 //! Diagnoses of a simulated cluster, whose evidence the tests change.
 
+mod survey;
+
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 

@@ -165,6 +165,7 @@ async fn make(right: Right, credentials: &Credentials, channel: &Channel) -> End
         Right::Served => client.served(boasting(node::ServedRequest {})).await.map(drop),
         Right::Examine => client.examine(boasting(node::Document::default())).await.map(drop),
         Right::Objects => client.objects(boasting(node::ObjectsRequest {})).await.map(drop),
+        Right::Survey => client.survey(boasting(node::Document::default())).await.map(drop),
         Right::Measure => client.measure(boasting(node::Document::default())).await.map(drop),
         Right::Watch => client.watch(boasting(sign(Command::Watch(Vec::new())))).await.map(drop),
         Right::Audit => client.audit(boasting(node::AuditRequest { after: 0 })).await.map(drop),

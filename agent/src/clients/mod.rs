@@ -6,6 +6,7 @@ mod dns;
 mod etcd;
 mod etcd_snapshot;
 mod kube;
+pub(crate) mod survey;
 mod tcp;
 mod tls;
 mod tls_server;

@@ -1,6 +1,6 @@
 //! The requests of the front end to the executor, and its replies.
 
-use quorate_proto::diagnosis::{Evidence, Objects, Probes};
+use quorate_proto::diagnosis::{Evidence, Fsync, Objects, Probes};
 use quorate_proto::drill::{Measurement, Sample};
 use quorate_proto::goal::Invalid;
 use quorate_proto::wire::node::SignedCommand;
@@ -37,6 +37,8 @@ pub enum Call {
     Served,
     /// Returns the evidence for a diagnosis.
     Examine(Probes),
+    /// Measures the disk that will have the data of etcd.
+    Fsync,
     /// Returns the objects of the cluster for a diagnosis.
     Objects,
     /// Returns samples until the caller disconnects, or their time is over.
@@ -84,6 +86,7 @@ pub enum Reply {
     Settings(Box<ClusterSettings>),
     Served(Vec<ServedCertificate>),
     Evidence(Box<Evidence>),
+    Fsync(Option<Fsync>),
     Objects(Objects),
     Sample(Sample),
     /// In the text format of OpenMetrics.
@@ -113,6 +116,7 @@ impl Reply {
             | Self::Settings(_)
             | Self::Served(_)
             | Self::Evidence(_)
+            | Self::Fsync(_)
             | Self::Objects(_)
             | Self::Metrics(_)
             | Self::AuditEnd

@@ -4,6 +4,7 @@
 
 mod command;
 mod files;
+mod fsync;
 mod machine;
 mod memory;
 mod output;
@@ -171,6 +172,12 @@ impl Files for LinuxHost {
             Place::find(&root, &at)?.map_or(Ok(()), |place| place.recreate())
         })
         .await
+    }
+
+    async fn sync_times_us(&self, folder: &str) -> Result<Vec<u64>> {
+        let at = self.at(folder);
+        files::blocking(format!("measuring the disk of {folder}"), move || fsync::times_us(&at))
+            .await
     }
 
     async fn sha256(&self, path: &str) -> Result<Option<Sha256>> {

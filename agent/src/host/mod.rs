@@ -102,6 +102,12 @@ pub trait Files: Send + Sync {
         Ok(content.into_iter().skip(offset).take(bytes).collect())
     }
 
+    /// Returns the times of small durable writes to the disk on which a folder is, or would be
+    /// created. Empty on a machine without disks. No file remains.
+    async fn sync_times_us(&self, _folder: &str) -> Result<Vec<u64>> {
+        Ok(Vec::new())
+    }
+
     /// Returns the content of a text file; `None` if it does not exist. Bytes that are not UTF-8
     /// are replaced, so the result must not be written back.
     async fn text(&self, path: &str) -> Result<Option<String>> {

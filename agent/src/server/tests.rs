@@ -5,6 +5,7 @@ use std::time::SystemTime;
 
 use hyper_util::rt::TokioIo;
 use quorate_proto::audit::{AuditEvent, Chain, Entry};
+use quorate_proto::diagnosis::{Connection, Port, Protocol, SurveyReply, SurveyStep};
 use quorate_proto::goal::{ClusterGoal, HostGoal, Manifest};
 use quorate_proto::wire::{Command, OperationRequest};
 use quorate_proto::{Event, Facts, Finding, Goal, OperationId, RunId, Sha256, Term};
@@ -230,4 +231,54 @@ async fn only_operators_of_the_site_may_call() {
         let log = client.audit(node::AuditRequest { after: 0 }).await.map(drop);
         assert_eq!(log.unwrap_err().code(), code, "{identity:?}");
     }
+}
+
+async fn step(client: &mut NodeClient<Channel>, step: SurveyStep) -> Result<SurveyReply, Status> {
+    Ok(client.survey(Document::of(&step)).await?.get_ref().read().unwrap())
+}
+
+/// Returns free ports at an address that no other test has.
+fn free_ports(address: &str) -> [Port; 2] {
+    let at = std::net::TcpListener::bind((address, 0)).unwrap().local_addr().unwrap();
+    [Protocol::Tcp, Protocol::Udp].map(|protocol| Port { protocol, at })
+}
+
+#[tokio::test]
+async fn survey_reports_what_has_arrived() {
+    let client = &mut Agent::new().await.client().await;
+    let [tcp, udp] = free_ports("127.0.53.2");
+    let other = std::net::TcpListener::bind("127.0.53.3:0").unwrap();
+    let taken = Port { at: other.local_addr().unwrap(), ..tcp };
+    step(client, SurveyStep::Listen { id: 1, ports: [tcp, udp, taken].into() }).await.unwrap();
+    step(client, SurveyStep::Listen { id: 2, ports: [tcp].into() }).await.unwrap_err();
+    step(client, SurveyStep::Send { id: 2, attempts: vec![(9, udp)] }).await.unwrap();
+    step(client, SurveyStep::Close { id: 2 }).await.unwrap_err();
+    let send = SurveyStep::Send { id: 1, attempts: vec![(3, tcp), (4, udp)] };
+    let sent = step(client, send.clone()).await.unwrap().connections;
+    assert!(matches!(sent[..], [(3, Connection::Open(Some(it)))] if !it.loses_larger), "{sent:?}");
+    let closed = step(client, SurveyStep::Close { id: 1 }).await.unwrap();
+    assert_eq!((closed.held, closed.taken), ([tcp, udp].into(), [taken].into()));
+    assert_eq!(closed.arrived, [4].into());
+    assert_eq!(step(client, send).await.unwrap().connections, [(3, Connection::Refused)]);
+}
+
+#[tokio::test]
+async fn operation_takes_the_ports_from_a_survey() {
+    let agent = Agent::new().await;
+    let (client, ports) = (&mut agent.client().await, free_ports("127.0.53.4"));
+    step(client, SurveyStep::Listen { id: 1, ports: ports.into() }).await.unwrap();
+    client.ensure(agent.swap_off(1)).await.unwrap();
+    std::net::TcpListener::bind(ports[0].at).unwrap();
+    std::net::UdpSocket::bind(ports[1].at).unwrap();
+    step(client, SurveyStep::Close { id: 1 }).await.unwrap_err();
+}
+
+#[tokio::test]
+async fn node_of_a_cluster_opens_no_ports() {
+    let (Agent { roots, .. }, host) = (Agent::new().await, Arc::new(FakeHost::bare()));
+    host.state().put(crate::kubeadm::KUBELET_CONF, "");
+    let agent = Agent { executor: fake::executor(&host, goal::of, &roots).await, roots };
+    let listen = SurveyStep::Listen { id: 1, ports: free_ports("127.0.53.5").into() };
+    let status = step(&mut agent.client().await, listen).await.unwrap_err();
+    assert!(matches!(Refusal::from_status(&status), Some(Refusal::Invalid(_))), "{status}");
 }

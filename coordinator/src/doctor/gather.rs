@@ -10,7 +10,7 @@ use quorate_proto::diagnosis::{Evidence, Objects};
 use quorate_proto::{Finding, Goal, NodeName};
 use tokio::time::timeout;
 
-use super::{Gathered, exists, probes};
+use super::{Gathered, exists, measure, probes};
 use crate::driver::survey;
 use crate::fleet::Fleet;
 use crate::plan::{Observed, Step};
@@ -25,8 +25,11 @@ pub async fn gather(fleet: &Arc<dyn Fleet>, spec: &ClusterSpec) -> Gathered {
     let survey = survey(fleet, spec, None).await;
     let observed = &survey.observed;
     let (steps, blocked) = match Procedure::BringUp.desired_steps(spec, observed) {
-        // Without a cluster, all steps differ.
-        Ok(_) if !exists(observed) => Default::default(),
+        // Without a cluster all steps differ, but those of the machine may also be refused.
+        Ok(mut desired) if !exists(observed) => {
+            desired.steps.retain(|step| matches!(step.goal, Goal::Host(_)));
+            (desired.lasting(), Vec::new())
+        }
         Ok(desired) => (desired.lasting(), Vec::new()),
         Err(blocked) => (BTreeMap::new(), blocked.reasons()),
     };
@@ -36,7 +39,9 @@ pub async fn gather(fleet: &Arc<dyn Fleet>, spec: &ClusterSpec) -> Gathered {
         check(&**fleet, steps, observed, &mut failed_checks),
     );
     failed_calls.extend(failed_checks);
-    Gathered { survey, evidence, objects, differences, blocked, failed_calls }
+    // Last, because a check closes the ports of a survey.
+    let measurements = measure(&**fleet, spec, observed).await;
+    Gathered { survey, evidence, objects, differences, blocked, failed_calls, measurements }
 }
 
 /// The objects come first, because the nodes probe the pods of CoreDNS.

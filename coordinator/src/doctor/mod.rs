@@ -1,8 +1,8 @@
 //! `quorate doctor`: from the evidence of all nodes to a few causes, and to the best practices that
 //! the cluster does not follow.
 //!
-//! `gather` makes the calls. All else is pure: `symptoms` lists everything that is wrong, and
-//! `findings` keeps what nothing else explains.
+//! `gather` and `survey` make the calls. All else is pure: `symptoms` lists everything that is
+//! wrong, and `findings` keeps what nothing else explains.
 
 pub mod bundle;
 mod capacity;
@@ -10,6 +10,7 @@ mod findings;
 mod gather;
 mod practices;
 mod probes;
+mod survey;
 mod symptom;
 mod symptoms;
 
@@ -22,6 +23,7 @@ pub use probes::dns_query;
 use quorate_proto::diagnosis::{Evidence, NodeObject, Objects};
 use quorate_proto::{Facts, NodeName};
 use serde::Serialize;
+pub use survey::{MeasuredPath, Measurements, PathState, measure};
 pub use symptom::Confidence;
 
 use crate::plan::{Observed, Step};
@@ -41,6 +43,8 @@ pub struct Gathered {
     pub blocked: Vec<String>,
     /// Calls that failed, each with its node and the reason.
     pub failed_calls: Vec<String>,
+    /// `None` if no machine is new.
+    pub measurements: Option<Measurements>,
 }
 
 /// The output of `quorate doctor --output json`.
@@ -58,6 +62,9 @@ pub struct Report {
     pub operations: Vec<String>,
     /// What could not be examined, and why.
     pub not_examined: Vec<String>,
+    /// `None` if no machine is new.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub survey: Option<Measurements>,
 }
 
 impl Report {
@@ -71,14 +78,19 @@ impl Report {
         let missing = gathered.evidence.iter().flat_map(|(node, evidence)| {
             evidence.missing.iter().map(move |why| format!("{node}: {why}"))
         });
+        let survey = gathered.measurements.as_ref();
+        let failed =
+            gathered.failed_calls.iter().chain(survey.into_iter().flat_map(|it| &it.failed_calls));
+        let skipped = survey.into_iter().flat_map(|it| &it.skipped);
         Self {
             cluster: spec.name.clone(),
             exists: cluster.exists(),
-            is_complete: gathered.failed_calls.is_empty(),
+            is_complete: failed.clone().next().is_none(),
             findings: findings::of(spec, &symptoms::of(cluster)),
             practices: practices::of(cluster),
             operations: operations.collect(),
-            not_examined: gathered.failed_calls.iter().cloned().chain(missing).collect(),
+            not_examined: failed.chain(skipped).cloned().chain(missing).collect(),
+            survey: survey.cloned(),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_proto::diagnosis::{Link, Objects, Practice, Recommendation};
+use quorate_proto::diagnosis::{Fsync, Link, Objects, Practice, Recommendation};
 use serde::Serialize;
 
 use super::symptoms::services;
@@ -217,6 +217,9 @@ fn disks(cluster: Cluster<'_>) -> Vec<String> {
             slow.map(|ms| format!("{name}: 1 % of the writes of etcd took more than {ms} ms")),
         );
     }
+    let measured = cluster.gathered.measurements.iter().flat_map(|it| &it.fsync);
+    let slow = measured.filter(|(_, fsync)| fsync.p99_us > Fsync::LIMIT_US);
+    found.extend(slow.map(|(name, fsync)| format!("{name}: fsync: {fsync}")));
     found
 }
 

@@ -9,9 +9,9 @@ use quorate_proto::diagnosis::{DnsProbes, Objects, Probes};
 use crate::plan::Observed;
 use crate::spec::{ClusterSpec, NodeSpec, Role};
 
-const ETCD_CLIENTS: u16 = 2379;
-const ETCD_PEERS: u16 = 2380;
-const KUBELET: u16 = 10250;
+pub(super) const ETCD_CLIENTS: u16 = 2379;
+pub(super) const ETCD_PEERS: u16 = 2380;
+pub(super) const KUBELET: u16 = 10250;
 /// A machine that is running accepts or refuses this, even if it drops calls to its agent.
 const SSH: u16 = 22;
 /// Nodes that try to reach those that the coordinator does not reach, and the most of these.

@@ -59,6 +59,8 @@ pub(super) enum Part {
     Agent,
     /// The plan of `quorate apply`.
     Plan,
+    /// A machine that has no part of the cluster yet.
+    NewMachine,
 }
 
 impl Part {
@@ -78,7 +80,7 @@ impl Part {
             Self::Node => &[Self::Dns],
             Self::Dns => &[Self::Addons],
             Self::Addons | Self::Backups | Self::Agent => &[Self::Plan],
-            Self::Plan => &[],
+            Self::Plan | Self::NewMachine => &[],
         }
     }
 

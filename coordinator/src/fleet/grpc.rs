@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime};
 
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
-use quorate_proto::diagnosis::{Evidence, Objects, Probes};
+use quorate_proto::diagnosis::{Evidence, Objects, Probes, SurveyReply, SurveyStep};
 use quorate_proto::drill::{Measurement, Sample};
 use quorate_proto::wire::node::Document;
 use quorate_proto::wire::node::node_client::NodeClient;
@@ -36,6 +36,8 @@ const DESCRIBE: Duration = Duration::from_secs(5);
 const CHECK: Duration = Duration::from_secs(30);
 /// The probes of a node take up to 6 s, if servers hang.
 const EXAMINE: Duration = Duration::from_secs(9);
+/// A connection and the search for its MTU take up to 14 s.
+const SURVEY: Duration = Duration::from_secs(16);
 /// Limits of an audit log. A line has a few kilobytes at most, and there are some thousands per
 /// year.
 const AUDIT_LINE: usize = 64 << 10;
@@ -175,6 +177,11 @@ impl Fleet for GrpcFleet {
 
     async fn examine(&self, node: &NodeName, probes: &Probes) -> Result<Evidence, FleetError> {
         let reply = within(node, EXAMINE, self.client(node)?.examine(Document::of(probes))).await?;
+        reply.read().map_err(|error| wire(node, &error))
+    }
+
+    async fn survey(&self, node: &NodeName, step: &SurveyStep) -> Result<SurveyReply, FleetError> {
+        let reply = within(node, SURVEY, self.client(node)?.survey(Document::of(step))).await?;
         reply.read().map_err(|error| wire(node, &error))
     }
 

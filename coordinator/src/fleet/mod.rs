@@ -10,7 +10,7 @@ use async_trait::async_trait;
 pub use channels::Channels;
 pub use grpc::GrpcFleet;
 pub use known::KnownKeys;
-use quorate_proto::diagnosis::{Evidence, Objects, Probes};
+use quorate_proto::diagnosis::{Evidence, Objects, Probes, SurveyReply, SurveyStep};
 use quorate_proto::drill::{Measurement, Sample};
 use quorate_proto::wire::OperationRequest;
 use quorate_proto::{
@@ -60,6 +60,10 @@ pub trait Fleet: Send + Sync {
     }
     /// Returns the evidence of a node for a diagnosis.
     async fn examine(&self, node: &NodeName, _probes: &Probes) -> Result<Evidence, FleetError> {
+        Err(unsupported(node))
+    }
+    /// Runs a step of the survey of new machines.
+    async fn survey(&self, node: &NodeName, _step: &SurveyStep) -> Result<SurveyReply, FleetError> {
         Err(unsupported(node))
     }
     /// Returns the objects of the cluster for a diagnosis, from a control plane.

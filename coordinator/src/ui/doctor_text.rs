@@ -1,10 +1,14 @@
 //! The output of `quorate doctor`: the findings, worst first, then the best practices.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use quorate_proto::diagnosis::Severity;
 use quorate_proto::plain;
 
 use super::{first_few, plural};
-use crate::doctor::{Confidence, Finding, PracticeResult, Report, Verdict};
+use crate::doctor::{
+    Confidence, Finding, Measurements, PathState, PracticeResult, Report, Verdict,
+};
 
 /// Most lines of one kind below a finding or a practice. JSON has all.
 const LINES: usize = 4;
@@ -19,6 +23,7 @@ pub fn text(report: &Report) -> String {
     if report.findings.iter().all(|finding| finding.severity == Severity::Warning) {
         text.extend(open.map(practice));
     }
+    text.extend(report.survey.as_ref().map(survey));
     text += &lines("running", &report.operations);
     text += &lines("not examined", &report.not_examined);
     let counts = [
@@ -67,6 +72,34 @@ fn finding(finding: &Finding) -> String {
         lines("  explains", explains),
         plain(remedy),
     )
+}
+
+/// Returns a line for each port, for the MTU, and for each disk.
+fn survey(survey: &Measurements) -> String {
+    let mut ports: BTreeMap<_, BTreeMap<PathState, usize>> = BTreeMap::new();
+    for path in &survey.paths {
+        let states = ports.entry((path.port.at.port(), path.port.name())).or_default();
+        *states.entry(path.state).or_default() += 1;
+    }
+    let mut rows = Vec::new();
+    for ((_, port), states) in ports {
+        let counts =
+            states.iter().map(|(it, count)| format!("{} {}", plural(*count, "path"), it.text()));
+        rows.push((port, Vec::from_iter(counts).join(", ")));
+    }
+    let mtus: BTreeSet<u32> = survey.paths.iter().filter_map(|it| Some(it.mtu?.bytes)).collect();
+    if let Some((least, most)) = mtus.first().zip(mtus.last()) {
+        let range = if least == most { least.to_string() } else { format!("{least} to {most}") };
+        rows.push(("path MTU".to_owned(), range));
+    }
+    rows.extend(
+        survey.fsync.iter().map(|(node, it)| ("fsync".to_owned(), format!("{node}: {it}"))),
+    );
+    if rows.is_empty() {
+        return String::new();
+    }
+    let rows: String = rows.iter().map(|(what, found)| format!("  {what:10} {found}\n")).collect();
+    format!("survey of {}:\n{rows}\n", plural(survey.nodes.len(), "new machine"))
 }
 
 fn practice(result: &PracticeResult) -> String {

@@ -318,8 +318,8 @@ table! {
              errors in `dmesg` needs a repair first");
     PortBlocked "port-blocked"
         => row("connections to port {} are blocked",
-            "open the port between the nodes: `iptables-save` and `nft list ruleset` on the node \
-             show its rules");
+            "open the port between the nodes, also in routers and security groups: `iptables-save` \
+             and `nft list ruleset` on the node show its own rules");
     PathMtu "path-mtu"
         => row("large packets are lost between this node and others",
             "find the largest size that passes with `ping -M do -s SIZE` between them, and correct \

@@ -6,6 +6,7 @@ mod evidence;
 mod folders;
 mod objects;
 mod practices;
+mod survey;
 
 pub use causes::{Cause, Signature};
 pub use evidence::{
@@ -16,6 +17,7 @@ pub use folders::RestrictedFolder;
 pub use objects::{Budget, NodeObject, Objects, PodObject, Resources};
 pub use practices::{Practice, Recommendation};
 use serde::Serialize;
+pub use survey::{Connection, Fsync, PathMtu, Port, Protocol, SurveyReply, SurveyStep};
 
 /// How much a cause harms a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]

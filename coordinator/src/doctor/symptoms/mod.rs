@@ -7,6 +7,7 @@ mod machines;
 mod network;
 mod pods;
 mod settings;
+mod survey;
 
 use std::collections::BTreeMap;
 
@@ -26,6 +27,7 @@ pub(super) fn of(cluster: Cluster<'_>) -> Vec<Symptom> {
         }
     }
     settings::add(cluster, &mut symptoms);
+    survey::add(cluster, &mut symptoms);
     symptoms
 }
 

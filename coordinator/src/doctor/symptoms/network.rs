@@ -19,8 +19,12 @@ pub(super) fn add(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
 fn ports(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
     let by_address: BTreeMap<IpAddr, _> = cluster.examined().map(|it| (it.0.address, it)).collect();
     let (mut blocked, mut lossy) = (BTreeMap::<u16, Vec<_>>::new(), BTreeSet::new());
+    let surveyed = cluster.gathered.measurements.iter().flat_map(|it| &it.paths);
+    let surveyed: BTreeSet<_> = surveyed.map(|path| (&path.from, &path.port.at)).collect();
     for (from, evidence) in cluster.examined() {
-        for (at, state) in &evidence.ports {
+        for (at, state) in
+            evidence.ports.iter().filter(|it| !surveyed.contains(&(&from.name, it.0)))
+        {
             let server = by_address.get(&at.ip());
             let listens = server.filter(|(_, own)| own.ports.get(at) == Some(&PortState::Open));
             let Some(&(to, _)) = listens else { continue };

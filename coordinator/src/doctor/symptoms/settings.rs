@@ -15,8 +15,8 @@ use crate::spec::first_few;
 /// `found` has to have all other symptoms already.
 pub(super) fn add(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
     let blocked =
-        |why: &String| Symptom::new(Cause::PlanBlocked, Part::Plan, Low, why.replace('\n', "; "));
-    found.extend(cluster.gathered.blocked.iter().map(blocked));
+        |why: &str| Symptom::new(Cause::PlanBlocked, Part::Plan, Low, why.replace('\n', "; "));
+    found.extend(cluster.gathered.blocked.iter().map(|why| blocked(why)));
     for (node, _) in
         cluster.reachable().filter(|(it, _)| cluster.exists() && !cluster.has_joined(it))
     {
@@ -34,7 +34,9 @@ pub(super) fn add(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
             Finding::Drifted(drifts) => {
                 found.extend(difference(cluster, step, drifts).filter(is_news));
             }
-            Finding::Refused { why } => found.push(blocked(why).on(&step.id.node)),
+            Finding::Refused { .. } => {
+                found.extend(finding.refusals().map(|why| blocked(why).on(&step.id.node)));
+            }
             Finding::Satisfied | Finding::Unknown { .. } => {}
         }
     }

@@ -100,6 +100,10 @@ impl Node for Agent {
         Err(Status::unimplemented(""))
     }
 
+    async fn survey(&self, _: Request<Document>) -> Result<Response<Document>, Status> {
+        Err(Status::unimplemented(""))
+    }
+
     async fn measure(&self, _: Request<Document>) -> Result<Response<Self::MeasureStream>, Status> {
         Err(Status::unimplemented(""))
     }
