@@ -451,3 +451,27 @@ fn needrestart_counts_for_services_of_the_role() {
         assert_eq!(cluster.verdict(practice), verdict);
     }
 }
+
+#[test]
+fn package_key_warns_before_and_after_its_end() {
+    let key = include_str!("../../proto/src/openpgp/expired.asc");
+    let end_s = quorate_proto::openpgp::end_s(key).unwrap();
+    for in_spec in [key, ""] {
+        let mut cluster = Examined::healthy();
+        let source = serde_json::json!({"name": "k8s", "rpm": {"url": "", "key": in_spec}});
+        cluster.spec.packages.repository = serde_json::from_value(source).unwrap();
+        if in_spec.is_empty() {
+            assert_eq!(cluster.verdict(Practice::PackageKeys), Verdict::Unknown);
+            cluster.node("cp-2").package_keys.insert("k8s".to_owned(), Some(end_s));
+        }
+        cluster.node("cp-1").package_keys.insert("foreign".to_owned(), Some(0));
+        for (days, expected) in [(61, (false, false)), (59, (true, false)), (-1, (true, true))] {
+            let now_ms = (end_s - days * 86_400).unsigned_abs() * 1_000;
+            let report = Report::of(&cluster.spec, &cluster.gathered, now_ms);
+            let practice = report.practices.iter().find(|it| it.practice == Practice::PackageKeys);
+            let warns = practice.unwrap().verdict == Verdict::NotFollowed;
+            let has_ended = report.findings.iter().any(|it| it.cause == Cause::PackageKeyExpired);
+            assert_eq!((warns, has_ended), expected, "{days}");
+        }
+    }
+}

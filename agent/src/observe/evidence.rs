@@ -17,7 +17,7 @@ use serde_json::Value;
 
 use super::etcd::{self, EtcdMetrics, whole};
 use super::servers::{Servers, readiness};
-use super::{logs, needrestart};
+use super::{logs, needrestart, package_keys};
 use crate::failure::redacted;
 use crate::goal::{backends, read};
 use crate::host::{Command, Host, HostError, Result, within};
@@ -91,6 +91,7 @@ async fn of_machine(host: &dyn Host) -> Evidence {
         disks: or_note(disks(host).await, &mut missing),
         links: or_note(links(host).await, &mut missing),
         restarted: or_note(needrestart::restarted(host).await.map(Some), &mut missing),
+        package_keys: or_note(package_keys::ends_s(host).await, &mut missing),
         cni: cni.iter().map(|file| plain(file).into_owned()).collect(),
         missing,
         ..Evidence::default()

@@ -7,6 +7,7 @@ mod measure;
 mod metrics;
 mod needrestart;
 mod objects;
+mod package_keys;
 mod servers;
 #[cfg(test)]
 mod tests;

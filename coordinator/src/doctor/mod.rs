@@ -8,6 +8,7 @@ pub mod bundle;
 mod capacity;
 mod findings;
 mod gather;
+mod package_keys;
 mod practices;
 mod probes;
 mod survey;

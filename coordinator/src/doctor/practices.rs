@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use quorate_proto::diagnosis::{Fsync, Link, Objects, Practice, Recommendation};
+use quorate_proto::openpgp;
 use serde::Serialize;
 
 use super::symptoms::services;
-use super::{Cluster, capacity};
+use super::{Cluster, capacity, package_keys};
 use crate::plan::{containerd_releases, old_containerd};
 use crate::spec::{ClusterSpec, NodeSpec, Role, first_few, plural};
 use crate::status::BackupStatus;
@@ -80,6 +81,7 @@ fn against(practice: Practice, cluster: Cluster<'_>) -> Option<Vec<String>> {
         Practice::Balancers => balancers(spec).into_iter().collect(),
         Practice::ContainerdVersion => containerd_version(cluster)?,
         Practice::PlannedRestarts => planned_restarts(cluster)?,
+        Practice::PackageKeys => package_keys::ending(cluster, openpgp::WARNING_S)?,
     })
 }
 

@@ -57,6 +57,8 @@ pub struct Evidence {
     pub dns: BTreeMap<IpAddr, DnsAnswer>,
     /// The services that needrestart restarts without a question; `None` if that is unknown.
     pub restarted: Option<Vec<String>>,
+    /// When the key of each package source ends, in seconds since 1970; `None` for never.
+    pub package_keys: BTreeMap<String, Option<i64>>,
     /// Why parts of the evidence are missing.
     pub missing: Vec<String>,
 }

@@ -86,4 +86,9 @@ table! {
              = 0;' >/etc/needrestart/conf.d/kubernetes.conf` on these nodes, and restart them with \
              `quorate node maintain --all --reboot` after upgrades",
             "https://discourse.ubuntu.com/t/44671");
+    PackageKeys "package-keys"
+        => row("the key of the package repository does not expire within 60 days",
+            "replace the key in spec.packages by its extended one, and run `quorate apply`; with \
+             `upstream: true`, that command fetches it",
+            "https://github.com/kubernetes/release/issues/3818");
 }

@@ -7,7 +7,7 @@ use quorate_proto::diagnosis::{Cause, Disk, PortState};
 
 use crate::doctor::symptom::Confidence::High;
 use crate::doctor::symptom::{Part, Symptom};
-use crate::doctor::{Cluster, majority};
+use crate::doctor::{Cluster, majority, package_keys};
 use crate::plan::restricted_folders;
 use crate::run::REJECTED;
 use crate::spec::NodeSpec;
@@ -27,6 +27,8 @@ pub(super) fn add(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
     machine_ids(cluster, found);
     certificates(cluster, found);
     folders(cluster, found);
+    let expired = |line| Symptom::new(Cause::PackageKeyExpired, Part::NewMachine, High, line);
+    found.extend(package_keys::ending(cluster, 0).into_iter().flatten().map(expired));
     for (node, evidence) in cluster.examined() {
         let full = evidence.disks.iter().filter_map(lack);
         found.extend(
