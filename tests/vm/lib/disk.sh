@@ -19,6 +19,7 @@ vm_disk() {
     vm_settle "$out/root"
     cp "$out"/root/boot/vmlinuz-* "$out/vmlinuz"
     cp "$out"/root/boot/initrd.img-* "$out/initrd.img"
+    if [[ -d $out/root/etc/selinux/default ]]; then vm_label "$out/root"; fi
     truncate -s 10G "$out/root.img"
     mkfs.ext4 -q -L root -d "$out/root" "$out/root.img"
     rm -rf "$out/root"
@@ -30,6 +31,10 @@ vm_settle() {
     : >"$root/etc/apt/sources.list"
     rm -rf "$root"/etc/apt/sources.list.d/* "$root"/var/lib/apt/lists/* "$root"/var/cache/apt/archives/*.deb
     : >"$root/etc/machine-id"
+    # mmdebstrap writes no hosts, and copies the name servers of this machine.
+    echo '127.0.0.1 localhost' >"$root/etc/hosts"
+    rm -f "$root/etc/resolv.conf"
+    echo "nameserver $GATEWAY" >"$root/etc/resolv.conf"
     rm -f "$root"/etc/ssh/ssh_host_*
     printf 'LABEL=root / ext4 defaults 0 1\nLABEL=swap none swap sw 0 0\n' >"$root/etc/fstab"
     # Both as in Debian's cloud images. cloud-init fails if the locale is missing.
@@ -41,6 +46,23 @@ vm_settle() {
     chroot "$root" update-initramfs -u
 }
 
+# Labels all files for SELinux. The machine itself would need minutes and another boot for that.
+vm_label() {
+    sed -i 's/^SELINUX=.*/SELINUX=enforcing/' "$1/etc/selinux/config"
+    rm -f "$1/.autorelabel"
+    # Under Debian's policy, cloud-init can neither enable itself nor mount its medium.
+    rm -f "$1/lib/systemd/system-generators/cloud-init-generator"
+    ln -sf /lib/systemd/system/cloud-init.target "$1/etc/systemd/system/multi-user.target.wants/"
+    echo '{datasource_list: [NoCloud], datasource: {NoCloud: {fs_label: null}}}' >"$1/etc/cloud/cloud.cfg.d/99_source.cfg"
+    echo 'LABEL=CIDATA /media iso9660 ro,x-systemd.before=cloud-init-local.service 0 0' >>"$1/etc/fstab"
+    mkdir -p "$1/var/lib/cloud/seed"
+    ln -s /media "$1/var/lib/cloud/seed/nocloud"
+    # setfiles needs /proc and must not enter it, so it labels the same tree at /mnt.
+    # shellcheck disable=SC2016  # the inner shell expands it
+    unshare --mount sh -ec 'mount --bind "$0" "$0/mnt"; mount -t proc proc "$0/proc"
+        chroot "$0" setfiles -F -m -r /mnt /etc/selinux/default/contexts/files/file_contexts /mnt' "$1"
+}
+
 make_disk() {
-    artefact "vm-$DEBIAN" vm_disk "$DEBIAN" "$VM_PACKAGES"
+    artefact "$VM_DISK" vm_disk "$DEBIAN" "$VM_PACKAGES${SELINUX:+,selinux-policy-default}"
 }

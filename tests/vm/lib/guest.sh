@@ -9,7 +9,7 @@ CONSOLE=$VM/console.log
 # Creates its disks, a medium for cloud-init, and a key for ssh.
 guest_make() {
     local disk
-    disk=$(cached "vm-$DEBIAN")
+    disk=$(cached "$VM_DISK")
     cp --sparse=always --reflink=auto "$disk/root.img" "$VM/root.img"
     truncate -s 256M "$VM/swap.img"
     mkswap -q -L swap "$VM/swap.img"
@@ -25,6 +25,7 @@ version: 2
 ethernets:
   eth0: {addresses: [$ADDRESS/24], gateway4: $GATEWAY, nameservers: {addresses: [$GATEWAY]}}
 YAML
+    add_sources "$VM/sources" "$DEBIAN"
     # Settings for the test that are not part of the sample.
     cat >"$VM/seed/vendor-data" <<YAML
 #cloud-config
@@ -33,6 +34,9 @@ users: []
 ssh_authorized_keys: ["$(cat "$VM/key.pub")"]
 ssh_genkeytypes: [ed25519]
 ssh_deletekeys: false
+apt: {preserve_sources_list: true}
+bootcmd:
+- echo $(tar --create --gzip --directory="$VM/sources" etc/apt/{sources.list,keyrings} | base64 --wrap=0) | base64 -d | tar -xzmC /
 YAML
     rm -f "$VM/seed.iso"
     xorriso -as mkisofs -quiet -volid CIDATA -joliet -rock -output "$VM/seed.iso" "$VM/seed" 2>"$VM/xorriso.log"
@@ -43,10 +47,10 @@ guest_boot() {
     # With page-table isolation each system call flushes the emulator's TLB, and with random
     # addresses it translates each program again at every start.
     local speed='mitigations=off norandmaps'
-    disk=$(cached "vm-$DEBIAN")
+    disk=$(cached "$VM_DISK")
     qemu-system-x86_64 -accel "$ACCEL" -machine q35 -cpu Nehalem -smp 2 -m 2560 -nodefaults -display none -monitor none \
         -kernel "$disk/vmlinuz" -initrd "$disk/initrd.img" \
-        -append "root=LABEL=root rw console=ttyS0 net.ifnames=0 panic=10 $patience $speed" \
+        -append "root=LABEL=root rw console=ttyS0 net.ifnames=0 panic=10 $patience $speed${SELINUX:+ security=selinux}" \
         -serial "file:$CONSOLE" -device virtio-rng-pci \
         -drive "file=$VM/root.img,format=raw,if=virtio,cache=unsafe" \
         -drive "file=$VM/swap.img,format=raw,if=virtio" \

@@ -12,14 +12,11 @@ network_up() {
     ip link set tap0 up
 }
 
-# Serves the lab's repository and images, and a signed repository with the agent's package.
-web_up() {
+# Serves the lab's repositories and images, and a signed repository with the agent's package.
+site_web_up() {
     local www=$VM/www
-    mkdir -p "$www" "$VM/agent/debs"
-    cp "$QUORATE_AGENT" "$VM/agent/debs/quorate-agent.deb"
-    (deb_repository "$VM/agent/repository" "$(cached key)" "$VM/agent") >"$VM/repository.log" 2>&1
-    ln -s "$(cached apt)" "$www/apt"
-    ln -s "$(cached images)" "$www/images"
+    publish_cache "$www"
+    (apt_repository "$VM/agent/repository" "$(cached key)" "$QUORATE_AGENT") >"$VM/repository.log" 2>&1
     ln -s "$VM/agent/repository" "$www/agent"
     busybox httpd -f -p "$GATEWAY:$HTTP_PORT" -h "$www" &
 }
@@ -49,22 +46,32 @@ spec:
   nodes:
   - {name: $NODE, address: $ADDRESS, roles: [control-plane]}
   packages:
-    repository: {url: "http://$GATEWAY:$HTTP_PORT/apt/", suite: /, keyFile: key.asc}
+    repository: {url: "http://$GATEWAY:$HTTP_PORT/core:/stable:/v{minor}/deb/", suite: /, keyFile: key.asc}
   images: {archivesFile: images.yaml}
 YAML
 }
 
-# A cluster of the lab in the machine's network. Its specification has the machine as a worker.
-lab_cluster_up() {
+# Bare nodes of the lab in the machine's network.
+lab_nodes_up() {
     ip link set lo up
     ln -s "$QUORATE_LAB/site" "$VM/site"
     "$LAB/lab" up --agent "$QUORATE_AGENT" lb-1 cp-1 >/dev/null
     "$LAB/enrol" lb-1 cp-1 >/dev/null
     sed -i -e '/name: "worker-/d' -e 's/cp-\[1-3\]/cp-1/' -e 's/\[11-13\]/11/' -e 's/^  etcd: stacked/&\n  timeSync: none/' "$SPEC"
-    quorate apply >"$VM/apply.log" 2>&1 || fail "the lab's cluster does not come up: $(tail -n 20 "$VM/apply.log")"
-    sed -i "/name: \"cp-1/a\\  - {name: $NODE, address: $ADDRESS, roles: [worker]}" "$SPEC"
+}
+
+# add_to_lab ROLE: adds the machine to the network and the specification of the lab.
+add_to_lab() {
+    sed -i "/name: \"cp-1/a\\  - {name: $NODE, address: $ADDRESS, roles: [$1]}" "$SPEC"
     ip tuntap add dev tap0 mode tap
     ip link set tap0 master "$BRIDGE" up
+}
+
+# A cluster of the lab, whose specification then gets the machine as a worker.
+lab_cluster_up() {
+    lab_nodes_up
+    quorate apply >"$VM/apply.log" 2>&1 || fail "the lab's cluster does not come up: $(tail -n 20 "$VM/apply.log")"
+    add_to_lab worker
     step 'a cluster runs in the lab'
 }
 
@@ -77,11 +84,11 @@ serve() {
 
 has_ended() { ! kill -0 "$1"; }
 
-# Writes the sample of packaging/cloud-init with the values of this site. The token is never an
-# argument of a command.
+# user_data TOKEN-OPTION...: writes the sample of packaging/cloud-init with the values of this site.
+# The token is never an argument of a command.
 user_data() {
     mkdir -p "$VM/seed"
-    (umask 077; "$QUORATE_BIN/quorate" node token "$NODE" --approve auto --state "$VM/site" 2>/dev/null >"$VM/token")
+    (umask 077; "$QUORATE_BIN/quorate" node token "$NODE" "$@" --approve auto --state "$VM/site" 2>/dev/null >"$VM/token")
     awk -v key="$(cached key)/key.asc" -v token="$VM/token" -v name="$NODE" -v coordinator="$GATEWAY:7444" \
         -v url="http://$GATEWAY:$HTTP_PORT/agent/" '
         BEGIN { getline secret <token }
