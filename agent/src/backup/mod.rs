@@ -159,6 +159,15 @@ async fn clear_work_folder(host: &dyn Host) -> Result<()> {
 
 /// Returns the last words of a program that failed, or what the error says.
 fn reason(error: &HostError) -> String {
+    if let HostError::Io { attempt, source } = error
+        && source.kind() == std::io::ErrorKind::PermissionDenied
+        && attempt.starts_with(&format!("running {FOLDER}/"))
+    {
+        return format!(
+            "the node denies the execution of etcd's programs in {FOLDER}; mount that folder's file \
+             system without noexec, or permit them in the security policy"
+        );
+    }
     let HostError::Failed { command, output, .. } = error else { return in_one_line(error) };
     let last = output.iter().rev().find(|line| !line.trim().is_empty());
     let last = last.map_or_else(|| in_one_line(error), String::clone);

@@ -199,3 +199,12 @@ async fn old_restic_is_named_as_the_cause() {
     host.state().restic.is_newer = true;
     assert!(run(&host).await.unwrap_err().to_string().contains("restic 0.14"));
 }
+
+#[test]
+fn denied_program_is_explained_by_noexec() {
+    let denied = |verb: &str| {
+        let source = std::io::ErrorKind::PermissionDenied.into();
+        reason(&HostError::Io { attempt: format!("{verb} {FOLDER}/programs/etcdctl"), source })
+    };
+    assert!(denied("running").contains("noexec") && !denied("reading").contains("noexec"));
+}
