@@ -10,13 +10,15 @@ DNF_PACKAGES=firewalld,netbase,libnetfilter-conntrack3,libip4tc2,libip6tc2,libwr
 # OUT/debs, the programs of its base repository. Only dnf 5 is of the newer suite, whose systemd
 # does not boot on cgroup v1.
 dnf_root() {
-    local root=$1/root hooks=()
+    local root=$1/root hooks=() plugins
     mkdir -p "$1/debs"
     # shellcheck disable=SC2016  # mmdebstrap's shell expands them
     local apt='APT_CONFIG="$MMDEBSTRAP_APT_CONFIG" apt-get --yes --no-install-recommends'
     if (($# > 3)); then
+        # The lists of Debian's testing suite are valid for a week, and a mirror may be a snapshot.
+        apt+=' -o Acquire::Check-Valid-Until=false'
         hooks=(--customize-hook="sed -i '2,\$d; s/$2/$4/' $root/etc/apt/sources.list && $apt update &&
-            $apt -o DPkg::Chroot-Directory=$root install dnf5 dnf5-plugins rpm && ln -sf dnf5 $root/usr/bin/dnf")
+            $apt -o DPkg::Chroot-Directory=$root install dnf5 rpm && ln -sf dnf5 $root/usr/bin/dnf")
     fi
     mmdebstrap --mode=root --variant=minbase --include="$3" \
         --customize-hook="cd $1/debs && $apt download conntrack iptables ethtool socat" "${hooks[@]}" "$2" "$root"
@@ -25,7 +27,10 @@ dnf_root() {
     rm "$root/etc/os-release"
     printf 'ID=quorate-lab\nID_LIKE="rhel fedora"\nVERSION_ID=9\nPRETTY_NAME="Lab with rpm packages"\n' >"$root/etc/os-release"
     rm -rf "$root/etc/yum.repos.d"
-    install -D -m 644 /dev/stdin "$root/etc/dnf/plugins/local.conf" <<<$'[main]\nenabled = false'
+    # Only Debian installs this plugin by default.
+    for plugins in plugins libdnf5-plugins; do
+        install -D -m 644 /dev/stdin "$root/etc/dnf/$plugins/local.conf" <<<$'[main]\nname = local\nenabled = false'
+    done
     # Only the agent is reachable.
     printf '<zone><port port="7443" protocol="tcp"/></zone>\n' >"$root/etc/firewalld/zones/public.xml"
 }
