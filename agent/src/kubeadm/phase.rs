@@ -70,7 +70,8 @@ pub async fn join(host: &dyn Host, work: &Work<'_>, node: &KubeNode, phase: &str
         )
     })?;
     let command = Dialect::of(node.cluster.version).join(node.entry, phase);
-    report(work, &command);
+    // The command of some phases names only those that it skips.
+    report(work, &format!("join phase {phase}"));
     let started_ms = host.uptime_ms();
     loop {
         let outcome = run(host, work, &command, files.clone()).await;

@@ -100,11 +100,5 @@ impl fmt::Display for Moment {
 fn is_phase(activity: &Activity, phase: &str) -> bool {
     let text =
         activity.text.strip_prefix("kubeadm ").filter(|_| activity.kind == ActivityKind::Kubeadm);
-    text.is_some_and(|text| match text.strip_prefix("join --skip-phases ") {
-        // A phase without a command runs as a join that skips all others.
-        Some(skipped) => phase
-            .strip_prefix("join phase ")
-            .is_some_and(|phase| !skipped.split(',').any(|skipped| phase.starts_with(skipped))),
-        None => text.starts_with(phase),
-    })
+    text.is_some_and(|text| text.starts_with(phase))
 }
