@@ -33,6 +33,7 @@ mod maintain;
 mod monitoring;
 mod node_local;
 mod offline;
+mod readme;
 mod removal;
 mod repairs;
 mod restore;

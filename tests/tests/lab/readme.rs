@@ -1,0 +1,169 @@
+//! The commands of the README as they are printed, from bare machines through a verified backup and
+//! a minor upgrade to a restore. Only addresses, sources and the settings for containers differ.
+
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
+
+use quorate_tests::lab::{NEXT_PATCH, edit, text};
+use serde_json::Value;
+
+use crate::cluster::{Cluster, external_etcd, lab};
+use crate::server::Server;
+
+const README: &str = include_str!("../../../README.md");
+/// The README's addresses and sources, and those of the lab.
+const IN_THE_LAB: [(&str, &str); 3] = [
+    ("192.0.2.", "10.77.0."),
+    ("https://download.docker.com/linux/centos/", "http://10.77.0.1:8080/rpm/docker-ce/"),
+    ("quorate serve &", "quorate serve --listen 10.77.0.1:7444 &"),
+];
+/// The lab's nodes have no SSH server.
+const PROGRAMS: &str = r#"
+PATH=$QUORATE_BIN:$PATH
+kubectl() { "$("$LAB" bin kubectl)" "$@"; }
+ssh() { "$LAB" exec "$("$LAB" list | awk -v at="${1#root@}" '$2 == at { print $1 }')" -- sh -c "$2"; }
+"#;
+const STACKED: [&str; 6] = ["lb-1", "cp-1", "cp-2", "cp-3", "worker-1", "worker-2"];
+
+#[test]
+fn stacked_etcd() {
+    let Some(lab) = lab() else { return };
+    lab.start_unenrolled(&STACKED, &["cp-2"]);
+    Reader::new(Cluster { lab }).follow(&STACKED, &["cp-2"]);
+}
+
+#[test]
+fn external_etcd_on_three_nodes() {
+    let Some(lab) = lab() else { return };
+    let etcd = external_etcd(&lab);
+    let nodes = [&STACKED[..], &["etcd-1", "etcd-2", "etcd-3"]].concat();
+    lab.start_unenrolled(&nodes, &["cp-2", "etcd-2"]);
+    let reader = Reader::new(Cluster { lab });
+    let added = block("Etcd on nodes of its own");
+    let (members, _release) = added.split_once("  etcd:").unwrap();
+    reader.edit(&[("  nodes:\n", &format!("  {etcd}\n{members}"))]);
+    reader.follow(&nodes, &["cp-2", "etcd-2"]);
+}
+
+/// A shell on the admin machine, in a folder with the README's cluster.yaml.
+struct Reader {
+    cluster: Cluster,
+    folder: PathBuf,
+    /// The `export` commands so far.
+    exported: String,
+    background: Vec<Server>,
+}
+
+impl Reader {
+    fn new(cluster: Cluster) -> Self {
+        let lab = &cluster.lab;
+        let folder = lab.site.with_file_name("home");
+        fs::create_dir(&folder).unwrap();
+        fs::copy(lab.lab(&["images-list"]).trim(), folder.join("images.yaml")).unwrap();
+        let sample = lab.lab(&["sample"]);
+        let of_containers = sample.get(sample.find("  images:").unwrap()..).unwrap();
+        let spec = folder.join("cluster.yaml");
+        fs::write(&spec, block("1. Describe the cluster") + of_containers).unwrap();
+        edit(&spec, &[("upstream: true", lab.lab(&["upstream"]).trim())]);
+        Self { cluster, folder, exported: String::new(), background: Vec::new() }
+    }
+
+    fn edit(&self, edits: &[(&str, &str)]) {
+        edit(&self.folder.join("cluster.yaml"), edits);
+    }
+
+    fn follow(mut self, nodes: &[&str], with_dnf: &[&str]) {
+        self.section("2. Create the certificate authorities");
+        for node in nodes {
+            let address = self.cluster.lab.address(node);
+            for command in commands("3. Enrol every node") {
+                self.run(&command.replace("cp-1", node).replace("10.77.0.11", &address));
+            }
+        }
+        self.add_repositories(with_dnf);
+        self.section("4. Create the cluster");
+        assert_eq!(self.section("5. Use it").matches(" Ready ").count(), 5);
+        let runtimes = self.run("kubectl get nodes --output=wide");
+        for version in ["1.6.", "2.2.1", "2.4."] {
+            assert!(runtimes.contains(&format!("containerd://{version}")), "{runtimes}");
+        }
+
+        self.section("6. Back it up");
+        self.backups_are_verified();
+        self.section("7. Upgrade it");
+        assert_eq!(self.run("kubectl get nodes").matches(NEXT_PATCH).count(), 5);
+
+        self.run("kubectl create configmap kept");
+        self.section("6. Back it up");
+        self.backups_are_verified();
+        self.run("kubectl delete configmap kept && kubectl create configmap later");
+        self.section("8. Restore it");
+        let found = self.run("kubectl get configmaps --output=name");
+        assert!(found.contains("/kept") && !found.contains("/later"), "{found}");
+        self.run("quorate verify");
+    }
+
+    /// `plan` names the missing repositories, and the README has the commands that add them.
+    fn add_repositories(&mut self, nodes: &[&str]) {
+        let blocked = self.run("quorate plan; test $? = 4");
+        assert!(blocked.contains("containerd") && blocked.contains("restic"), "{blocked}");
+        for node in nodes {
+            assert!(self.cluster.in_node(node, "dnf --version").contains("dnf5"));
+            for command in commands("Nodes of RHEL's family") {
+                self.cluster.in_node(node, &command);
+            }
+        }
+    }
+
+    fn backups_are_verified(&self) {
+        let list = self.shell("quorate backup list --output json").output().unwrap();
+        let list: Value = serde_json::from_slice(&list.stdout).unwrap();
+        let backups = list.get("backups").and_then(Value::as_array).unwrap();
+        assert!(backups.iter().any(|it| !it["etcd"].is_null()), "{list}");
+        assert!(backups.iter().all(|it| it["unverified"].is_null()), "{list}");
+    }
+
+    fn section(&mut self, title: &str) -> String {
+        commands(title).iter().map(|command| self.run(command)).collect()
+    }
+
+    fn run(&mut self, command: &str) -> String {
+        println!("# {command}");
+        if let Some(command) = command.strip_suffix(" &") {
+            self.background.push(Server::start(self.shell(&format!("exec {command}"))));
+            return String::new();
+        }
+        if command.starts_with("export ") {
+            self.exported = format!("{}{command}\n", self.exported);
+        }
+        let output = self.shell(command).output().unwrap();
+        print!("{}", text(&output));
+        assert!(output.status.success(), "{command}");
+        text(&output)
+    }
+
+    fn shell(&self, command: &str) -> Command {
+        let lab = &self.cluster.lab;
+        let mut shell = Command::new("bash");
+        shell.args(["-o", "pipefail", "-c", &format!("{PROGRAMS}{}{command}", self.exported)]);
+        shell.env("LAB", lab.command("lab").get_program()).env("QUORATE_STATE", &lab.site);
+        shell.current_dir(&self.folder);
+        shell
+    }
+}
+
+/// Returns the first block of code after a title in bold.
+fn block(title: &str) -> String {
+    let (_, section) = README.split_once(&format!("**{title}")).unwrap();
+    let (_language, code) = section.split("```").nth(1).unwrap().split_once('\n').unwrap();
+    IN_THE_LAB.iter().fold(code.to_owned(), |code, (printed, own)| code.replace(printed, own))
+}
+
+fn commands(title: &str) -> Vec<String> {
+    let lines = block(title).replace("|\n", "|");
+    let commands =
+        Vec::from_iter(lines.lines().filter_map(|it| it.strip_prefix("# ")).map(str::to_owned));
+    assert!(!commands.is_empty(), "{title} has no commands");
+    commands
+}
