@@ -70,14 +70,6 @@ fi
 SCRIPT
 }
 
-# Prints HAProxy's status of its backends.
-backends() {
-    local pid
-    pid=$("$LAB_COMMAND" list | awk '$1 == "lb-1" { print $3 }')
-    echo 'show stat' | socat stdio "UNIX-CONNECT:/proc/$pid/root/run/haproxy.sock" |
-        awk -F , '$2 ~ /^cp-/ { print $2, $18 }'
-}
-
 # Copies the sample specification of packaging, unless the site has one, and the files that it
 # refers to.
 make_spec() {

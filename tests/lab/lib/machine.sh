@@ -36,13 +36,15 @@ install_missing() {
         fail "apt-get install ${missing[*]} failed (see $QUORATE_CACHE/log/tools.log); see that apt has Debian's packages"
 }
 
-# Prints why this machine cannot run the lab, or nothing.
-obstacle() {
-    if [[ $(id -u) != 0 ]]; then echo 'not root'; return; fi
-    if [[ $(uname -m) != x86_64 ]]; then echo "the lab builds for x86_64, this is $(uname -m)"; return; fi
-    command -v apt-get >/dev/null || { echo 'not a Debian machine: no apt-get'; return; }
-    command -v go >/dev/null || { echo 'no Go toolchain: the lab builds Kubernetes from its Go modules'; return; }
-    grep -qw overlay /proc/filesystems || modprobe overlay 2>/dev/null || { echo 'the kernel has no overlay file system'; return; }
+# Prints a line for each reason why this machine cannot run the lab.
+obstacles() {
+    [[ $(uname -m) == x86_64 ]] || echo "the lab builds for x86_64, this is $(uname -m)"
+    command -v apt-get >/dev/null || echo 'there is no apt-get: the lab needs Debian'
+    command -v cargo >/dev/null || echo 'there is no cargo: install Rust 1.95 or newer, from https://rustup.rs'
+    command -v cc >/dev/null || echo 'there is no C compiler: apt install build-essential'
+    command -v go >/dev/null || echo 'there is no go, which builds etcd and containerd: install Go 1.26 or newer, from https://go.dev/dl'
+    if [[ $(id -u) != 0 ]]; then echo 'you are not root, who alone can start its containers'; return; fi
+    grep -qw overlay /proc/filesystems || modprobe overlay 2>/dev/null || echo 'the kernel has no overlay file system'
     unshare --mount --net --pid --fork true 2>/dev/null || { echo 'making namespaces is not allowed here (a container?)'; return; }
     obstacle_of_network
 }
@@ -57,8 +59,8 @@ obstacle_of_network() {
 
 why_not() {
     local why
-    why=$(obstacle)
-    [[ -z $why ]] || fail "this machine cannot run the lab: $why"
+    why=$(obstacles | sed 's/^/  /')
+    [[ -z $why ]] || fail "this machine cannot run the lab:"$'\n'"$why"
 }
 
 # Six nodes, each with systemd, containerd and kubelet, share the inotify instances of this kernel.
