@@ -12,29 +12,48 @@ RESTORES := $(foreach etcd,stacked external,$(foreach test,backup_replaces_later
 	external_common_repository_is_enough)
 # The lab's nodes install the agent as people do, by apt.
 LAB_ENV = QUORATE_BIN=$(abspath $(BIN)) QUORATE_AGENT=$(abspath $(BIN)/quorate-agent.deb)
+# Removes the nodes also if the command fails. KEEP=1 leaves them.
+DOWN_AFTER = $(if $(KEEP),,trap '$(LAB) down' EXIT;)
 
-.PHONY: help build test test-all fmt lint doc deny units unit schema cases lab lab-test crash-matrix topologies doctor-matrix drill-matrix monitoring-test rules demo demo-down bench-bringup bench-failover bench-etcd bench-overhead bench-upgrade upgrade-chain restore-matrix bench-backup bench-apply bench-agent bench-storm bench-storm-lab bench-enrol bench-fleet sim fuzz packages packages-check agent-deb vm-test
+.PHONY: help build test check test-all fmt lint doc deny units unit schema cases lab lab-test crash-matrix topologies doctor-matrix drill-matrix monitoring-test rules demo demo-down bench-bringup bench-failover bench-etcd bench-overhead bench-upgrade upgrade-chain restore-matrix bench-backup bench-apply bench-agent bench-storm bench-storm-lab bench-enrol bench-fleet sim fuzz packages packages-check agent-deb vm-test
 
-help: ## this list
-	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 18
+help:
+	@sed -n 's/^## /\n/p; s/^\([a-z-]*\):.*## /  \1\t/p' $(MAKEFILE_LIST) | tail -n +2 | expand -t 20
+
+## Every day
 
 build: ## quorate and quorate-agent, quick to build, in target/debug
 	cargo build $(CARGO_FLAGS) --bin quorate --bin quorate-agent
 
+test: ## unit tests, the simulation, and the programs over mutual TLS (Rust and a C compiler)
+	cargo test $(CARGO_FLAGS)
+
+check: fmt lint doc units rules ## formatting, clippy, shellcheck, rustdoc, systemd units and alerting rules
+
+demo: ## six bare nodes become a cluster on this machine (root, Debian)
+	@$(LAB) why-not
+	@$(MAKE) --no-print-directory --silent agent-deb
+	@$(LAB_ENV) UPGRADES="$(UPGRADES)" tests/lab/demo
+
+demo-down: ## ends the demo's nodes and removes their state
+	$(LAB) down
+
+lab: agent-deb ## one story on real nodes: STORY=settings; KEEP=1 leaves the nodes (root, Debian)
+	$(LAB_ENV) tests/lab/play $(STORY)
+
+lab-test: agent-deb ## kubeadm judges our configuration, and real nodes play the stories; ALL=1 every one (root, Debian)
+	tests/lab/validate
+	$(LAB_ENV) tests/lab/play
+
 packages: ## quorate and quorate-agent as .deb and .rpm, in target/packages (Rust and Go)
 	packaging/build
 
-packages-check: ## the packages, lintian, rpmlint, the same bytes again, install, upgrade and removal (root, Debian)
-	packaging/check
+## Parts of these
 
 agent-deb: build
 	packaging/build dev
 
-test: ## formatting, clippy, docs, all tests and the lab (real nodes, real kubeadm); ALL=1 for what takes turns
-	@tests/timed fmt lint doc units rules unit lab-test
-
-test-all: export ALL := 1
-test-all: test crash-matrix ## all of that, and the whole crash matrix
+unit: test
 
 fmt:
 	cargo fmt --check
@@ -43,13 +62,8 @@ lint:
 	cargo clippy $(CARGO_FLAGS) --all-targets -- -D warnings
 	@if command -v shellcheck >/dev/null; then tests/lab/lint; else echo "shellcheck is not installed: the scripts are not checked"; fi
 
-doc: ## the documentation of the code with warnings as errors, and its examples
+doc: ## the documentation of the code with warnings as errors
 	RUSTDOCFLAGS="-D warnings" cargo doc $(CARGO_FLAGS) --no-deps --document-private-items
-	cargo test $(CARGO_FLAGS) --doc
-
-deny: ## licences, sources and duplicate versions of all crates, with cargo-deny; `make unit` checks the same with less
-	command -v cargo-deny >/dev/null || cargo install --locked cargo-deny
-	cargo deny --workspace check licenses sources bans
 
 units: build ## what systemd says of the packages' units, and how much they leave open
 	@if command -v systemd-analyze >/dev/null; then packaging/check-units $(BIN)/quorate-agent $(BIN)/quorate; else echo "systemd-analyze is not installed: the units are not checked"; fi
@@ -58,45 +72,32 @@ rules: ## the alerting rules and their tests, with Debian's promtool and amtool
 	cd packaging/monitoring && $(PROMETHEUS) promtool check config prometheus.yml && \
 		$(PROMETHEUS) promtool test rules quorate-rules.test.yml && $(PROMETHEUS) amtool check-config alertmanager.yml
 
-unit: ## the tests that need no root and no nodes
-	cargo test $(CARGO_FLAGS) --lib --bins --test all
+sim: ## the simulation alone, 20,000 cases in under a minute; SEEDS=n for more of it
+	$(if $(SEEDS),QUORATE_SEEDS=$(SEEDS)) cargo test $(CARGO_FLAGS) --test all killed_runs -- --nocapture
+	cargo test $(CARGO_FLAGS) --test all sim:: -- --nocapture --skip killed_runs
+
+## Long tests, and generated files
+
+packages-check: ## the packages, lintian, rpmlint, the same bytes again, install, upgrade and removal (root, Debian)
+	packaging/check
+
+test-all: export ALL := 1
+test-all: test check lab-test crash-matrix ## all tests, all stories and the whole crash matrix (root, Debian, hours)
+
+deny: ## licences, sources and duplicate versions of all crates, with cargo-deny; `make test` checks the same with less
+	command -v cargo-deny >/dev/null || cargo install --locked cargo-deny
+	cargo deny --workspace check licenses sources bans
 
 schema: ## the fields, flags and feature gates of Kubernetes for `quorate spec check`, from its Go modules
 	go run tests/schema/main.go v1.30.14 v1.31.14 v1.32.13 v1.33.13 v1.34.4 v1.35.4 v1.36.3 v1.37.2 >target/kubernetes.txt
 	mv target/kubernetes.txt coordinator/src/spec/kubernetes.txt
 
-bench-storm: ## an agent under a flood of connections and calls
-	cargo build $(CARGO_FLAGS) --bin storm
-	ulimit -n 20000; $(BIN)/storm
-
-bench-storm-lab: agent-deb ## the same of a node of the demo's cluster
-	cargo build $(CARGO_FLAGS) --bin storm
-	$(LAB_ENV) tests/lab/bench-storm
-
-bench-enrol: ## 1,000 machines enrol simultaneously with a coordinator that has one processor
-	cargo build $(CARGO_FLAGS) --bin quorate --bin enrol-storm
-	ulimit -n 8192; $(BIN)/enrol-storm $(BIN)/quorate
-
-sim: ## the simulation alone, 20,000 cases in under a minute; SEEDS=n for more of it
-	$(if $(SEEDS),QUORATE_SEEDS=$(SEEDS)) cargo test $(CARGO_FLAGS) --test all killed_runs -- --nocapture
-	cargo test $(CARGO_FLAGS) --test all sim:: -- --nocapture --skip killed_runs
-
-bench-fleet: ## a plan and an apply for 2,000 simulated nodes
-	cargo test $(CARGO_FLAGS) --test all two_thousand -- --ignored --nocapture
-
 fuzz: ## every reader of strangers' bytes, for SECONDS_EACH=n (60) each (needs cargo-fuzz and g++)
 	SECONDS_EACH=$(or $(SECONDS_EACH),60) tests/fuzz/run
 
-lab-test: agent-deb ## kubeadm judges our configuration, and real nodes play the stories; ALL=1 every one (root, Debian)
-	tests/lab/validate
-	$(LAB_ENV) tests/lab/play
-
-lab: agent-deb ## one story on real nodes: STORY=settings; KEEP=1 leaves the nodes (root, Debian)
-	$(LAB_ENV) tests/lab/play $(STORY)
-
 crash-matrix: agent-deb ## everything is killed at every moment, on real nodes; PARTS="operations node" for some of it (root, Debian, an hour)
 	cargo build $(CARGO_FLAGS) --bin crash-matrix
-	$(LAB_ENV) $(BIN)/crash-matrix $(PARTS)
+	$(DOWN_AFTER) $(LAB_ENV) $(BIN)/crash-matrix $(PARTS)
 
 cases: agent-deb ## specifications and machines that people have met, from tests/cases (root, Debian, a quarter of an hour)
 	$(LAB_ENV) tests/lab/matrix cases::
@@ -117,35 +118,46 @@ vm-test: agent-deb ## a virtual machine's first boot: cloud-init, the .deb, enro
 	$(LAB_ENV) tests/vm/first-boot $(if $(WHOLE),cluster)
 	$(if $(WHOLE),$(LAB_ENV) tests/vm/first-boot worker)
 
-demo: agent-deb ## six bare nodes become a cluster on this machine (root, Debian)
-	$(LAB_ENV) tests/lab/demo
+upgrade-chain: agent-deb ## upgrades from v1.30 to v1.37, and one with failures in the middle; ONLY=adopted for some (root, Debian, hours)
+	$(LAB_ENV) tests/lab/upgrade-chain $(ONLY)
 
-demo-down: ## ends the demo's nodes and removes their state
-	$(LAB) down
+restore-matrix: agent-deb ## etcd is restored after each kind of loss, while everything is killed; ONLY=restore_matrix::external for some (root, Debian, an hour)
+	$(LAB_ENV) tests/lab/topologies $(or $(ONLY),$(RESTORES))
+
+## Benchmarks
+
+bench-storm: ## an agent under a flood of connections and calls
+	cargo build $(CARGO_FLAGS) --bin storm
+	ulimit -n 20000; $(BIN)/storm
+
+bench-storm-lab: agent-deb ## the same of a node of the demo's cluster
+	cargo build $(CARGO_FLAGS) --bin storm
+	$(LAB_ENV) tests/lab/bench-storm
+
+bench-enrol: ## 1,000 machines enrol simultaneously with a coordinator that has one processor
+	cargo build $(CARGO_FLAGS) --bin quorate --bin enrol-storm
+	ulimit -n 8192; $(BIN)/enrol-storm $(BIN)/quorate
+
+bench-fleet: ## a plan and an apply for 2,000 simulated nodes
+	cargo test $(CARGO_FLAGS) --test all two_thousand -- --ignored --nocapture
 
 bench-bringup: agent-deb ## bring-up by quorate over bring-up by the documented sequence
-	$(LAB_ENV) tests/lab/bench-bringup
+	$(DOWN_AFTER) $(LAB_ENV) tests/lab/bench-bringup
 
 bench-failover: agent-deb ## the longest time without an answer if a machine is lost, for each kind of load balancer
-	$(LAB_ENV) cargo test $(CARGO_FLAGS) --test lab -- --ignored --nocapture failover::
+	$(DOWN_AFTER) $(LAB_ENV) cargo test $(CARGO_FLAGS) --test lab -- --ignored --nocapture failover::
 
 bench-etcd: agent-deb ## bring-up with an external etcd over bring-up with a stacked one
-	$(LAB_ENV) cargo test $(CARGO_FLAGS) --test lab -- --ignored --nocapture etcd_speed::
+	$(DOWN_AFTER) $(LAB_ENV) cargo test $(CARGO_FLAGS) --test lab -- --ignored --nocapture etcd_speed::
 
 bench-upgrade: agent-deb ## an upgrade to the next minor version by quorate over the documented one, under load
 	$(LAB_ENV) tests/lab/bench-upgrade
 
-upgrade-chain: agent-deb ## upgrades from v1.30 to v1.37, and one with failures in the middle; ONLY=adopted for some (root, Debian, hours)
-	$(LAB_ENV) tests/lab/upgrade-chain $(ONLY)
-
 bench-overhead: agent-deb ## the share of a bring-up that quorate itself takes
-	$(LAB_ENV) tests/lab/bench-overhead
+	$(DOWN_AFTER) $(LAB_ENV) tests/lab/bench-overhead
 
 bench-backup: agent-deb ## a backup of 1 GiB under load: time, memory, latency of the API
 	$(LAB_ENV) tests/lab/bench-backup
-
-restore-matrix: agent-deb ## etcd is restored after each kind of loss, while everything is killed; ONLY=restore_matrix::external for some (root, Debian, an hour)
-	$(LAB_ENV) tests/lab/topologies $(or $(ONLY),$(RESTORES))
 
 bench-apply: build ## an apply that finds nothing to do, on the demo's cluster
 	QUORATE_BIN=$(abspath $(BIN)) tests/lab/bench-apply

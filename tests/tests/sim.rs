@@ -26,9 +26,10 @@ fn killed_runs_are_completed_by_the_next() {
     };
     let began = Instant::now();
     let next = AtomicU64::new(seeds.start);
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let tally = std::thread::scope(|scope| {
         let threads: Vec<_> =
-            (0..2).map(|_| scope.spawn(|| explore_all(&next, seeds.end))).collect();
+            (0..cores).map(|_| scope.spawn(|| explore_all(&next, seeds.end))).collect();
         let tallies = threads.into_iter().map(|thread| thread.join().expect("no violation"));
         tallies.fold(Tally::default(), |one, other| one.and(other))
     });

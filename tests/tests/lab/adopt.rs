@@ -25,8 +25,9 @@ const LAB: [(&str, &str); 3] = [
 ];
 
 #[test]
+#[ignore = "needs the lab"]
 fn cluster_of_kubeadm_is_adopted() {
-    let Some(cluster) = made_by_hand(&["lb-2"]) else { return };
+    let cluster = made_by_hand(&["lb-2"]);
     let watch = Watch::start(&cluster.lab);
     roll(&cluster, &watch, "apply");
     change_endpoint(&cluster, &watch);
@@ -40,8 +41,8 @@ fn cluster_of_kubeadm_is_adopted() {
 }
 
 /// Creates a cluster by the documented sequence, and adopts it. The spare nodes are only enrolled.
-pub(crate) fn made_by_hand(spare: &[&str]) -> Option<Cluster> {
-    let lab = lab()?;
+pub(crate) fn made_by_hand(spare: &[&str]) -> Cluster {
+    let lab = lab();
     let nodes = [&["lb-1"], &CONTROL_PLANES[..], &WORKERS].concat();
     lab.start_bare(&[&nodes[..], spare].concat());
     for script in ["prepare-by-hand", "documented-sequence"] {
@@ -57,7 +58,7 @@ pub(crate) fn made_by_hand(spare: &[&str]) -> Option<Cluster> {
     println!("{}", fs::read_to_string(cluster.spec()).unwrap());
     cluster.must(&["plan", "--full"]);
     cluster.lab.write_kubeconfig(&cluster.spec());
-    Some(cluster)
+    cluster
 }
 
 fn roll(cluster: &Cluster, watch: &Watch, command: &str) {

@@ -11,8 +11,9 @@ const NEXT_RUN: &str = "
         grep --max-count=1 --extended-regexp '^(Finished|Failed)'";
 
 #[test]
+#[ignore = "needs the lab"]
 fn nodes_back_up_without_the_coordinator() {
-    let Some(cluster) = Cluster::ready() else { return };
+    let cluster = Cluster::ready();
     cluster.edit(&[("\nspec:\n", "\nspec:\n  backup: {schedule: \"*:*:0/20\"}\n")]);
     cluster.must(&["apply"]);
     let ended = cluster.in_node("cp-3", NEXT_RUN);

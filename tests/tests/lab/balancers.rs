@@ -17,13 +17,14 @@ const FAILOVER_GAP: Duration = Duration::from_secs(3);
 const CHANGE_GAP: Duration = Duration::from_secs(3);
 
 #[test]
+#[ignore = "needs the lab"]
 fn virtual_ip_moves_to_other_load_balancer() {
     let edits = [
         ("endpoint: {host: 10.77.0.10,", &*format!("endpoint: {{host: {ADDRESS},")),
         ("loadBalancer: haproxy\n", "loadBalancer: {haproxy: {}, virtualIP: {}}\n"),
         ("roles: [worker]}", "roles: [worker], zone: a, taints: ['gpu=true:NoSchedule']}"),
     ];
-    let Some(cluster) = Cluster::of(&NODES, &[], &edits) else { return };
+    let cluster = Cluster::of(&NODES, &[], &edits);
     let node =
         "--output=jsonpath={.metadata.labels.topology\\.kubernetes\\.io/zone} {.spec.taints}";
     let node = cluster.kubectl(&["get", "node", "worker-1", node]);

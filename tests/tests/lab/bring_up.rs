@@ -9,8 +9,9 @@ use quorate_tests::lab::{Lab, leaks};
 use crate::cluster::{CONTROL_PLANES, Cluster, WORKERS, lab};
 
 #[test]
+#[ignore = "needs the lab"]
 fn killed_bring_up_is_completed_by_the_next() {
-    let Some(lab) = lab() else { return };
+    let lab = lab();
     lab.lab(&["down"]);
     kill_demo_when(&lab, |line| line.contains("cp-2") && line.contains("etcd-join"));
     assert!(lab.command("demo").status().unwrap().success(), "no demo after a kill -9");

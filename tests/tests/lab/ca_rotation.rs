@@ -15,8 +15,9 @@ const WRITE_GAP: Duration = Duration::from_secs(4);
 const AUTHORITY: &str = "cat /etc/kubernetes/pki/ca.crt";
 
 #[test]
+#[ignore = "needs the lab"]
 fn pods_are_served_while_the_authority_changes() {
-    let Some(cluster) = Cluster::ready() else { return };
+    let cluster = Cluster::ready();
     let former = cluster.in_node("cp-1", AUTHORITY);
     create_service_account(&cluster, &former);
     let pod = Watcher::start(&cluster.lab, "pod");

@@ -11,10 +11,9 @@ use quorate_tests::lab::text;
 use crate::cluster::Cluster;
 
 #[test]
+#[ignore = "needs the lab"]
 fn new_machines_are_mended_or_refused() {
-    let Some(cluster) = Cluster::bare(&["lb-1", "cp-1", "worker-1", "worker-2"], &[]) else {
-        return;
-    };
+    let cluster = Cluster::bare(&["lb-1", "cp-1", "worker-1", "worker-2"], &[]);
     report(&[
         round(&cluster, "refused", || fails(&cluster, "plan")),
         round(&cluster, "without-key", || fails(&cluster, "plan")),
@@ -24,9 +23,9 @@ fn new_machines_are_mended_or_refused() {
 
 #[test]
 #[ignore = "ten minutes: make cases"]
-fn running_cluster_follows_its_specification() {
+fn matrix_of_a_running_cluster() {
     let nodes = ["lb-1", "cp-1", "cp-2", "cp-3", "worker-1", "worker-2"];
-    let Some(cluster) = Cluster::bare(&nodes, &[]) else { return };
+    let cluster = Cluster::bare(&nodes, &[]);
     let cut_off = round(&cluster, "cut-off", || fails(&cluster, "apply"));
     cluster.must(&["apply"]);
     let overridden = round(&cluster, "overridden", || fails(&cluster, "plan"));

@@ -14,8 +14,9 @@ use crate::runbook::Runbook;
 const WRITE_GAP: Duration = Duration::from_secs(4);
 
 #[test]
+#[ignore = "needs the lab"]
 fn certificates_are_renewed_before_and_after_expiry() {
-    let Some(cluster) = Cluster::ready() else { return };
+    let cluster = Cluster::ready();
     cluster.lab.expire_after(&CONTROL_PLANES, "1440h");
     assert!(days_left(&cluster) < 60);
     let watch = Watch::start(&cluster.lab);

@@ -12,13 +12,11 @@ pub(crate) const CONTROL_PLANES: [&str; 3] = ["cp-1", "cp-2", "cp-3"];
 pub(crate) const WORKERS: [&str; 2] = ["worker-1", "worker-2"];
 pub(crate) const FLANNEL: &str = "ghcr.io/flannel-io/flannel:v0.28.4";
 
-/// Returns the lab of this checkout; `None` if the machine cannot run it. In CI that is an error.
-pub(crate) fn lab() -> Option<Lab> {
+/// Returns the lab of this checkout, and fails if the machine cannot run it.
+pub(crate) fn lab() -> Lab {
     let lab = Lab::of_environment();
-    let Some(obstacle) = lab.obstacle() else { return Some(lab) };
-    assert!(std::env::var("CI").is_err(), "the lab may not be skipped in CI: {obstacle}");
-    eprintln!("skipped: {obstacle}");
-    None
+    assert_eq!(lab.obstacle(), None);
+    lab
 }
 
 /// Returns the line of cluster.yaml for an external etcd, whose archive the lab builds.
@@ -34,8 +32,8 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     /// Returns the running cluster if it matches the unedited sample, or brings one up.
-    pub(crate) fn ready() -> Option<Self> {
-        let cluster = Self { lab: lab()? };
+    pub(crate) fn ready() -> Self {
+        let cluster = Self { lab: lab() };
         let sample = cluster.lab.lab(&["sample"]);
         let is_sample = fs::read_to_string(cluster.spec()).is_ok_and(|spec| spec == sample);
         if !is_sample || !cluster.quorate(&["verify"]).status.success() {
@@ -43,47 +41,47 @@ impl Cluster {
             assert!(cluster.lab.command("demo").status().unwrap().success(), "make demo");
         }
         cluster.lab.write_kubeconfig(&cluster.spec());
-        Some(cluster)
+        cluster
     }
 
     /// Brings up a cluster of these nodes, with an edited sample of cluster.yaml. The spare nodes
     /// are only enrolled.
-    pub(crate) fn of(nodes: &[&str], spare: &[&str], edits: &[(&str, &str)]) -> Option<Self> {
-        let cluster = Self::bare(nodes, spare)?;
+    pub(crate) fn of(nodes: &[&str], spare: &[&str], edits: &[(&str, &str)]) -> Self {
+        let cluster = Self::bare(nodes, spare);
         cluster.edit(edits);
         cluster.must(&["apply"]);
         cluster.is_as_specified();
         cluster.lab.write_kubeconfig(&cluster.spec());
-        Some(cluster)
+        cluster
     }
 
     /// Starts and enrols new nodes, and writes their cluster.yaml without the spare ones.
-    pub(crate) fn bare(nodes: &[&str], spare: &[&str]) -> Option<Self> {
-        let cluster = Self { lab: lab()? };
+    pub(crate) fn bare(nodes: &[&str], spare: &[&str]) -> Self {
+        let cluster = Self { lab: lab() };
         cluster.lab.start_bare(&[nodes, spare].concat());
         fs::copy(cluster.lab.specify(nodes), cluster.spec()).unwrap();
-        Some(cluster)
+        cluster
     }
 
     /// Returns a cluster with a stacked etcd and HAProxy, which survives the loss of any machine.
-    pub(crate) fn redundant_stacked() -> Option<Self> {
+    pub(crate) fn redundant_stacked() -> Self {
         Self::redundant(&["cp-1", "cp-2", "cp-3"], "etcd: stacked", "haproxy")
     }
 
     /// Returns the same with an external etcd and nginx.
-    pub(crate) fn redundant_external() -> Option<Self> {
-        let etcd = external_etcd(&lab()?);
+    pub(crate) fn redundant_external() -> Self {
+        let etcd = external_etcd(&lab());
         Self::redundant(&["etcd-1", "etcd-2", "etcd-3", "cp-1", "cp-2"], &etcd, "nginx")
     }
 
     /// Uses the running cluster if it has this shape.
-    fn redundant(nodes: &[&str], etcd: &str, program: &str) -> Option<Self> {
+    fn redundant(nodes: &[&str], etcd: &str, program: &str) -> Self {
         let balancer = format!("loadBalancer: {{{program}: {{}}, virtualIP: {{}}}}\n");
-        let running = Self { lab: lab()? };
+        let running = Self { lab: lab() };
         let spec = fs::read_to_string(running.spec()).unwrap_or_default();
         let has_shape = [etcd, &balancer].iter().chain(nodes).all(|text| spec.contains(text));
         if has_shape && running.quorate(&["apply"]).status.success() {
-            return Some(running);
+            return running;
         }
         let edits = [
             ("etcd: stacked", etcd),

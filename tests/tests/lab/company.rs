@@ -20,8 +20,9 @@ const MIRROR: &str =
     "{mirror: 'https://10.78.0.1:5000', caFile: ../outside/ca.crt, credentialsFile: registry.txt}";
 
 #[test]
+#[ignore = "needs the lab"]
 fn cluster_behind_proxy_comes_up_by_one_apply() {
-    let Some(cluster) = Cluster::bare(&["lb-1", "cp-1", "worker-1"], &[]) else { return };
+    let cluster = Cluster::bare(&["lb-1", "cp-1", "worker-1"], &[]);
     let credentials = cluster.lab.lab(&["outside"]);
     let file = cluster.lab.site.join("registry.txt");
     fs::write(&file, &credentials).unwrap();

@@ -12,8 +12,9 @@ use crate::cluster::{CONTROL_PLANES, Cluster};
 const WRITE_GAP: Duration = Duration::from_secs(10);
 
 #[test]
+#[ignore = "needs the lab"]
 fn certificates_and_minor_version_change() {
-    let Some(cluster) = Cluster::ready() else { return };
+    let cluster = Cluster::ready();
     cluster.lab.expire_after(&CONTROL_PLANES, "1440h");
     let watch = Watch::start(&cluster.lab);
     let change = |command| {

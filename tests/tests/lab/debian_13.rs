@@ -5,10 +5,11 @@ use std::fs;
 use crate::cluster::Cluster;
 
 #[test]
+#[ignore = "needs the lab"]
 fn nodes_with_debian_13_and_12_share_a_cluster() {
     let (newer, older) = (["lb-13", "cp-13", "worker-13"], ["cp-1", "cp-2", "worker-1"]);
     let endpoint = [("host: 10.77.0.10", "host: 10.77.0.51")];
-    let Some(cluster) = Cluster::of(&newer, &older, &endpoint) else { return };
+    let cluster = Cluster::of(&newer, &older, &endpoint);
     assert!(cluster.in_node("lb-13", "haproxy -v").contains("version 3.0"));
 
     fs::copy(cluster.lab.specify(&[newer, older].concat()), cluster.spec()).unwrap();

@@ -16,8 +16,9 @@ const NAME_GAP: Duration = Duration::from_secs(20);
 const AFTERWARDS: usize = 200;
 
 #[test]
+#[ignore = "needs the lab"]
 fn dns_works_without_first_control_plane() {
-    let Some(cluster) = Cluster::ready() else { return };
+    let cluster = Cluster::ready();
     let nodes = cluster.kubectl(&[
         "--namespace=kube-system",
         "get",

@@ -121,8 +121,9 @@ const HEADINGS: [&str; 6] =
     ["failure", "cause", "named first after", "findings", "named before", "longest run"];
 
 #[test]
+#[ignore = "needs the lab"]
 fn causes_of_five_failures_are_named() {
-    let Some(cluster) = Cluster::ready() else { return };
+    let cluster = Cluster::ready();
     await_health(&cluster).unwrap();
     for case in STACKED.iter().take(5) {
         let (has_passed, row) = play(&cluster, case);
@@ -131,8 +132,9 @@ fn causes_of_five_failures_are_named() {
 }
 
 #[test]
+#[ignore = "needs the lab"]
 fn bundle_has_no_secrets() {
-    let Some(cluster) = Cluster::ready() else { return };
+    let cluster = Cluster::ready();
     cluster.in_node("lb-1", PLANT);
     let bundle = cluster.lab.site.join("bundle.tar.gz");
     cluster.quorate(&["doctor", "--bundle", bundle.to_str().unwrap()]);
@@ -151,13 +153,13 @@ fn bundle_has_no_secrets() {
 #[test]
 #[ignore = "half an hour: make doctor-matrix"]
 fn matrix_of_stacked_etcd() {
-    let Some(cluster) = Cluster::redundant_stacked() else { return };
+    let cluster = Cluster::redundant_stacked();
     conclude(&HEADINGS, &play_all(&cluster, STACKED));
 }
 
 #[test]
 #[ignore = "ten minutes: make doctor-matrix"]
 fn matrix_of_external_etcd() {
-    let Some(cluster) = Cluster::redundant_external() else { return };
+    let cluster = Cluster::redundant_external();
     conclude(&HEADINGS, &play_all(&cluster, EXTERNAL));
 }

@@ -55,8 +55,9 @@ fn ends_without_coordinator(cluster: &Cluster, fault: Fault, meanwhile: impl FnO
 }
 
 #[test]
+#[ignore = "needs the lab"]
 fn loss_of_the_leader_is_measured() {
-    let Some(cluster) = Cluster::ready() else { return };
+    let cluster = Cluster::ready();
     await_health(&cluster).unwrap();
     for refused in [&["drill"][..], &["drill", "--yes", "--fault", "balancer-stopped"]] {
         assert_eq!(cluster.quorate(refused).status.code(), Some(4));
@@ -118,14 +119,14 @@ fn matrix(cluster: &Cluster) {
 #[test]
 #[ignore = "a quarter of an hour: make drill-matrix"]
 fn matrix_of_stacked_etcd() {
-    let Some(cluster) = Cluster::redundant_stacked() else { return };
+    let cluster = Cluster::redundant_stacked();
     matrix(&cluster);
 }
 
 #[test]
 #[ignore = "a quarter of an hour: make drill-matrix"]
 fn matrix_of_external_etcd() {
-    let Some(cluster) = Cluster::redundant_external() else { return };
+    let cluster = Cluster::redundant_external();
     matrix(&cluster);
 }
 
@@ -133,7 +134,7 @@ fn matrix_of_external_etcd() {
 #[test]
 #[ignore = "minutes: make drill-matrix"]
 fn matrix_of_stacked_etcd_with_accidents() {
-    let Some(cluster) = Cluster::redundant_stacked() else { return };
+    let cluster = Cluster::redundant_stacked();
     await_health(&cluster).unwrap();
     let cut = || {
         let is_cut = |node: &&str| cluster.in_node(node, REMAINS).contains("QUORATE-FAULT");

@@ -17,9 +17,9 @@ const NODES: [&str; 8] = ["lb-1", "etcd-1", "etcd-2", "etcd-3", "cp-1", "cp-2", 
 #[test]
 #[ignore = "a benchmark"]
 fn bring_up_with_external_etcd_over_stacked() {
-    let Some(lab) = lab() else { return };
+    let lab = lab();
     let etcd = external_etcd(&lab);
-    let Some(cluster) = Cluster::of(&NODES, &[], &[("etcd: stacked", &etcd)]) else { return };
+    let cluster = Cluster::of(&NODES, &[], &[("etcd: stacked", &etcd)]);
     let external = fs::read_to_string(cluster.spec()).unwrap();
     let members = |line: &&str| !line.contains("roles: [etcd]");
     let stacked: Vec<&str> = external.lines().filter(members).collect();

@@ -15,14 +15,13 @@ const NODES: [&str; 6] = ["lb-1", "etcd-1", "etcd-2", "etcd-3", "cp-1", "worker-
 const WRITE_GAP: Duration = Duration::from_secs(5);
 
 #[test]
+#[ignore = "needs the lab"]
 fn external_etcd_is_operated() {
-    let Some(lab) = lab() else { return };
+    let lab = lab();
     let newer = external_etcd(&lab);
     let external = format!("etcd: {}", lab.lab(&["etcd", FORMER]).trim());
     let edits = [("etcd: stacked", &*external)];
-    let Some(cluster) = Cluster::of(&NODES, &["cp-2", "etcd-4", "etcd-5", "etcd-6"], &edits) else {
-        return;
-    };
+    let cluster = Cluster::of(&NODES, &["cp-2", "etcd-4", "etcd-5", "etcd-6"], &edits);
     let writes = Watcher::start(&cluster.lab, "writes");
     let began = Instant::now();
     writes.expect(5, "after the bring-up");

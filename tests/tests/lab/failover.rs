@@ -23,7 +23,7 @@ fn longest_gaps_of_each_load_balancer() {
             ("endpoint: {host: 10.77.0.10,", ADDRESS),
             ("loadBalancer: haproxy\n", &*with_address(program)),
         ];
-        let Some(cluster) = Cluster::of(&NODES, &[], &edits) else { return };
+        let cluster = Cluster::of(&NODES, &[], &edits);
         let holder = cluster.address_holder();
         let gaps = [follower(&cluster), &holder, leader(&cluster)];
         let gaps = gaps.map(|node| format!("{:.2} s", cluster.lose(node, "writes").as_secs_f64()));
@@ -35,7 +35,7 @@ fn longest_gaps_of_each_load_balancer() {
         ("endpoint: {host: 10.77.0.10, port: 6443}", "endpoint: {host: api.lab, port: 8443}"),
         ("loadBalancer: haproxy\n", "loadBalancer: {nodeLocal: true}\n"),
     ];
-    let Some(cluster) = Cluster::of(&NODES[2..], &[], &edits) else { return };
+    let cluster = Cluster::of(&NODES[2..], &[], &edits);
     let gaps = [follower(&cluster), leader(&cluster)];
     let [follower, leader] = gaps.map(|node| cluster.lose(node, "worker").as_secs_f64());
     rows.push(format!("| one on each node | {follower:.2} s | | {leader:.2} s | |"));

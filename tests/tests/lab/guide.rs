@@ -12,15 +12,16 @@ const NODES: [&str; 5] = ["lb-1", "lb-2", "etcd-1", "cp-1", "worker-1"];
 const FAILOVER_GAP: Duration = Duration::from_secs(3);
 
 #[test]
+#[ignore = "needs the lab"]
 fn commands_of_the_guide_succeed() {
-    let Some(lab) = lab() else { return };
+    let lab = lab();
     let etcd = external_etcd(&lab);
     let edits = [
         ("etcd: stacked", &*etcd),
         ("endpoint: {host: 10.77.0.10,", "endpoint: {host: 10.77.0.100,"),
         ("loadBalancer: haproxy\n", "loadBalancer: {nginx: {}, virtualIP: {}}\n"),
     ];
-    let Some(cluster) = Cluster::of(&NODES, &[], &edits) else { return };
+    let cluster = Cluster::of(&NODES, &[], &edits);
     let code = GUIDE.split('`').skip(1).step_by(2);
     let commands: BTreeSet<&str> = code.filter_map(|it| it.strip_prefix("quorate ")).collect();
     assert!(commands.contains("verify"), "{commands:?}");

@@ -11,8 +11,9 @@ use crate::cluster::Cluster;
 const WRITE_GAP: Duration = Duration::from_secs(5);
 
 #[test]
+#[ignore = "needs the lab"]
 fn loss_of_control_plane_is_tolerated() {
-    let Some(cluster) = Cluster::ready() else { return };
+    let cluster = Cluster::ready();
     let watch = Watch::start(&cluster.lab);
     watch.writes.expect(5, "before the loss");
     // The second test of kubeadm's guide.

@@ -20,8 +20,9 @@ END
 systemctl daemon-reload";
 
 #[test]
+#[ignore = "needs the lab"]
 fn cluster_serves_during_maintenance() {
-    let Some(cluster) = Cluster::ready() else { return };
+    let cluster = Cluster::ready();
     reboot_all(&cluster);
     switch_off(&cluster);
 }

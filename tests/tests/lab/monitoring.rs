@@ -259,7 +259,7 @@ fn of_health() -> Vec<(bool, String)> {
 #[test]
 #[ignore = "three quarters of an hour: make monitoring-test"]
 fn alerts_fire_and_resolve() {
-    let Some(cluster) = Cluster::redundant_stacked() else { return };
+    let cluster = Cluster::redundant_stacked();
     let nodes = ["lb-1", "lb-2", "cp-1", "cp-2", "cp-3", "worker-1"];
     nodes.iter().for_each(|node| drop(cluster.in_node(node, SETTINGS)));
     assert!(cluster.lab.script("prometheus", &["promtool", "--version"]).status.success());

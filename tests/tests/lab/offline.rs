@@ -19,8 +19,9 @@ for name in before-join after-join before-drain before-uncordon; do
 done"#;
 
 #[test]
+#[ignore = "needs the lab"]
 fn cluster_comes_up_from_bundle_and_worker_joins() {
-    let Some(cluster) = Cluster::bare(&["lb-1", "cp-1"], &[]) else { return };
+    let cluster = Cluster::bare(&["lb-1", "cp-1"], &[]);
     cluster.lab.lab(&["up", "worker-1"]);
     let quorate = |args: &[&str]| quorate(&cluster, args);
     use_registry(&cluster);
@@ -62,8 +63,9 @@ fn cluster_comes_up_from_bundle_and_worker_joins() {
 }
 
 #[test]
+#[ignore = "needs the lab"]
 fn node_with_dnf_comes_up_from_bundle() {
-    let Some(cluster) = Cluster::bare(&["rpm-1"], &[]) else { return };
+    let cluster = Cluster::bare(&["rpm-1"], &[]);
     let rpm = "  packages:\n    rpmRepository: {url: 'http://10.77.0.1:8080/core:/stable:/v{minor}/rpm/', keyFile: key.asc}\n";
     cluster.edit(&[
         ("  packages:\n", rpm),

@@ -27,15 +27,17 @@ ssh() { "$LAB" exec "$("$LAB" list | awk -v at="${1#root@}" '$2 == at { print $1
 const STACKED: [&str; 6] = ["lb-1", "cp-1", "cp-2", "cp-3", "worker-1", "worker-2"];
 
 #[test]
+#[ignore = "needs the lab"]
 fn stacked_etcd() {
-    let Some(lab) = lab() else { return };
+    let lab = lab();
     lab.start_unenrolled(&STACKED, &["cp-2"]);
     Reader::new(Cluster { lab }).follow(&STACKED, &["cp-2"]);
 }
 
 #[test]
+#[ignore = "needs the lab"]
 fn external_etcd_on_three_nodes() {
-    let Some(lab) = lab() else { return };
+    let lab = lab();
     let etcd = external_etcd(&lab);
     let nodes = [&STACKED[..], &["etcd-1", "etcd-2", "etcd-3"]].concat();
     lab.start_unenrolled(&nodes, &["cp-2", "etcd-2"]);

@@ -12,8 +12,9 @@ use crate::cluster::Cluster;
 const WRITE_GAP: Duration = Duration::from_secs(4);
 
 #[test]
+#[ignore = "needs the lab"]
 fn running_nodes_are_removed_and_replaced() {
-    let Some(cluster) = Cluster::ready() else { return };
+    let cluster = Cluster::ready();
     removed_worker_is_reset_and_joins_again(&cluster);
     running_control_plane_is_replaced(&cluster);
 }

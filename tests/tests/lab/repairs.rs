@@ -13,8 +13,9 @@ use crate::cluster::Cluster;
 const IMMEDIATELY: Duration = Duration::from_secs(20);
 
 #[test]
+#[ignore = "needs the lab"]
 fn broken_nodes_are_repaired_by_apply() {
-    let Some(cluster) = Cluster::ready() else { return };
+    let cluster = Cluster::ready();
     lost_files_come_back(&cluster);
     reset_node_joins_after_interrupted_join(&cluster);
     removed_member_is_refused_until_its_node_is_reset(&cluster);

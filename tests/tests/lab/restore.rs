@@ -13,8 +13,9 @@ const WRITE_GAP: Duration = Duration::from_secs(90);
 const PAUSE: &str = "--image=registry.k8s.io/pause:3.10";
 
 #[test]
+#[ignore = "needs the lab"]
 fn cluster_returns_from_each_loss_of_etcd() {
-    let Some(cluster) = Cluster::ready() else { return };
+    let cluster = Cluster::ready();
     backup_replaces_later_changes(&cluster);
     survivor_is_enough(&cluster);
 }

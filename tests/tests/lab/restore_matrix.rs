@@ -26,18 +26,18 @@ struct Topology {
 }
 
 impl Topology {
-    fn stacked() -> Option<Self> {
+    fn stacked() -> Self {
         let members = ["cp-1", "cp-2", "cp-3"];
         let nodes = [&["lb-1", "worker-1"], &members[..]].concat();
-        Some(Self { cluster: Cluster::of(&nodes, &[], &[])?, members })
+        Self { cluster: Cluster::of(&nodes, &[], &[]), members }
     }
 
-    fn external() -> Option<Self> {
-        let etcd = external_etcd(&lab()?);
+    fn external() -> Self {
+        let etcd = external_etcd(&lab());
         let members = ["etcd-1", "etcd-2", "etcd-3"];
         let nodes = [&["lb-1", "cp-1", "worker-1"], &members[..]].concat();
-        let cluster = Cluster::of(&nodes, &[], &[("etcd: stacked", &*etcd)])?;
-        Some(Self { cluster, members })
+        let cluster = Cluster::of(&nodes, &[], &[("etcd: stacked", &*etcd)]);
+        Self { cluster, members }
     }
 
     /// Changes after the backup are lost, also on the nodes.
@@ -270,63 +270,68 @@ fn begins(event: &RunEvent) -> Option<(NodeName, Kind)> {
 }
 
 /// Plays a loss, unless the machine cannot run the lab.
-fn play(topology: Option<Topology>, loss: fn(Topology)) {
-    if let Some(topology) = topology {
-        loss(topology);
-    }
-}
-
 #[test]
+#[ignore = "needs the lab"]
 fn stacked_backup_replaces_later_changes() {
-    play(Topology::stacked(), Topology::discards_later_changes);
+    Topology::stacked().discards_later_changes();
 }
 
 #[test]
+#[ignore = "needs the lab"]
 fn stacked_survivor_is_enough() {
-    play(Topology::stacked(), Topology::continues_from_survivor);
+    Topology::stacked().continues_from_survivor();
 }
 
 #[test]
+#[ignore = "needs the lab"]
 fn stacked_backup_returns_on_new_machines() {
-    play(Topology::stacked(), Topology::returns_on_new_machines);
+    Topology::stacked().returns_on_new_machines();
 }
 
 #[test]
+#[ignore = "needs the lab"]
 fn stacked_restore_is_aborted() {
-    play(Topology::stacked(), Topology::keeps_former_data);
+    Topology::stacked().keeps_former_data();
 }
 
 #[test]
+#[ignore = "needs the lab"]
 fn external_restore_is_aborted() {
-    play(Topology::external(), Topology::keeps_former_data);
+    Topology::external().keeps_former_data();
 }
 
 #[test]
+#[ignore = "needs the lab"]
 fn external_backup_replaces_later_changes() {
-    play(Topology::external(), Topology::discards_later_changes);
+    Topology::external().discards_later_changes();
 }
 
 #[test]
+#[ignore = "needs the lab"]
 fn external_survivor_is_enough() {
-    play(Topology::external(), Topology::continues_from_survivor);
+    Topology::external().continues_from_survivor();
 }
 
 #[test]
+#[ignore = "needs the lab"]
 fn external_backup_returns_on_new_machines() {
-    play(Topology::external(), Topology::returns_on_new_machines);
+    Topology::external().returns_on_new_machines();
 }
 
 #[test]
+#[ignore = "needs the lab"]
 fn stacked_backup_returns_at_another_address() {
-    play(Topology::stacked(), Topology::returns_at_another_address);
+    Topology::stacked().returns_at_another_address();
 }
 
 #[test]
+#[ignore = "needs the lab"]
 fn stacked_newer_survivor_is_preferred() {
-    play(Topology::stacked(), Topology::prefers_newer_survivor);
+    Topology::stacked().prefers_newer_survivor();
 }
 
 #[test]
+#[ignore = "needs the lab"]
 fn external_common_repository_is_enough() {
-    play(Topology::external(), Topology::returns_from_common_repository);
+    Topology::external().returns_from_common_repository();
 }

@@ -16,8 +16,9 @@ pub(crate) const RPM_REPOSITORY: (&str, &str) = (
 );
 
 #[test]
+#[ignore = "needs the lab"]
 fn nodes_with_rpm_and_deb_packages_share_a_cluster() {
-    let Some(cluster) = Cluster::bare(&["lb-1", "rpm-1", "worker-1"], &[]) else { return };
+    let cluster = Cluster::bare(&["lb-1", "rpm-1", "worker-1"], &[]);
     let blocked = cluster.quorate(&["plan"]);
     assert_eq!(blocked.status.code(), Some(4));
     for missing in ["rpmRepository", "docker-ce.repo", "epel-release"] {

@@ -33,8 +33,9 @@ const FULL_ETCD: &str = "export KUBECONFIG=/etc/kubernetes/admin.conf
     exit 1";
 
 #[test]
+#[ignore = "needs the lab"]
 fn runbooks_repair_the_cluster() {
-    let Some(cluster) = Cluster::ready() else { return };
+    let cluster = Cluster::ready();
     let lab =
         |command, nodes: &[&str]| nodes.iter().for_each(|it| drop(cluster.lab.lab(&[command, it])));
     for (page, fault, remedy, nodes) in [
@@ -65,10 +66,11 @@ fn runbooks_repair_the_cluster() {
 
 /// It leaves a small disk and a small quota, so the cluster is not reused.
 #[test]
+#[ignore = "needs the lab"]
 fn runbooks_make_space() {
     let quota = "  kubeadm:\n    extraArgs: {etcd: {quota-backend-bytes: 33554432}}\n";
     let nodes = [&["lb-1"], &CONTROL_PLANES[..]].concat();
-    let Some(cluster) = Cluster::of(&nodes, &[], &[("  kubeadm:\n", quota)]) else { return };
+    let cluster = Cluster::of(&nodes, &[], &[("  kubeadm:\n", quota)]);
     for (page, fault) in [("etcd-full", FULL_ETCD), ("disk-full", FULL_DISK)] {
         let page = Runbook::of(page);
         cluster.in_node("cp-3", fault);

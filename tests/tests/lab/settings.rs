@@ -22,8 +22,9 @@ const OTHER_ARGUMENTS: &str = "      apiServer: {event-ttl: 2h, audit-log-path: 
 const POLICY: &str = "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: [{level: Metadata}]\n";
 
 #[test]
+#[ignore = "needs the lab"]
 fn edited_settings_roll_or_are_refused() {
-    let Some(cluster) = Cluster::ready() else { return };
+    let cluster = Cluster::ready();
     fixed_fields_are_refused(&cluster);
     let watch = Watch::start(&cluster.lab);
     wrong_argument_is_rolled_back(&cluster, &watch);

@@ -13,11 +13,13 @@ const ENDPOINT: &str = "endpoint: {host: 10.77.0.10, port: 6443}";
 const BALANCER: &str = "loadBalancer: haproxy\n";
 
 #[test]
+#[ignore = "needs the lab"]
 fn stacked_etcd() {
     survives(&STACKED, &[]);
 }
 
 #[test]
+#[ignore = "needs the lab"]
 fn virtual_ip_on_control_planes() {
     let plane = |number| format!("address: 10.77.0.1{number}, roles: [control-plane");
     let planes = [1, 2, 3].map(plane);
@@ -31,14 +33,16 @@ fn virtual_ip_on_control_planes() {
 }
 
 #[test]
+#[ignore = "needs the lab"]
 fn external_etcd_with_nginx() {
-    let Some(lab) = lab() else { return };
+    let lab = lab();
     let etcd = external_etcd(&lab);
     let edits = [("etcd: stacked", &*etcd), (BALANCER, "loadBalancer: nginx\n")];
     survives(&["lb-1", "etcd-1", "etcd-2", "etcd-3", "cp-1", "cp-2", "worker-1"], &edits);
 }
 
 #[test]
+#[ignore = "needs the lab"]
 fn five_control_planes_with_other_networks() {
     let edits = [
         (ENDPOINT, "endpoint: {host: 10.77.0.10, port: 8443}\n  apiPort: 6444"),
@@ -49,6 +53,7 @@ fn five_control_planes_with_other_networks() {
 }
 
 #[test]
+#[ignore = "needs the lab"]
 fn dual_stack() {
     let edits = [11, 12, 13, 21].map(|host| {
         let address = format!("address: 10.77.0.{host},");
@@ -58,7 +63,7 @@ fn dual_stack() {
     let mut edits: Vec<_> = edits.iter().map(|(from, to)| (from.as_str(), to.as_str())).collect();
     edits.push(("podSubnet: 10.244.0.0/16", "podSubnet: '10.244.0.0/16,fd00:244::/56'"));
     edits.push(("serviceSubnet: 10.96.0.0/12", "serviceSubnet: '10.96.0.0/16,fd00:96::/112'"));
-    let Some(cluster) = Cluster::of(&STACKED, &[], &edits) else { return };
+    let cluster = Cluster::of(&STACKED, &[], &edits);
     let dns = |args: &[&str]| cluster.kubectl(&[&["--namespace=kube-system"], args].concat());
     let policy = r#"{"spec": {"ipFamilyPolicy": "RequireDualStack"}}"#;
     dns(&["patch", "service", "kube-dns", "--patch", policy]);
@@ -77,6 +82,7 @@ fn dual_stack() {
 }
 
 #[test]
+#[ignore = "needs the lab"]
 fn ipv6_alone() {
     let addresses = [10, 11, 12, 13, 21]
         .map(|host| (format!("address: 10.77.0.{host},"), format!("address: 'fd77::{host}',")));
@@ -91,7 +97,7 @@ fn ipv6_alone() {
 
 /// Brings up a cluster, kills its second control plane, and lets that recover.
 fn survives(nodes: &[&str], edits: &[(&str, &str)]) {
-    let Some(cluster) = Cluster::of(nodes, &[], edits) else { return };
+    let cluster = Cluster::of(nodes, &[], edits);
     cluster.survives_loss("writes", WRITE_GAP);
     // Other stories need another cluster.
     cluster.lab.lab(&["down"]);

@@ -5,8 +5,9 @@ use quorate_tests::lab::Watch;
 use crate::cluster::Cluster;
 
 #[test]
+#[ignore = "needs the lab"]
 fn renewal_and_rotation_interrupt_nothing() {
-    let Some(cluster) = Cluster::ready() else { return };
+    let cluster = Cluster::ready();
     let agent =
         || cluster.in_node("cp-1", "systemctl show --property MainPID quorate-agent.service");
     let (before, watch) = (agent(), Watch::start(&cluster.lab));

@@ -15,8 +15,9 @@ const KUBELETS: &str = "{.items[*].status.nodeInfo.kubeletVersion}";
 const CORDONED: &str = "{.items[*].spec.unschedulable}";
 
 #[test]
+#[ignore = "needs the lab"]
 fn cluster_serves_during_upgrades() {
-    let Some(cluster) = Cluster::ready() else { return };
+    let cluster = Cluster::ready();
     let watch = Watch::start(&cluster.lab);
     begin(&cluster, FIRST, NEXT_MINOR);
     let backup = cluster.backup_before("upgrade");

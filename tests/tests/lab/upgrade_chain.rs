@@ -34,7 +34,7 @@ spec: {maxUnavailable: 0, selector: {matchLabels: {app: web}}}
 #[test]
 #[ignore = "make upgrade-chain builds the versions"]
 fn adopted_cluster_passes_four_minor_versions() {
-    let Some(cluster) = made_by_hand(&[]) else { return };
+    let cluster = made_by_hand(&[]);
     cluster.must(&["apply"]);
     cluster.edit(&[("v1.30.3", "v1.31.4")]);
     upgrade(&cluster, "v1.30.3, adopted", &["upgrade"]);
@@ -48,12 +48,12 @@ fn adopted_cluster_passes_four_minor_versions() {
 #[test]
 #[ignore = "make upgrade-chain builds the versions"]
 fn external_etcd_and_kubernetes_pass_four_minor_versions() {
-    let Some(lab) = lab() else { return };
+    let lab = lab();
     lab.lab(&["prepare"]);
     let [first, second, third] = ["v3.5.36", "v3.6.16", "v3.7.4"]
         .map(|version| format!("etcd: {}", lab.lab(&["etcd", version]).trim()));
     let edits = [("etcd: stacked", &*first)];
-    let Some(cluster) = Cluster::of(&EXTERNAL, &[], &edits) else { return };
+    let cluster = Cluster::of(&EXTERNAL, &[], &edits);
     cluster.edit(&[("v1.33.4", "v1.35.4"), (&first, &second)]);
     upgrade(&cluster, "v1.33.4 with etcd v3.5.36", &["upgrade", "--via", "v1.34.3"]);
     cluster.edit(&[("v1.35.4", "v1.36.3")]);
@@ -68,7 +68,7 @@ fn external_etcd_and_kubernetes_pass_four_minor_versions() {
 #[test]
 #[ignore = "make upgrade-chain builds the versions"]
 fn troubled_upgrade_is_completed() {
-    let Some(cluster) = Cluster::of(&STACKED, &[], &[]) else { return };
+    let cluster = Cluster::of(&STACKED, &[], &[]);
     cluster.edit(&[("v1.34.3", "v1.35.4")]);
     upgrade(&cluster, "v1.34.3", &["upgrade"]);
 

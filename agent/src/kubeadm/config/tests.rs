@@ -98,12 +98,9 @@ fn kubelet_gets_the_addresses_of_both_families() {
 /// Validates the documents with the kubeadm in `QUORATE_KUBEADM_BIN`. Run it with each minor
 /// version.
 #[test]
-#[expect(clippy::print_stderr, reason = "says that it is skipped, and why")]
+#[ignore = "needs kubeadm: tests/lab/validate"]
 fn kubeadm_accepts_every_document() {
-    let Some(kubeadm) = std::env::var_os("QUORATE_KUBEADM_BIN") else {
-        eprintln!("skipped: QUORATE_KUBEADM_BIN does not name a kubeadm");
-        return;
-    };
+    let kubeadm = std::env::var_os("QUORATE_KUBEADM_BIN").unwrap();
     let folder = tempfile::tempdir().unwrap();
     let dir = folder.path().to_str().unwrap();
     let material = sample::material();
