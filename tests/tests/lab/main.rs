@@ -43,6 +43,7 @@ mod runbook;
 mod runbooks;
 mod server;
 mod settings;
+mod sources;
 mod topologies;
 mod trust;
 mod upgrade;

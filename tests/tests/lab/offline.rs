@@ -6,6 +6,7 @@ use std::process::Command;
 use quorate_tests::lab::text;
 
 use crate::cluster::{Cluster, changes};
+use crate::rpm::{ADD_REPOSITORIES, RPM_REPOSITORY};
 use crate::server::Server;
 
 const CONTROL_PLANE: &str = "roles: [control-plane]}\n";
@@ -66,9 +67,9 @@ fn cluster_comes_up_from_bundle_and_worker_joins() {
 #[ignore = "needs the lab"]
 fn node_with_dnf_comes_up_from_bundle() {
     let cluster = Cluster::bare(&["rpm-1"], &[]);
-    let rpm = "  packages:\n    rpmRepository: {url: 'http://10.77.0.1:8080/core:/stable:/v{minor}/rpm/', keyFile: key.asc}\n";
+    cluster.in_node("rpm-1", ADD_REPOSITORIES);
     cluster.edit(&[
-        ("  packages:\n", rpm),
+        RPM_REPOSITORY,
         ("host: 10.77.0.10", "host: 10.77.0.41"),
         ("loadBalancer: haproxy", "timeSync: none"),
     ]);
@@ -92,7 +93,9 @@ fn use_registry(cluster: &Cluster) {
 
 /// Creates and serves a bundle, closes the way out of these nodes, and brings the cluster up.
 fn apply_from_bundle(cluster: &Cluster, nodes: &[&str]) -> Server {
-    let created = quorate(cluster, &["bundle", "create"]).output().unwrap();
+    // Their URLs have a variable of dnf.
+    let of_dnf = "--rpm-repositories=../nodes/rpm-1/root/etc/yum.repos.d";
+    let created = quorate(cluster, &["bundle", "create", of_dnf]).output().unwrap();
     println!("{}", text(&created));
     assert!(created.status.success());
     let server =
