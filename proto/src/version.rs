@@ -28,17 +28,25 @@ impl Version {
         self.major == 1 && Self::MINORS.contains(&self.minor)
     }
 
+    /// Returns the first patch version with which a cluster can be created, if this one is older.
+    /// Before kubernetes/kubernetes#127491, kubeadm cannot continue an interrupted join of etcd.
+    pub fn first_for_new_clusters(self) -> Option<Self> {
+        let patch = match self.minor {
+            30 => 6,
+            31 => 2,
+            _ => 0,
+        };
+        (self.patch < patch).then_some(Self { patch, ..self })
+    }
+
     /// The oldest minor version of Kubernetes that quorate upgrades to the next one.
-    pub const FIRST_UPGRADED: u16 = 33;
+    pub const FIRST_UPGRADED: u16 = *Self::MINORS.start();
 
     /// Returns whether a running component of Kubernetes can change to another version, which is at
     /// most this number of minor versions newer. Kubernetes supports no downgrade.
     pub fn can_change_to(self, wanted: Self, minors: u16) -> bool {
         let newer = wanted.minor.checked_sub(self.minor);
-        let may_change = |newer| newer == 0 || self.minor >= Self::FIRST_UPGRADED;
-        wanted >= self
-            && wanted.major == self.major
-            && newer.is_some_and(|newer| newer <= minors && may_change(newer))
+        wanted >= self && wanted.major == self.major && newer.is_some_and(|newer| newer <= minors)
     }
 
     /// Returns whether an API server of this version reads the data that one of another version has
@@ -98,7 +106,7 @@ mod tests {
         assert!(["v1.34.2", "v1.34.4", "v1.35.0"].iter().all(|it| changes("v1.34.2", it)));
         let others = ["v1.34.1", "v1.33.9", "v1.36.0", "v2.34.2"];
         assert!(!others.iter().any(|it| changes("v1.34.2", it)));
-        assert!(changes("v1.32.2", "v1.32.9") && !changes("v1.32.2", "v1.33.0"));
+        assert!(changes("v1.30.0", "v1.31.4") && changes("v1.32.2", "v1.33.0"));
     }
 
     #[test]

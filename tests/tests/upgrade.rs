@@ -9,7 +9,7 @@ use quorate::spec::{ClusterSpec, Role};
 use quorate::ui::plan_text;
 use quorate_proto::goal::{HostGoal, Kind, Package};
 use quorate_proto::{Drift, Finding, Goal, StepId, Version};
-use quorate_tests::sim::{SimCluster, name, sample, with_external_etcd};
+use quorate_tests::sim::{Rules, SimCluster, name, observe, sample, with_external_etcd};
 
 use crate::plan::{self, change_node, facts_mut, running_cluster};
 
@@ -28,6 +28,25 @@ fn newer_patch_version_needs_an_upgrade() {
     let (world, observed) = to("v1.35.9");
     assert!(Procedure::BringUp.desired_steps(&world.spec, &observed).is_err());
     assert!(steps(&world.spec, &observed).is_ok());
+}
+
+#[test]
+fn old_patch_version_is_only_for_existing_clusters() {
+    let (mut world, mut observed) = to("v1.30.0");
+    let found = world.spec.version;
+    for node in ["cp-1", "cp-2", "cp-3", "worker-1", "worker-2"] {
+        let running = &mut facts_mut(&mut observed, node).kubernetes;
+        running.kubelet_version = Some(found);
+        running.in_force.version = running.in_force.version.and(Some(found));
+    }
+    Procedure::BringUp.desired_steps(&world.spec, &observed).unwrap();
+
+    let bare = observe(&mut SimCluster::new(world.spec.clone(), false), Rules::ALL);
+    let blocked = Procedure::BringUp.desired_steps(&world.spec, &bare).unwrap_err();
+    assert_eq!(blocked, Blocked::PatchTooOld { found, first: "v1.30.6".parse().unwrap() });
+
+    world.spec.version = "v1.31.4".parse().unwrap();
+    steps(&world.spec, &observed).unwrap();
 }
 
 #[test]

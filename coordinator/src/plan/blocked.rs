@@ -166,12 +166,16 @@ pub enum Blocked {
     NoCluster,
     #[error(
         "{node} runs {component} {found}, which quorate does not change to {wanted}\nhint: set \
-         spec.kubernetes.version to {found}, a newer patch version or, from v1.{first} on, the next minor \
+         spec.kubernetes.version to {found}, a newer patch version or the next minor \
          version; for a later one, run `quorate upgrade --via VERSION` with a version of each minor version \
-         between. To undo an upgrade, see docs/runbooks/upgrade-wrong.md",
-        first = Version::FIRST_UPGRADED
+         between. To undo an upgrade, see docs/runbooks/upgrade-wrong.md"
     )]
     OtherVersion { node: NodeName, component: &'static str, found: Version, wanted: Version },
+    #[error(
+        "refusing to create a cluster with Kubernetes {found}: its kubeadm cannot continue an interrupted join of \
+         etcd\nhint: set spec.kubernetes.version to {first} or newer"
+    )]
+    PatchTooOld { found: Version, first: Version },
     #[error(
         "{node} runs etcd {found}, which cannot change to {wanted} directly\nhint: set spec.etcd.external to \
          {next} or a newer patch version, then run the same command again"

@@ -85,6 +85,8 @@ impl Steps for BringUp {
         if state.initialised {
             check_immutable(spec, observed, self.changes.fields())?;
             check_versions(spec, observed)?;
+        } else if let Some(first) = spec.version.first_for_new_clusters() {
+            return Err(Blocked::PatchTooOld { found: spec.version, first });
         }
         let mut up = BringUpSteps::new(spec, state, observed, self.evictions)?;
 

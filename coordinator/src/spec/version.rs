@@ -6,9 +6,6 @@ use super::file::{File, Kubernetes};
 use super::report::Report;
 
 pub(super) const API_VERSION: &str = "quorate.dev/v1alpha1";
-/// The first patch releases with the change of kubernetes/kubernetes#127491.
-const FIRST_PATCHES: [Version; 2] =
-    [Version { major: 1, minor: 30, patch: 6 }, Version { major: 1, minor: 31, patch: 2 }];
 
 /// Checks the head of the file, and returns the name of the cluster.
 pub(super) fn name(file: &File, report: &mut Report) -> Option<String> {
@@ -51,11 +48,13 @@ pub(super) fn version(file: Option<&Kubernetes>, report: &mut Report) -> Option<
     let (least, most) = (Version::MINORS.start(), Version::MINORS.end());
     let range = format!("choose a released version from v1.{least} to v1.{most}, such as v1.35.4");
     let version: Version = report.parsed(PATH, file?.version.as_deref()?.parse(), &range)?;
-    let first = FIRST_PATCHES.iter().find(|first| first.minor == version.minor);
-    if let Some(first) = first.filter(|first| version < **first) {
+    if let Some(first) = version.first_for_new_clusters() {
         let message = format!("kubeadm {version} cannot continue an interrupted join of etcd");
-        report.error(PATH, message, format!("use {first} or newer"));
-        return None;
+        let hint = format!(
+            "a new cluster needs {first} or newer; upgrade an existing one before you add a control \
+             plane"
+        );
+        report.warn(PATH, message, hint);
     }
     if version.supported() {
         return Some(version);

@@ -413,6 +413,7 @@ impl SimCluster {
             | Blocked::InMaintenance { .. }
             | Blocked::LockedOut { .. }
             | Blocked::OtherVersion { .. }
+            | Blocked::PatchTooOld { .. }
             | Blocked::EtcdVersion { .. }
             | Blocked::Edited(_)
             | Blocked::EndpointPort { .. }
