@@ -44,6 +44,7 @@ mod runbooks;
 mod server;
 mod settings;
 mod sources;
+mod survey;
 mod topologies;
 mod trust;
 mod upgrade;

@@ -9,7 +9,8 @@ use crate::cluster::Cluster;
 
 const NODES: [&str; 5] = ["lb-1", "cp-1", "cp-2", "cp-3", "worker-1"];
 /// Lists what a survey could leave behind.
-const TRACES: &str = "grep -hE '^ *[0-9]+: [0-9A-F]+:(094B|094C|192B|2118|280A) ' /proc/net/{tcp,udp}
+const TRACES: &str =
+    "grep -hE '^ *[0-9]+: [0-9A-F]+:(094B|094C|192B|2118|280A) ' /proc/net/{tcp,udp}
     ls -A /var/lib/etcd || true";
 
 fn outside(program: &str, args: &[&str]) {
@@ -37,14 +38,17 @@ fn doctor(cluster: &Cluster) -> (Value, Vec<String>) {
     let report: Value = serde_json::from_slice(&output.unwrap().stdout).unwrap();
     // The disk is that of this machine, whatever its speed.
     let findings = list(&report, "/findings").iter().filter(|it| it["cause"] != "etcd-disk-slow");
-    let mut findings = Vec::from_iter(findings.map(|it| format!("{} {}", it["cause"], it["nodes"]).replace('"', "")));
+    let mut findings = Vec::from_iter(
+        findings.map(|it| format!("{} {}", it["cause"], it["nodes"]).replace('"', "")),
+    );
     findings.sort();
     (report, findings)
 }
 
 #[test]
+#[ignore = "needs the lab"]
 fn bare_machines_are_measured() {
-    let Some(cluster) = Cluster::bare(&NODES, &[]) else { return };
+    let cluster = Cluster::bare(&NODES, &[]);
     let traces = || NODES.map(|node| cluster.in_node(node, TRACES));
     let before = traces();
     let (report, findings) = doctor(&cluster);
@@ -88,8 +92,9 @@ fn bare_machines_are_measured() {
 }
 
 #[test]
+#[ignore = "needs the lab"]
 fn survey_does_not_disturb_apply() {
-    let Some(cluster) = Cluster::bare(&["lb-1", "cp-1"], &["worker-1"]) else { return };
+    let cluster = Cluster::bare(&["lb-1", "cp-1"], &["worker-1"]);
     std::thread::scope(|scope| {
         let apply = scope.spawn(|| cluster.must(&["apply"]));
         while !apply.is_finished() {
