@@ -48,6 +48,9 @@ contents:
 - src: docs/TASKS.md
   dst: /usr/share/doc/quorate/TASKS.md
   file_info: {mode: 0644}
+- src: docs/tasks/*.md
+  dst: /usr/share/doc/quorate/tasks/
+  file_info: {mode: 0644}
 - src: docs/GLOSSARY.md
   dst: /usr/share/doc/quorate/GLOSSARY.md
   file_info: {mode: 0644}
