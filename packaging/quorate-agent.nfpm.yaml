@@ -69,6 +69,12 @@ contents:
   packager: rpm
 - src: target/packages/made/completions/quorate-agent.fish
   dst: /usr/share/fish/vendor_completions.d/quorate-agent.fish
+- src: docs/AGENT.md
+  dst: /usr/share/doc/quorate-agent/AGENT.md
+  file_info: {mode: 0644}
+- src: docs/VERSIONS.md
+  dst: /usr/share/doc/quorate-agent/VERSIONS.md
+  file_info: {mode: 0644}
 - src: docs/TROUBLESHOOTING.md
   dst: /usr/share/doc/quorate-agent/TROUBLESHOOTING.md
   file_info: {mode: 0644}

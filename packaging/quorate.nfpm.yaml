@@ -54,6 +54,12 @@ contents:
 - src: docs/GLOSSARY.md
   dst: /usr/share/doc/quorate/GLOSSARY.md
   file_info: {mode: 0644}
+- src: docs/AGENT.md
+  dst: /usr/share/doc/quorate/AGENT.md
+  file_info: {mode: 0644}
+- src: docs/VERSIONS.md
+  dst: /usr/share/doc/quorate/VERSIONS.md
+  file_info: {mode: 0644}
 - src: docs/TROUBLESHOOTING.md
   dst: /usr/share/doc/quorate/TROUBLESHOOTING.md
   file_info: {mode: 0644}
