@@ -3,6 +3,8 @@
 # layout of the published ones.
 
 IMAGE_TOOLS=coreutils,dash,iptables,nftables,conntrack,kmod,iproute2
+# conda-forge's programs are position-independent, and need it although they use no library.
+LOADER=/lib64/ld-linux-x86-64.so.2
 
 # The archives are reproducible, so SHA256SUMS changes only with an image.
 image_tar() {
@@ -110,7 +112,7 @@ make_images() {
     tools=$(cached "image-tools-$DEBIAN")
     for version in "${VERSIONS[@]}"; do
         for program in kube-apiserver kube-controller-manager kube-scheduler; do
-            make_image "registry.k8s.io/$program:$version" '' '' "$bin/$program=$(cached "$program-$version")"
+            make_image "registry.k8s.io/$program:$version" '' '' "$LOADER=$LOADER" "$bin/$program=$(cached "$program-$version")"
         done
         make_image "registry.k8s.io/kube-proxy:$version" '' "$tools" "$bin/kube-proxy=$(cached "kube-proxy-$version")"
         make_other_images "$version"
