@@ -123,7 +123,7 @@ impl Reader {
         let list: Value = serde_json::from_slice(&list.stdout).unwrap();
         let backups = list.get("backups").and_then(Value::as_array).unwrap();
         assert!(backups.iter().any(|it| !it["etcd"].is_null()), "{list}");
-        assert!(!list.to_string().contains("unverified"), "{list}");
+        assert_eq!(list.get("unverified"), Some(&Value::Array(Vec::new())));
     }
 
     fn section(&mut self, title: &str) -> String {
