@@ -11,5 +11,5 @@ prepare() {
 }
 
 check() {
-    containerd config dump | grep '^root = "/data/containerd"'
+    containerd config dump | grep "^root = ['\"]/data/containerd['\"]"
 }
