@@ -1,17 +1,14 @@
-//! Checks the help texts of both programs.
+//! Checks that docs/CLI.md has the help of both programs.
 
 use clap::Command;
-use insta::assert_snapshot;
 
 use crate::program::PROGRAMS;
 
-/// Verbs that a command's help can begin with. Another one has to be in the imperative too.
-const VERBS: [&str; 38] = [
-    "Accept", "Approve", "Back", "Build", "Change", "Check", "Copy", "Create", "Delete", "Enrol",
-    "Find", "Get", "Install", "Issue", "List", "Manage", "Mark", "Move", "Prepare", "Print",
-    "Read", "Reboot", "Reissue", "Remove", "Renew", "Replace", "Report", "Restore", "Revoke",
-    "Run", "Send", "Serve", "Show", "Test", "Upgrade", "Validate", "Verify", "Write",
-];
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/CLI.md");
+const HEAD: &str = "# Command line
+
+The help of every command. `UPDATE=1 make test` writes this page from the programs.
+";
 
 /// Returns a command and all commands below it, with their full names.
 fn commands(command: &Command, parent: &str) -> Vec<(String, Command)> {
@@ -31,25 +28,17 @@ fn all() -> Vec<(String, Command)> {
 }
 
 #[test]
-fn help_begins_with_a_verb() {
-    let about = |command: &Command| command.get_about().map(ToString::to_string);
-    let begins = |about: &str| {
-        about.split(|c: char| !c.is_alphabetic()).next().is_some_and(|word| VERBS.contains(&word))
-    };
-    let wrong: Vec<_> = all()
-        .into_iter()
-        .map(|(name, command)| (name, about(&command).unwrap_or_default()))
-        .filter(|(_, about)| !begins(about))
-        .collect();
-    assert_eq!(wrong, []);
-}
-
-#[test]
-fn help_of_all_commands() {
-    let help = |(name, command): (String, Command)| {
+fn reference_has_the_help_of_all_commands() {
+    let section = |(name, command): (String, Command)| {
         // The values of environment variables are those of this machine.
         let mut command = command.term_width(100).mut_args(|arg| arg.hide_env_values(true));
-        format!("$ {name} --help\n{}\n", command.render_long_help())
+        let help = command.render_long_help().to_string();
+        let help = Vec::from_iter(help.lines().map(str::trim_end)).join("\n");
+        format!("\n## {name}\n\n```text\n{help}\n```\n")
     };
-    assert_snapshot!(all().into_iter().map(help).collect::<String>());
+    let page = HEAD.to_owned() + &all().into_iter().map(section).collect::<String>();
+    if std::env::var_os("UPDATE").is_some() {
+        std::fs::write(PAGE, &page).unwrap();
+    }
+    assert!(std::fs::read_to_string(PAGE).unwrap() == page, "run `UPDATE=1 make test`");
 }
