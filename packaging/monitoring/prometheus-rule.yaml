@@ -1,4 +1,4 @@
-# Written from quorate-rules.yml by `UPDATE=1 make unit`. Add the labels that `ruleSelector` of your
+# Written from quorate-rules.yml by `UPDATE=1 make test`. Add the labels that `ruleSelector` of your
 # Prometheus selects.
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule

@@ -80,5 +80,5 @@ fn object_of_the_operator_has_the_same_rules() {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/monitoring/prometheus-rule.yaml");
         return fs::write(path, expected).unwrap();
     }
-    assert!(file == expected, "run `UPDATE=1 make unit`");
+    assert!(file == expected, "run `UPDATE=1 make test`");
 }
