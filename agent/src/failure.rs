@@ -14,8 +14,10 @@ const LINES: usize = 40;
 /// Returns the explanation of an error of `apply`. `activity` is the last one: the kubelet's log
 /// explains failures of kubeadm, and of waits for Kubernetes.
 pub async fn of(host: &dyn Host, activity: Option<ActivityKind>, error: &HostError) -> Failure {
-    let (mut causes, output) = (causes(error), output(error));
-    causes.extend(of_packages(output).filter(|_| activity == Some(ActivityKind::Packages)));
+    let output = output(error);
+    // The summary of a run shows only the first cause.
+    let first = of_packages(output).filter(|_| activity == Some(ActivityKind::Packages));
+    let causes: Vec<String> = first.into_iter().chain(causes(error)).collect();
     let mut said: Vec<&str> = causes.iter().chain(output).map(String::as_str).collect();
     let mut journal = match activity {
         Some(ActivityKind::Kubeadm | ActivityKind::Wait) => journal::journal(host, "kubelet").await,
@@ -198,7 +200,7 @@ mod tests {
         let (command, output) = ("apt-get install".to_owned(), output.map(str::to_owned).into());
         let error = HostError::Failed { command, status: 100, output };
         let failure = of(&FakeHost::bare(), Some(ActivityKind::Packages), &error).await;
-        assert_eq!(failure.causes[1..], [cause]);
+        assert_eq!(failure.causes, [cause, error.to_string()]);
     }
 
     #[tokio::test]
