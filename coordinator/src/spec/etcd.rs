@@ -94,6 +94,12 @@ fn release(
     let archive = archive?;
     if let Some(url) = &archive.url {
         packages::url(&format!("{path}.url"), url, &["http", "https", "file"], report);
+        let named = url.rsplit_once("/etcd-").and_then(|(_, name)| name.split_once("-linux-"));
+        let named = named.and_then(|(version, _)| version.parse::<Version>().ok());
+        if let Some((named, version)) = named.zip(version).filter(|(named, it)| named != it) {
+            let hint = format!("write the URL and the digest of {version}, or change version");
+            report.warn(&format!("{path}.url"), format!("this is the release {named}"), hint);
+        }
     }
     let hint = "write what sha256sum prints for the archive";
     let digest = archive.sha256.clone().map(Sha256::try_from)?;

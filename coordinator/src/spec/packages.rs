@@ -40,9 +40,15 @@ pub(super) fn packages(
         Some(repository) => Some(rpm_repository(repository, folder, report)?),
         None => None,
     };
-    let urls = deb.iter_mut().map(|deb| &mut deb.url).chain(rpm.iter_mut().map(|rpm| &mut rpm.url));
-    for url in urls {
-        *url = url.replace(MINOR, &format!("{}.{}", version?.major, version?.minor));
+    let deb_url = deb.iter_mut().map(|deb| (REPOSITORY, &mut deb.url));
+    for (path, url) in deb_url.chain(rpm.iter_mut().map(|rpm| (RPM_REPOSITORY, &mut rpm.url))) {
+        let minor = format!("{}.{}", version?.major, version?.minor);
+        *url = url.replace(MINOR, &minor);
+        let named = url.split_once("/core:/stable:/v").and_then(|(_, rest)| rest.split('/').next());
+        if let Some(other) = named.filter(|named| *named != minor) {
+            let message = format!("this repository has only Kubernetes v{other}, not v{minor}");
+            report.warn(&format!("{path}.url"), message, format!("write v{MINOR} in the URL"));
+        }
     }
     let upstream = upstream(file, version, report);
     if deb.is_none() && rpm.is_none() && upstream.is_none() {
@@ -143,7 +149,7 @@ pub(super) fn expiry(key: &str, now_s: i64) -> Option<String> {
     let end_s = openpgp::end_s(key).filter(|end_s| end_s - now_s <= openpgp::WARNING_S)?;
     let day = Timestamp::from_second(end_s).ok()?.strftime("%Y-%m-%d");
     let verb = if end_s <= now_s { "expired" } else { "expires" };
-    Some(format!("the signing key {verb} on {day}: after that, joins and upgrades fail"))
+    Some(format!("the signing key {verb} on {day}: after that, installations and upgrades fail"))
 }
 
 fn name(file: &file::packages::Repository, report: &mut Report) -> String {
@@ -217,8 +223,7 @@ fn key(
     let (path, key) = match (key_file, key) {
         (Some(key_file), None) => {
             let path = format!("{repository}.keyFile");
-            let hint =
-                "give the path of the public key that signs the repository, relative to this file";
+            let hint = "give the path of the armored public key that signs the repository, relative to this file";
             let key = report.parsed(&path, read(&folder.join(key_file), LARGEST), hint)?;
             (path, key)
         }
@@ -240,11 +245,15 @@ fn key(
         return None;
     }
     if !key.contains("-----BEGIN PGP PUBLIC KEY BLOCK-----") {
-        let hint = "give the armored key: gpg --armor --export, or gpg --enarmor of a .gpg file";
+        let hint = "give the armored key: gpg --armor --export, after gpg --import of a .gpg file";
         report.error(&path, "this is not an armored public key", hint);
         return None;
     }
-    if let Some(message) = expiry(&key, Timestamp::now().as_second()) {
+    // apt and dnf may know newer formats, so this is no error.
+    if let Err(why) = openpgp::keys(&key) {
+        let hint = "download it again, unless `gpg --show-keys` can read it";
+        report.warn(&path, format!("the key may be damaged: {why}"), hint);
+    } else if let Some(message) = expiry(&key, Timestamp::now().as_second()) {
         let hint = "fetch the extended key from the publisher; for pkgs.k8s.io, write `packages: \
                     {upstream: true}` instead, with which nodes do that";
         report.warn(&path, message, hint);

@@ -15,7 +15,7 @@ spec:
   endpoint: {host: 10.0.0.10}
   network: {podSubnet: 10.244.0.0/16, plugin: none}
   kubeadm: {certSANs: [k8s.example.org]}
-  packages: {repository: {url: 'https://pkgs.k8s.io/x/', key: \"-----BEGIN PGP PUBLIC KEY BLOCK-----\"}}
+  packages: {repository: {url: 'https://pkgs.k8s.io/x/', keyFile: endless.asc}}
   nodes:
   - {name: lb-1, address: 10.0.0.10, roles: [load-balancer]}
   - {name: cp-1, address: 10.0.0.11, roles: [control-plane]}
@@ -84,6 +84,7 @@ fn b118_password_is_refused_and_hidden() {
 }
 
 fn read(text: &str) -> Result<(), String> {
-    let parsed = spec::parse(text, "cluster.yaml", Path::new("/nonexistent"));
+    let keys = Path::new(env!("CARGO_MANIFEST_DIR")).join("../proto/src/openpgp");
+    let parsed = spec::parse(text, "cluster.yaml", &keys);
     parsed.map(drop).map_err(|problems| problems.render(false))
 }

@@ -15,8 +15,7 @@ use super::*;
 use crate::cli::masked;
 
 const SAMPLE: &str = include_str!("../../../../packaging/cluster.yaml");
-const KEY: &str =
-    "-----BEGIN PGP PUBLIC KEY BLOCK-----\n\nabc\n-----END PGP PUBLIC KEY BLOCK-----\n";
+const KEY: &str = include_str!("../../../../proto/src/openpgp/endless.asc");
 const DIGEST: &str = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
 const GOOD: &str = "\
 apiVersion: quorate.dev/v1alpha1

@@ -60,3 +60,21 @@ fn key_has_warning_from_60_days_before_its_end() {
     let after = messages(Severity::Warning, &[(text, "spec.packages.rpmRepository.key")]);
     assert_snapshot!([before(60).unwrap(), after].join("\n"));
 }
+
+#[test]
+fn damaged_key_and_other_release_are_warnings() {
+    let repository = |url: &str, key: &str| {
+        with(&format!("  packages: {{repository: {{url: '{url}', key: {key:?}}}}}\n"))
+    };
+    let cut = Vec::from_iter(KEY.lines().take(3)).join("\n");
+    let members = "  nodes:\n  - {name: 'etcd-[1-3]', address: 10.0.2.1, roles: [etcd]}\n";
+    let archive = format!("{{url: 'http://m/etcd-v3.5.24-linux-amd64.tar.gz', sha256: {DIGEST}}}");
+    let etcd = format!("  etcd: {{external: {{version: v3.6.14, archive: {archive}}}}}\n{members}");
+    let cases = [
+        (repository("http://m", &cut), "spec.packages.repository.key"),
+        (repository("http://m/core:/stable:/v1.30/deb/", KEY), "spec.packages.repository.url"),
+        (swapped("  nodes:\n", &etcd), "spec.etcd.external.archive.url"),
+        (swapped("v1.35.4", "v1.30.5"), "spec.kubernetes.version"),
+    ];
+    assert_snapshot!(messages(Severity::Warning, &cases));
+}
