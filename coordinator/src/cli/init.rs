@@ -41,7 +41,7 @@ impl InitArgs {
             "created site {} in {folder}\n\
              Keep this folder private: its keys control every node of the site.\n\
              Copy {} to offline storage: if the folder is lost, `quorate init --recover` creates it again.\n\
-             next: run `quorate node token NAME` for each node, and `quorate serve` while they enrol\n",
+             next: run `quorate node token NAME -f cluster.yaml` for each node, and `quorate serve` while they enrol\n",
             site.id(),
             root_keys.display()
         ));

@@ -54,7 +54,7 @@ pub(super) struct TokenArgs {
     /// Read the role of the node from this specification
     #[arg(short, long, value_name = "FILE")]
     file: Option<PathBuf>,
-    /// Select how the enrolment is approved [default: code for control planes, auto for others]
+    /// Select how the enrolment is approved [default: code for control planes and etcd, auto for others]
     #[arg(long, value_enum)]
     approve: Option<Approval>,
     /// Use the state folder at this path
