@@ -87,6 +87,31 @@ fn kubelets_change_on_drained_nodes_after_all_api_servers() {
     assert_snapshot!(order.collect::<Vec<_>>().join("\n"));
 }
 
+#[test]
+fn components_that_kubeadm_cannot_check_restart_in_turn() {
+    let (world, observed) = to("v1.36.0");
+    let order = |rendered: Finding| {
+        let plan = plan::planned(&steps(&world.spec, &observed).unwrap(), &observed, |step| {
+            let kind = step.goal.kind();
+            if [Kind::Packages, Kind::ClusterConfig].contains(&kind) {
+                Finding::Drifted(vec![Drift::new("version", "older", "newer")])
+            } else if outdated(step).is_in_use() || kind == Kind::EtcdMember {
+                rendered.clone()
+            } else {
+                outdated(step)
+            }
+        });
+        assert_eq!(in_order(&plan).len(), plan.steps.len());
+        Vec::from_iter(plan.steps.into_iter().map(|it| (it.step.id, it.step.after)))
+    };
+    let unchecked = order(Finding::Unknown { why: "kubeadm is too old".to_owned() });
+    let known = order(Finding::Drifted(vec![Drift::new("version", "older", "newer").in_use()]));
+    assert_eq!(unchecked, known);
+    let of_primary = |kind| StepId::new(&name("cp-1"), kind);
+    let upload = unchecked.iter().find(|(id, _)| *id == of_primary(Kind::ClusterConfig)).unwrap();
+    assert!(upload.1.contains(&of_primary(Kind::Packages)), "{upload:?}");
+}
+
 /// Returns the steps of a plan in an order in which they can run, and fails if there is none.
 fn in_order(plan: &Plan) -> Vec<String> {
     let mut open: Vec<&Step> = plan.steps.iter().map(|pending| &pending.step).collect();

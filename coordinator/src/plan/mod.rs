@@ -20,6 +20,7 @@ mod result;
 mod rolling;
 mod scope;
 mod slots;
+mod unchecked;
 mod versions;
 
 use std::collections::{BTreeMap, HashMap};

@@ -10,7 +10,8 @@ use super::quorum::Count;
 use super::result::{BlockedStep, PendingStep, Plan, TakenSlot, Tolerance, Warning};
 use super::slots::{full_groups, taken_slots};
 use super::{
-    Blocked, ConcurrencyGroup, DesiredSteps, Findings, Observed, Scope, Step, hooks, rolling, scope,
+    Blocked, ConcurrencyGroup, DesiredSteps, Findings, Observed, Scope, Step, hooks, rolling,
+    scope, unchecked,
 };
 
 /// Plans the pending steps.
@@ -24,6 +25,7 @@ pub fn pending(
 ) -> Result<Plan, Blocked> {
     check_refusals(desired, findings)?;
     check_clients(desired, findings)?;
+    let findings = &*unchecked::as_outdated(desired, findings, observed);
     let restricted;
     let findings = if desired.scope == Scope::default() {
         findings

@@ -407,6 +407,10 @@ impl<'a> BringUpSteps<'a> {
             needed.push(self.builder.add(node, endpoint, &reachable));
         }
         needed.push(primary.serving.clone());
+        if self.older_kubelets.contains(node) {
+            // The kubeadm of the former minor version may not read the configuration.
+            needed.push(StepId::new(node, Kind::Packages));
+        }
         // Cluster-wide objects are read at the node's own API server, even if the endpoint leads to
         // another one.
         let config = Goal::Cluster(ClusterGoal::ClusterConfig(kube.clone()));
