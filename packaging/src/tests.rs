@@ -246,7 +246,7 @@ fn upgrade_names_node_without_trust_bundle() {
 #[test]
 fn production_sample_has_no_warnings() {
     let folder = tempfile::tempdir().unwrap();
-    let key = "-----BEGIN PGP PUBLIC KEY BLOCK-----\n\nabc\n-----END PGP PUBLIC KEY BLOCK-----\n";
+    let key = text("proto/src/openpgp/endless.asc");
     fs::write(folder.path().join("Release.key"), key).unwrap();
     let file = folder.path().join("cluster.yaml");
     fs::write(&file, text("packaging/production.yaml")).unwrap();
