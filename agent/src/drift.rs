@@ -5,10 +5,10 @@
 
 use std::time::Duration;
 
-use quorate_proto::{Drift, DriftRecord, Finding, Goal, Redactor};
+use quorate_proto::{Drift, DriftRecord, Finding, Goal, Redactor, in_one_line};
 
 use crate::goal;
-use crate::host::{Command, Host, Result, within};
+use crate::host::{Command, Host, Result, stored, within};
 use crate::ledger::{Ledger, LedgerError};
 
 /// Locked by the process that checks.
@@ -20,15 +20,17 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
 /// Most characters of a line in the record.
 const LINE: usize = 300;
 
-/// Returns the result of the last check; `None` if there was none.
+/// Returns the result of the last check; `None` if there was none. A record that cannot be read is
+/// reported as drift.
 pub async fn record(host: &dyn Host) -> Result<Option<DriftRecord>> {
-    Ok(host.read(RECORD).await?.and_then(|text| serde_json::from_slice(&text).ok()))
+    let at_s = host.clock_s().await;
+    let unreadable = |error| Some(DriftRecord { at_s, drifted: vec![in_one_line(&error)] });
+    Ok(stored::read(host, RECORD).await.unwrap_or_else(unreadable))
 }
 
 async fn set_record(host: &dyn Host, drifted: Vec<String>) -> Result<DriftRecord> {
     let record = DriftRecord { at_s: host.clock_s().await, drifted };
-    // Plain data always serialises.
-    host.write(RECORD, &serde_json::to_vec(&record).unwrap_or_default(), 0o600).await?;
+    stored::write(host, RECORD, &record).await?;
     Ok(record)
 }
 
@@ -55,10 +57,8 @@ pub async fn replace(host: &dyn Host, applied: &Goal) -> Result<()> {
     host.write(WATCHED, &serde_json::to_vec(&goals).unwrap_or_default(), 0o600).await
 }
 
-/// Returns none if another version of the agent has stored unknown ones.
 async fn watched(host: &dyn Host) -> Result<Vec<Goal>> {
-    let text = host.text(WATCHED).await?.unwrap_or_default();
-    Ok(serde_json::from_str(&text).unwrap_or_default())
+    Ok(stored::read(host, WATCHED).await?.unwrap_or_default())
 }
 
 /// Starts a check in a unit of its own, unless there are no goals.
@@ -92,7 +92,14 @@ pub async fn check(
     host: &dyn Host,
     state_folder: &str,
 ) -> Result<Option<DriftRecord>, LedgerError> {
-    let goals = watched(host).await?;
+    let goals = match watched(host).await {
+        Ok(goals) => goals,
+        Err(error) => {
+            // The former record would go on saying that there is no drift.
+            set_record(host, vec![Redactor::default().text(&in_one_line(&error))]).await?;
+            return Err(error.into());
+        }
+    };
     let before = Ledger::load(host, state_folder).await?;
     if goals.is_empty() || before.content.under_way.is_some() {
         return Ok(None);

@@ -51,7 +51,7 @@ pub async fn kubernetes(host: &dyn Host) -> Result<KubernetesFacts> {
         etcd_pki: etcd_pki(host).await?,
         certificates: certificates::of(host, &kubelet).await?,
         ca_rotation: ca_rotation::of(host).await?,
-        backup: backup::record(host).await?,
+        backup: backup::reported(host).await,
         restore: backup::restore::record(host).await?,
         drift: drift::record(host).await?,
         hooks: host.list(HookPoint::FOLDER).await?,

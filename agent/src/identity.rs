@@ -11,7 +11,7 @@ use quorate_trust::{
     Credentials, NodeKey, SignedBundle, SiteId, TrustBundle, TrustError, Who, server_config,
 };
 
-use crate::host::{Files, HostError};
+use crate::host::{Files, HostError, stored};
 
 /// The folder of an installed agent.
 pub const FOLDER: &str = "/var/lib/quorate-agent/identity";
@@ -67,6 +67,7 @@ pub enum NodeIdentityError {
 impl NodeIdentity {
     /// Reads the identity in a folder; `None` if the node is not enrolled.
     pub async fn load(host: &dyn Files, folder: &str) -> Result<Option<Self>, NodeIdentityError> {
+        stored::check_folder(host, folder).await?;
         let Some(chain) = read(host, &path(folder, CHAIN)).await? else { return Ok(None) };
         let mut credentials = Credentials {
             chain_pem: chain.expose().to_owned(),

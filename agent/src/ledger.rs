@@ -3,6 +3,7 @@
 //! The worker writes it before an operation starts, so that both survive a restart of the agent. It
 //! contains no secrets.
 
+use quorate_proto::stored::{self, FormatError};
 use quorate_proto::{Goal, OperationId, Term, UnderWay};
 use serde::{Deserialize, Serialize};
 
@@ -75,10 +76,15 @@ impl Ledger {
     /// Reads the ledger of a state folder. It is empty at the agent's first start.
     pub async fn load(host: &dyn Files, state_folder: &str) -> Result<Self, LedgerError> {
         let path = format!("{}/{FILE}", state_folder.trim_end_matches('/'));
-        let content = match host.read(&path).await?.map(|bytes| serde_json::from_slice(&bytes)) {
-            None => Content::default(),
-            Some(Ok(content)) => content,
-            Some(Err(source)) => return Err(LedgerError::Damaged { path, source }),
+        let Some(json) = host.read(&path).await? else {
+            return Ok(Self { path, content: Content::default() });
+        };
+        let content = match stored::read(&path, &json) {
+            Ok(content) => content,
+            Err(newer @ FormatError::Version { .. }) => return Err(HostError::from(newer).into()),
+            Err(FormatError::Damaged { name, why }) => {
+                return Err(LedgerError::Damaged { path: name, source: why });
+            }
         };
         Ok(Self { path, content })
     }

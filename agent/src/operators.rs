@@ -10,6 +10,7 @@ pub mod fake;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
+use quorate_proto::stored::{self, FormatError};
 use quorate_proto::wire::node::SignedCommand;
 use quorate_proto::wire::{Command, Statement};
 use quorate_proto::{NodeName, Refusal, in_one_line};
@@ -144,9 +145,11 @@ impl Operators {
 
     async fn load(&self) -> Result<Trusted, TrustedError> {
         let path = path(&self.state_folder);
-        let text = self.host.read(&path).await?;
-        let trusted = text.and_then(|text| serde_json::from_slice(&text).ok());
-        trusted.ok_or(TrustedError::Unusable { path })
+        match self.host.read(&path).await?.map(|json| stored::read(&path, &json)) {
+            Some(Ok(trusted)) => Ok(trusted),
+            Some(Err(newer @ FormatError::Version { .. })) => Err(HostError::from(newer).into()),
+            Some(Err(FormatError::Damaged { .. })) | None => Err(TrustedError::Unusable { path }),
+        }
     }
 }
 

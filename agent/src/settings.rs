@@ -5,6 +5,7 @@ use std::fmt;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
+use quorate_proto::stored::{self, FormatError};
 use serde::Deserialize;
 
 use crate::host::{Files, HostError};
@@ -33,12 +34,15 @@ pub enum SettingsError {
     },
     #[error("{path}: {key} is {value:?}, but must be an absolute path")]
     Relative { path: String, key: &'static str, value: String },
+    #[error(transparent)]
+    Format(#[from] FormatError),
 }
 
 /// The agent's settings. All of them are optional in the file.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase", default)]
 pub struct Settings {
+    pub format_version: u64,
     /// The address of the front end.
     pub listen: SocketAddr,
     /// The folder of the executor's ledger.
@@ -163,6 +167,7 @@ pub enum LogLevel {
 impl Default for Settings {
     fn default() -> Self {
         Self {
+            format_version: stored::VERSION,
             listen: SocketAddr::from((Ipv6Addr::UNSPECIFIED, quorate_proto::AGENT_PORT)),
             state_folder: "/var/lib/quorate-executor".to_owned(),
             identity_folder: identity::FOLDER.to_owned(),
@@ -191,6 +196,12 @@ impl Settings {
         let blank = |line: &str| line.trim().is_empty() || line.trim_start().starts_with('#');
         if text.lines().all(blank) {
             return Ok(Self::default());
+        }
+        // First, because another version may have other keys.
+        if let Ok(document) = serde_saphyr::from_str::<serde_json::Value>(text)
+            && let Some(version) = document.get("formatVersion")
+        {
+            stored::check(&path, &version.to_string())?;
         }
         let settings: Self = match serde_saphyr::from_str(text) {
             Ok(settings) => settings,

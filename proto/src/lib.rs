@@ -24,6 +24,7 @@ pub mod redact;
 mod refusal;
 mod role;
 mod secret;
+pub mod stored;
 mod table;
 mod version;
 pub mod wire;

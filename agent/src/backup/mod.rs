@@ -23,7 +23,7 @@ use serde::de::DeserializeOwned;
 use self::repository::{Listed, Repository};
 use self::temporary_etcd::{Contents, Programs};
 use crate::goal::external_etcd_version;
-use crate::host::{Command, Host, HostError, Result};
+use crate::host::{Command, Host, HostError, Result, stored};
 use crate::kubeadm::{
     ETCD_CA, ETCD_CA_KEY, ETCD_CONFIG, ETCD_DATA, KUBELET_CONFIG, KUBELET_FLAGS, manifest,
 };
@@ -52,18 +52,25 @@ const START_WINDOW_S: i64 = 900;
 
 /// Returns the record of the node's backups; `None` if it has never made one.
 pub async fn record(host: &dyn Host) -> Result<Option<BackupRecord>> {
-    let text = host.read(RECORD).await?;
-    Ok(text.and_then(|text| serde_json::from_slice(&text).ok()))
+    stored::read(host, RECORD).await
+}
+
+/// Returns the record for the facts of the node. One that cannot be read counts as a failed backup,
+/// and leaves the other facts available.
+pub(crate) async fn reported(host: &dyn Host) -> Option<BackupRecord> {
+    record(host).await.unwrap_or_else(|error| {
+        Some(BackupRecord { failed: Some(in_one_line(&error)), ..BackupRecord::default() })
+    })
 }
 
 async fn set_record(host: &dyn Host, record: &BackupRecord) -> Result<()> {
-    // It has only plain data.
-    host.write(RECORD, &serde_json::to_vec(record).unwrap_or_default(), 0o600).await
+    stored::write(host, RECORD, record).await
 }
 
 /// Records that the backups lack the data with which etcd will start.
 pub(crate) async fn outdate(host: &dyn Host) -> Result<()> {
-    let Some(record) = record(host).await? else { return Ok(()) };
+    // One that cannot be read already counts as a failed backup, and must not stop a restore.
+    let Ok(Some(record)) = record(host).await else { return Ok(()) };
     set_record(host, &BackupRecord { at_s: None, ..record }).await
 }
 
@@ -117,10 +124,8 @@ pub async fn check(host: &dyn Host, plan: &str) -> Result<()> {
 
 /// Returns the plan that `quorate apply` has written.
 async fn plan(host: &dyn Host) -> Result<BackupPlan> {
-    let text = host.read(SETTINGS).await?.unwrap_or_default();
-    serde_json::from_slice(&text).map_err(|error| {
-        HostError::Refused(format!("{SETTINGS} is invalid ({error}): run `quorate apply`"))
-    })
+    let missing = || HostError::Refused(format!("{SETTINGS} is missing: run `quorate apply`"));
+    stored::read(host, SETTINGS).await?.ok_or_else(missing)
 }
 
 /// Reads the standard input of a command.

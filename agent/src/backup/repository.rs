@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_proto::goal::BackupPlan;
-use quorate_proto::{Backup, Occasion, SavedEtcd};
+use quorate_proto::{Backup, Occasion, SavedEtcd, stored};
 use serde_json::Value;
 
 use super::PASSWORD;
@@ -189,6 +189,7 @@ impl<'a> Repository<'a> {
         has_authority: bool,
     ) -> Result<()> {
         let mut tags = vec![kind.to_owned(), format!("{at}={}", backup.at_s)];
+        tags.push(format!("format={}", stored::VERSION));
         tags.push(format!("bytes={}", backup.bytes));
         tags.extend(backup.cluster.as_ref().map(|digest| format!("etcd-ca={digest}")));
         tags.extend(backup.before.map(|occasion| format!("before={occasion}")));
@@ -260,8 +261,7 @@ impl<'a> Repository<'a> {
 
     async fn snapshots(&self) -> Result<Vec<Value>> {
         let output = self.run(&["snapshots", "--json", "--tag", &self.of_cluster()]).await?;
-        let snapshots: Option<Vec<Value>> = serde_json::from_str(&output).ok();
-        Ok(snapshots.unwrap_or_default())
+        snapshots_in(&output)
     }
 
     fn of_cluster(&self) -> String {
@@ -293,13 +293,33 @@ fn is_unreachable(obstacle: &str) -> bool {
     obstacle.contains("dial tcp")
 }
 
+/// Parses the output of `restic snapshots`, which is `null` for none in older versions.
+///
+/// # Errors
+/// Also for a backup of another format: it would be pruned, or an older one restored in its place.
+fn snapshots_in(output: &str) -> Result<Vec<Value>> {
+    let snapshots: Option<Vec<Value>> = serde_json::from_str(output).map_err(|error| {
+        HostError::Refused(format!("`restic snapshots --json` printed no list: {error}"))
+    })?;
+    for snapshot in snapshots.iter().flatten() {
+        if let Some(version) = tag(snapshot, "format") {
+            let id = snapshot.get("short_id").and_then(Value::as_str).unwrap_or("without an ID");
+            stored::check(&format!("backup {id}"), version)
+                .map_err(|error| HostError::of_format(&error))?;
+        }
+    }
+    Ok(snapshots.unwrap_or_default())
+}
+
+/// Returns the value of the tag `NAME=VALUE`.
+fn tag<'a>(snapshot: &'a Value, name: &str) -> Option<&'a str> {
+    let mut tags = snapshot.get("tags")?.as_array()?.iter().filter_map(Value::as_str);
+    tags.find_map(|tag| tag.strip_prefix(name)?.strip_prefix('='))
+}
+
 /// Reads the tags of a snapshot; `None` if its time is not in the tag `at`.
 fn described(snapshot: &Value, at: &str) -> Option<Backup> {
-    let tags = snapshot.get("tags")?.as_array()?;
-    let tag = |name: &str| {
-        let mut tags = tags.iter().filter_map(Value::as_str);
-        tags.find_map(|tag| tag.strip_prefix(name)?.strip_prefix('='))
-    };
+    let tag = |name: &str| tag(snapshot, name);
     let etcd = || {
         let [revision, keys] = ["revision", "keys"].map(|name| tag(name)?.parse().ok());
         Some(SavedEtcd { version: tag("etcd")?.parse().ok()?, revision: revision?, keys: keys? })
@@ -314,4 +334,25 @@ fn described(snapshot: &Value, at: &str) -> Option<Backup> {
         bytes: tag("bytes").and_then(|bytes| bytes.parse().ok()).unwrap_or_default(),
         before: Occasion::ALL.into_iter().find(|it| tag("before") == Some(&it.to_string())),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const RELEASED: &str = include_str!("../../../tests/compat/30366e60/snapshots.json");
+
+    #[test]
+    fn backups_of_the_release_are_listed() {
+        let snapshots = snapshots_in(RELEASED).unwrap();
+        assert!(described(&snapshots[0], VERIFIED_AT).unwrap().etcd.unwrap().keys > 100);
+    }
+
+    #[test]
+    fn list_that_is_not_understood_is_an_error() {
+        assert!(snapshots_in("null").unwrap().is_empty());
+        assert!(snapshots_in("[{").is_err());
+        assert!(snapshots_in(&RELEASED.replace("verified", "format=1")).is_ok());
+        assert!(snapshots_in(&RELEASED.replace("verified", "format=2")).is_err());
+    }
 }

@@ -11,7 +11,7 @@ pub(crate) use super::remove;
 use super::repository::{Listed, Repository};
 use super::temporary_etcd::{self, Contents, Member, Programs};
 use super::{FOLDER, RESTORED, SNAPSHOT, check_space, in_work_folder, parse, suitability};
-use crate::host::{Command, Host, HostError, Result};
+use crate::host::{Command, Host, HostError, Result, stored};
 use crate::kubeadm::{ETCD_CA_KEY, ETCD_DATA, PKI, manifest};
 
 /// The restore that is under way.
@@ -33,8 +33,7 @@ const DEADLINE: Duration = Duration::from_mins(30);
 /// Returns the restore that is under way on the node, with the stage of its data: they may be gone
 /// with a disk.
 pub async fn record(host: &dyn Host) -> Result<Option<RestoreRecord>> {
-    let text = host.read(RECORD).await?;
-    let record: Option<RestoreRecord> = text.and_then(|text| serde_json::from_slice(&text).ok());
+    let record: Option<RestoreRecord> = stored::read(host, RECORD).await?;
     let Some(mut record) = record else { return Ok(None) };
     let has_data = !host.list(ETCD_DATA).await?.is_empty();
     if record.stage == RestoreStage::Restored && !has_data {
@@ -60,8 +59,7 @@ pub(crate) async fn stage(host: &dyn Host, restore: &Restore) -> Result<Option<R
 
 /// Records how far the node has come in a restore.
 pub(crate) async fn set_record(host: &dyn Host, record: &RestoreRecord) -> Result<()> {
-    // It has only plain data.
-    host.write(RECORD, &serde_json::to_vec(record).unwrap_or_default(), 0o600).await
+    stored::write(host, RECORD, record).await
 }
 
 /// Ends the restore on the node.
@@ -113,8 +111,7 @@ pub async fn authority(host: &dyn Host, plan: &str) -> Result<()> {
 
 /// Returns the backup from which the prepared data come; `None` for those of a member.
 pub(crate) async fn prepared_from(host: &dyn Host, restore: &Restore) -> Result<Option<Backup>> {
-    let text = host.read(&format!("{}/{SOURCE}", prepared(restore))).await?;
-    Ok(text.and_then(|text| serde_json::from_slice(&text).ok()))
+    stored::read(host, &format!("{}/{SOURCE}", prepared(restore))).await
 }
 
 /// On a machine without certificates, also prepares those of the backup.
@@ -148,9 +145,7 @@ async fn prepare(host: &dyn Host, plan: &RestorePlan) -> Result<()> {
             }
             let behind = highest.saturating_sub(backup.revision());
             restore(&programs, &snapshot, behind + SKIPPED_REVISIONS).await?;
-            // It has only plain data.
-            let source = serde_json::to_vec(&backup).unwrap_or_default();
-            host.write(&format!("{incomplete}/{SOURCE}"), &source, 0o600).await?;
+            stored::write(host, &format!("{incomplete}/{SOURCE}"), &backup).await?;
         }
         RestoreSource::Survivor => {
             let programs = Programs::of_member(host).await?;

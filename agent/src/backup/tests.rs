@@ -150,7 +150,7 @@ async fn unchecked_snapshot_is_kept_as_unverified() {
     assert!(record.failed.unwrap().ends_with(DENIED));
     let state = host.state();
     assert_eq!(state.restic.pruned, ["cluster=lab,unverified"]);
-    let tags = ["cluster=lab", "unverified", "saved=1800000000", "bytes=0"];
+    let tags = ["cluster=lab", "unverified", "saved=1800000000", "format=1", "bytes=0"];
     assert_eq!(state.restic.snapshots[0].tags, tags);
 }
 

@@ -7,6 +7,7 @@ mod error;
 pub mod fake;
 pub mod linux;
 mod services;
+pub(crate) mod stored;
 
 use std::time::Duration;
 

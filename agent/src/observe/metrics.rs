@@ -177,7 +177,7 @@ async fn of_balancer(
 }
 
 async fn of_records(host: &dyn Host, readings: &mut Readings) -> Result<()> {
-    if let Some(record) = backup::record(host).await? {
+    if let Some(record) = backup::reported(host).await {
         let of_etcd = record.backups.iter().filter(|backup| backup.etcd.is_some());
         let newest_s = of_etcd.map(|backup| backup.at_s).max().unwrap_or_default();
         readings.set(Metric::BackupVerified, &[], newest_s);

@@ -41,7 +41,7 @@ pub(crate) struct Index {
 impl Index {
     /// Returns the content of its file.
     pub(crate) fn text(&self) -> String {
-        format!("{:#}\n", serde_json::json!(self))
+        format!("{:#}\n", quorate_proto::stored::document(self))
     }
 
     /// Returns the architecture of the bundle, with which the name of kubeadm's package ends.

@@ -95,8 +95,11 @@ impl DrillArgs {
         if self.dry_run {
             return Ok(Exit::Success);
         }
+        let (former, unreadable) = DrillReport::read_all(folder, &spec.name);
+        if !unreadable.is_empty() {
+            return Err(CliError::message(Exit::Failed, unreadable.join("\n")));
+        }
         self.obtain_consent(&spec.name)?;
-        let former = DrillReport::all_in(folder, &spec.name);
         let ended = self.inject_all(&session, &faults, &mut report).await;
         if !report.faults.is_empty() {
             self.publish(&report, &former, folder)?;

@@ -7,6 +7,7 @@ use std::{fs, io};
 
 use quorate_proto::NodeName;
 use quorate_proto::drill::{Fault, Sample};
+use quorate_proto::stored;
 use serde::{Deserialize, Serialize};
 pub use stopwatch::{Moments, Stopwatch};
 
@@ -98,15 +99,32 @@ impl FaultResult {
 }
 
 impl DrillReport {
-    /// Returns the reports of a cluster in a folder, newest first. Other files are ignored.
+    /// Returns the reports of a cluster in a folder, newest first. Other files are ignored, as are
+    /// the reports that [`Self::read_all`] names.
     pub fn all_in(folder: &Path, cluster: &str) -> Vec<Self> {
+        Self::read_all(folder, cluster).0
+    }
+
+    /// Returns the same reports, and an error for each file that has the name of one and cannot be
+    /// read.
+    pub fn read_all(folder: &Path, cluster: &str) -> (Vec<Self>, Vec<String>) {
         let paths = fs::read_dir(folder).into_iter().flatten().flatten().map(|file| file.path());
-        let paths = paths.filter(|path| path.extension().is_some_and(|it| it == "json"));
-        let read = |path| serde_json::from_slice::<Self>(&fs::read(path).ok()?).ok();
-        let mut all: Vec<Self> =
-            paths.filter_map(read).filter(|it| it.cluster == cluster).collect();
+        let (mut all, mut errors) = (Vec::new(), Vec::new());
+        for path in paths.filter(|path| path.extension().is_some_and(|it| it == "json")) {
+            let name = path.display().to_string();
+            let json = fs::read(&path).map_err(|error| format!("cannot read {name}: {error}"));
+            let parse =
+                |json: Vec<u8>| stored::read::<Self>(&name, &json).map_err(|it| it.to_string());
+            let stem = path.file_stem().and_then(|stem| stem.to_str()?.rsplit_once('-'));
+            let is_report = stem.is_some_and(|(of, time)| of == cluster && time.ends_with('Z'));
+            match json.and_then(parse) {
+                Ok(report) if report.cluster == cluster => all.push(report),
+                Err(error) if is_report => errors.push(error),
+                Ok(_) | Err(_) => {}
+            }
+        }
         all.sort_by_key(|report| std::cmp::Reverse(report.started_ms));
-        all
+        (all, errors)
     }
 
     /// Writes the report as JSON and with this text, and returns the path of the text.
@@ -115,7 +133,7 @@ impl DrillReport {
             jiff::Timestamp::UNIX_EPOCH + std::time::Duration::from_millis(self.started_ms);
         let name = format!("{}-{}", self.cluster, started.strftime("%Y%m%dT%H%M%SZ"));
         let [json, text] = ["json", "md"].map(|kind| folder.join(format!("{name}.{kind}")));
-        replace_private(&json, serde_json::to_string(self)? + "\n")?;
+        replace_private(&json, format!("{}\n", stored::document(self)))?;
         replace_private(&text, markdown)?;
         Ok(text)
     }
@@ -167,5 +185,8 @@ mod tests {
         }
         fs::write(folder.path().join("other.json"), "{").unwrap();
         assert_eq!(DrillReport::all_in(folder.path(), "a"), written[..2]);
+        fs::write(folder.path().join("a-20300101T000000Z.json"), r#"{"formatVersion":2}"#).unwrap();
+        let (_, errors) = DrillReport::read_all(folder.path(), "a");
+        assert!(matches!(&errors[..], [one] if one.contains("a-20300101T000000Z.json")));
     }
 }

@@ -6,7 +6,8 @@ use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
-use quorate_proto::Secret;
+use quorate_proto::{Secret, stored};
+use serde::de::IgnoredAny;
 
 use super::SiteError;
 
@@ -16,6 +17,19 @@ pub(super) fn make_private(folder: &Path) -> Result<(), SiteError> {
     made.map_err(failed("create", folder))?;
     let mode = folder.metadata().map_err(failed("access", folder))?.mode();
     if mode & 0o077 == 0 { Ok(()) } else { Err(SiteError::Exposed { path: folder.to_owned() }) }
+}
+
+/// Records the version of a folder's layout.
+pub(super) fn mark_version(folder: &Path) -> Result<(), SiteError> {
+    write_private(&folder.join(stored::FOLDER_MARKER), &stored::folder_marker())
+}
+
+/// Requires that this release reads the layout of a folder.
+pub(super) fn check_version(folder: &Path) -> Result<(), SiteError> {
+    let path = folder.join(stored::FOLDER_MARKER);
+    let Some(marker) = read(&path)? else { return Ok(()) };
+    let read = stored::read::<IgnoredAny>(&path.display().to_string(), marker.expose().as_bytes());
+    read.map(drop).map_err(SiteError::Format)
 }
 
 /// Takes the lock for changes of trust, and returns it.

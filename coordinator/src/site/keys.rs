@@ -7,7 +7,7 @@ use quorate_proto::Secret;
 use quorate_trust::{RootKeys, Roots, RootsPem, SiteId};
 
 use super::SiteError;
-use super::folder::{make_private, read, remove, write_private};
+use super::folder::{check_version, make_private, mark_version, read, remove, write_private};
 
 /// The folder of the root keys, unless they were moved.
 pub const ROOT_KEYS: &str = "root-keys";
@@ -27,6 +27,7 @@ const CERTIFICATE: &str = "-----BEGIN CERTIFICATE-----";
 
 /// Writes the certificates and the intermediate CAs.
 pub(super) fn keep(folder: &Path, roots: &Roots) -> Result<(), SiteError> {
+    mark_version(folder)?;
     let folder = folder.join(AUTHORITIES);
     make_private(&folder)?;
     let pem = roots.to_pem();
@@ -90,7 +91,7 @@ pub(super) fn keep_root_keys(folder: &Path, keys: &RootKeys) -> Result<(), SiteE
         }
         write_private(&path, key.expose())?;
     }
-    Ok(())
+    mark_version(folder)
 }
 
 /// Writes the keys of new roots next to the current ones, replacing those of an interrupted
@@ -141,6 +142,7 @@ pub(super) fn root_keys_of(
     keys: &Path,
     site: SiteId,
 ) -> Result<RootKeys, SiteError> {
+    check_version(keys)?;
     let missing = || SiteError::NoRootKeys { folder: keys.to_owned() };
     let [operators, nodes] = places(roots).map(|(root, name, next)| {
         let next = read(&keys.join(next))?.filter(|key| RootKeys::is_key_of(key, root));

@@ -35,6 +35,7 @@ pub use operator::OperatorCredentials;
 pub(crate) use operator::{history, own_history};
 use quorate_proto::NodeName;
 use quorate_proto::Secret;
+use quorate_proto::stored::FormatError;
 use quorate_trust::{
     BundleError, Credentials, EnrolToken, IdentityError, OperatorName, Role, RootKeys, Roots,
     SiteId, TrustError,
@@ -139,6 +140,8 @@ pub enum SiteError {
     Bundle(#[source] BundleError),
     #[error(transparent)]
     Random(NoRandom),
+    #[error(transparent)]
+    Format(FormatError),
     #[error("cannot use the certificate authorities of the site")]
     Trust(#[source] TrustError),
     #[error("cannot use the store of the site")]
@@ -210,6 +213,7 @@ impl Site {
 
     /// Opens the site in a folder.
     pub fn open(folder: &Path) -> Result<Self, SiteError> {
+        folder::check_version(folder)?;
         let missing = || SiteError::Missing { folder: folder.to_owned() };
         let path = folder.join(SITE);
         let site = read(&path)?.ok_or_else(missing)?.expose().trim().parse();

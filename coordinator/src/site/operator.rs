@@ -5,10 +5,11 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use quorate_proto::Secret;
+use quorate_proto::stored::FormatError;
 use quorate_trust::{BACKDATE, Credentials, Identity, OperatorName, Role, Who};
 use serde::{Deserialize, Serialize};
 
-use super::folder::{make_private, read, write_private};
+use super::folder::{check_version, make_private, read, write_private};
 use super::{Site, SiteError};
 use crate::store::{Store, StoredOperator, seconds};
 
@@ -17,6 +18,13 @@ const LIFETIME: std::ops::RangeInclusive<Duration> =
     Duration::from_mins(1)..=Duration::from_hours(24);
 /// The version of the file format.
 const VERSION: u32 = 1;
+
+/// The part of the file that every version has.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Versioned {
+    quorate_credentials: u32,
+}
 
 /// The content of the file.
 #[derive(Serialize, Deserialize)]
@@ -50,8 +58,13 @@ impl OperatorCredentials {
         let no_file = || SiteError::NoCredentials { path: path.to_owned() };
         let damaged = || SiteError::NotCredentials { path: path.to_owned() };
         let text = read(path)?.ok_or_else(no_file)?;
+        if let Ok(Versioned { quorate_credentials: found }) = serde_json::from_str(text.expose())
+            && found != VERSION
+        {
+            let (name, found) = (path.display().to_string(), found.to_string());
+            return Err(SiteError::Format(FormatError::Version { name, found }));
+        }
         let document = serde_json::from_str::<Document>(text.expose()).ok();
-        let document = document.filter(|found| found.quorate_credentials == VERSION);
         let Document { chain, key, node_roots, .. } = document.ok_or_else(damaged)?;
         let credentials =
             Credentials { chain_pem: chain, key_pem: key, peer_roots_pem: node_roots };
@@ -128,6 +141,7 @@ impl Site {
 /// Opens or creates the store for runs on a machine without the site.
 pub(crate) fn own_history(folder: &Path) -> Result<Store, SiteError> {
     make_private(folder)?;
+    check_version(folder)?;
     Store::open(folder).map_err(SiteError::Store)
 }
 
@@ -136,6 +150,7 @@ pub(crate) fn history(folder: &Path) -> Result<Store, SiteError> {
     if !Store::exists(folder) {
         return Err(SiteError::Missing { folder: folder.to_owned() });
     }
+    check_version(folder)?;
     Store::open(folder).map_err(SiteError::Store)
 }
 
@@ -185,6 +200,8 @@ mod tests {
         assert!(matches!(read(), Err(SiteError::Exposed { .. })));
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600)).unwrap();
         assert!(matches!(read(), Err(SiteError::NotCredentials { .. })));
+        std::fs::write(&path, r#"{"quorateCredentials": 2}"#).unwrap();
+        assert!(matches!(read(), Err(SiteError::Format(_))));
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use quorate_proto::goal::{Archive, DebRepository, PackageSource, Proxy, RpmRepository};
+use quorate_proto::stored;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -81,7 +82,7 @@ pub(super) fn with(
 
 fn read_index(path: &str, file: &Path, hint: &str, report: &mut Report) -> Option<Index> {
     let text = report.parsed(path, read(file, LARGEST), hint)?;
-    report.parsed(path, serde_json::from_str(&text), hint)
+    report.parsed(path, stored::read(&file.display().to_string(), text.as_bytes()), hint)
 }
 
 /// Returns the architecture of a bundle, and the specification for nodes that use it.
