@@ -13,6 +13,7 @@ mod certificate;
 mod channel;
 mod claim;
 mod code;
+mod compat;
 mod credentials;
 mod cross;
 mod error;

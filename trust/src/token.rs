@@ -11,6 +11,7 @@ use sha2::Digest as _;
 use zeroize::Zeroizing;
 
 use super::certificate::KeyDigest;
+use super::compat;
 use super::error::TrustError;
 use quorate_proto::{Secret, hex, unhex};
 
@@ -131,11 +132,15 @@ impl FromStr for EnrolToken {
             let other = text.strip_prefix("qrt").is_some_and(|rest| rest.contains('_'));
             return Err(if other { TokenError::Version } else { TokenError::Prefix });
         };
-        let found = body.chars().count();
-        if found != CHARACTERS {
-            return Err(TokenError::Length(found));
-        }
-        let bytes = Zeroizing::new(unhex(body).ok_or(TokenError::Typo)?);
+        let bytes = match body.chars().count() {
+            CHARACTERS => unhex(body),
+            // With hexadecimal digits alone, it is a token of today that was cut off.
+            compat::TOKEN_CHARACTERS if !body.bytes().all(|it| it.is_ascii_hexdigit()) => {
+                compat::token_bytes(body)
+            }
+            found => return Err(TokenError::Length(found)),
+        };
+        let bytes = Zeroizing::new(bytes.ok_or(TokenError::Typo)?);
         let (content, sum) = bytes.split_last_chunk::<4>().ok_or(TokenError::Typo)?;
         if *sum != checksum(content) {
             return Err(TokenError::Typo);
