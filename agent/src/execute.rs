@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use sd_notify::NotifyState;
 
+use crate::compat::{self, MigrationError};
 use crate::daemon::{tell_systemd, until_stopped};
 use crate::executor;
 use crate::goal;
@@ -27,6 +28,8 @@ pub enum ExecuteError {
     Admission(#[from] AdmissionError),
     #[error("cannot continue the work of the previous executor")]
     Open(#[from] OpenError),
+    #[error("cannot use the state of the previous executor")]
+    Migration(#[from] MigrationError),
     #[error("cannot wait for signals")]
     Signal(#[source] io::Error),
 }
@@ -35,6 +38,7 @@ pub enum ExecuteError {
 pub async fn execute(settings: &Settings, host: Arc<dyn Host>) -> Result<(), ExecuteError> {
     let listener = socket::inherited().map_err(ExecuteError::Socket)?;
     let admission = Admission::beside_this_unit(executor::USER, executor::UNIT)?;
+    compat::migrate(&*host, settings).await?;
     let folder = &settings.state_folder;
     let worker = Worker::open(Arc::clone(&host), goal::of, folder).await?;
     let executor = Arc::new(Local::new(worker, Operators::new(host, folder)));

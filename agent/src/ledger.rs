@@ -7,6 +7,7 @@ use quorate_proto::stored::{self, FormatError};
 use quorate_proto::{Goal, OperationId, Term, UnderWay};
 use serde::{Deserialize, Serialize};
 
+use crate::compat;
 use crate::host::{Files, HostError};
 
 /// Name of the file in the state folder.
@@ -81,9 +82,11 @@ impl Ledger {
         };
         let content = match stored::read(&path, &json) {
             Ok(content) => content,
-            Err(newer @ FormatError::Version { .. }) => return Err(HostError::from(newer).into()),
+            Err(newer @ FormatError::Version { .. }) => {
+                return Err(HostError::of_format(&newer).into());
+            }
             Err(FormatError::Damaged { name, why }) => {
-                return Err(LedgerError::Damaged { path: name, source: why });
+                compat::ledger(&json).ok_or(LedgerError::Damaged { path: name, source: why })?
             }
         };
         Ok(Self { path, content })

@@ -7,6 +7,7 @@ pub mod caller;
 pub mod cli;
 mod clients;
 mod cni;
+pub mod compat;
 pub mod daemon;
 pub mod drift;
 pub mod enrol;

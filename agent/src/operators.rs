@@ -22,6 +22,7 @@ use tokio::sync::Mutex;
 
 use crate::access::missing_role;
 use crate::failure::redacted;
+use crate::host::stored::mark_folder;
 use crate::host::{Files, Host, HostError};
 
 /// Name of the file in the state folder.
@@ -67,10 +68,12 @@ impl Trusted {
 
 /// Removes the file together with the identity of the node.
 pub async fn remove(host: &dyn Files, state_folder: &str) -> Result<(), TrustedError> {
+    // Without the mark, the next executor would take a bundle from the front end's folder.
+    mark_folder(host, state_folder).await?;
     Ok(host.remove(&path(state_folder)).await?)
 }
 
-fn path(state_folder: &str) -> String {
+pub(crate) fn path(state_folder: &str) -> String {
     format!("{}/{FILE}", state_folder.trim_end_matches('/'))
 }
 
@@ -147,7 +150,9 @@ impl Operators {
         let path = path(&self.state_folder);
         match self.host.read(&path).await?.map(|json| stored::read(&path, &json)) {
             Some(Ok(trusted)) => Ok(trusted),
-            Some(Err(newer @ FormatError::Version { .. })) => Err(HostError::from(newer).into()),
+            Some(Err(newer @ FormatError::Version { .. })) => {
+                Err(HostError::of_format(&newer).into())
+            }
             Some(Err(FormatError::Damaged { .. })) | None => Err(TrustedError::Unusable { path }),
         }
     }

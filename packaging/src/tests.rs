@@ -8,7 +8,6 @@ use std::path::Path;
 use std::process::Command;
 
 use clap::{CommandFactory as _, Parser as _};
-use insta::assert_snapshot;
 use quorate::spec;
 use quorate_agent::cli::Cli;
 use quorate_agent::enrol::token_file;
@@ -209,7 +208,7 @@ fn purge_deletes_agent_folders() {
 }
 
 #[test]
-fn upgrade_names_node_without_trust_bundle() {
+fn upgrade_asks_for_no_new_enrolment() {
     let root = tempfile::tempdir().unwrap();
     let at = |path: &str| root.path().join(path);
     for folder in ["bin", "quorate-agent/identity", "quorate-executor"] {
@@ -235,7 +234,7 @@ fn upgrade_names_node_without_trust_bundle() {
         let [identity, trusted] =
             ["quorate-agent/identity/chain.pem", "quorate-executor/trust.json"].map(at);
         fs::write(&identity, "").unwrap();
-        assert_snapshot!("upgrade_of_node_without_trust_bundle", upgrade(script, action));
+        assert_eq!(upgrade(script, action), "", "{script}: enrolled by the early 0.1.0");
         fs::write(&trusted, "").unwrap();
         assert_eq!(upgrade(script, action), "", "{script}: enrolled");
         fs::remove_file(identity).unwrap();

@@ -39,6 +39,13 @@ pub struct Entry {
     pub prev: Sha256,
 }
 
+impl Entry {
+    /// Parses a line of this or an earlier release; `None` for a kind of a later one.
+    pub fn parse(line: &str) -> Option<Self> {
+        serde_json::from_str(line).ok().or_else(|| crate::compat::audit_entry(line))
+    }
+}
+
 /// The caller, from its certificate and connection.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct By {
@@ -78,6 +85,8 @@ pub enum AuditEvent {
     OperationStarted { operation: OperationId },
     /// The operation has ended.
     OperationEnded { operation: OperationId, holds: bool, why: String },
+    /// An operator asked an agent of the early 0.1.0 to end the operation.
+    OperationCancelled { by: By, operation: OperationId, term: Term },
     /// A request was rejected.
     RequestRejected { by: By, asked: String, why: String },
     /// A run has claimed the node: operations of older terms are rejected from now on.
@@ -180,8 +189,8 @@ impl Whole {
         self.chain.read(line)?;
         if let Some(AuditHead { seq, sha256 }) = &self.gone {
             let shed = AuditEvent::LogTruncated { upto: *seq, sha256: sha256.clone() };
-            let entry = || serde_json::from_str::<Entry>(line).ok();
-            self.recorded = self.recorded || entry().is_some_and(|entry| entry.event == shed);
+            self.recorded =
+                self.recorded || Entry::parse(line).is_some_and(|entry| entry.event == shed);
         }
         Ok(())
     }

@@ -6,6 +6,7 @@
 pub mod audit;
 mod backup;
 mod causes;
+pub mod compat;
 pub mod diagnosis;
 mod digest;
 pub mod drill;

@@ -6,8 +6,9 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 
 use super::{Files, HostError, Result};
 
-impl From<FormatError> for HostError {
-    fn from(error: FormatError) -> Self {
+impl HostError {
+    /// Returns the error for a document that cannot be used.
+    pub(crate) fn of_format(error: &FormatError) -> Self {
         Self::Refused(error.to_string())
     }
 }
@@ -15,7 +16,8 @@ impl From<FormatError> for HostError {
 /// Returns the document in a file; `None` only if the file does not exist.
 pub(crate) async fn read<T: DeserializeOwned>(host: &dyn Files, path: &str) -> Result<Option<T>> {
     let json = host.read(path).await?;
-    Ok(json.map(|json| stored::read(path, &json)).transpose()?)
+    let document = json.map(|json| stored::read(path, &json));
+    document.transpose().map_err(|error| HostError::of_format(&error))
 }
 
 /// Writes a document with its version to a file that only its owner reads.
@@ -26,6 +28,11 @@ pub(crate) async fn write(host: &dyn Files, path: &str, value: &impl Serialize) 
 /// Requires that this release reads the layout of a folder, and returns whether it states one.
 pub(crate) async fn check_folder(host: &dyn Files, folder: &str) -> Result<bool> {
     Ok(read::<IgnoredAny>(host, &marker(folder)).await?.is_some())
+}
+
+/// Records the version of a folder's layout.
+pub(crate) async fn mark_folder(host: &dyn Files, folder: &str) -> Result<()> {
+    host.write(&marker(folder), stored::folder_marker().as_bytes(), 0o600).await
 }
 
 fn marker(folder: &str) -> String {

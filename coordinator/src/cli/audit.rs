@@ -100,7 +100,7 @@ impl ShowArgs {
         let since = u64::try_from(self.since.unwrap_or_default().as_millis()).unwrap_or(u64::MAX);
         let since = self.since.map_or(0, |_| now_ms().saturating_sub(since));
         let shown = read(&session, &self.node, Vec::new(), |line| {
-            let entry = serde_json::from_str::<Entry>(line).ok();
+            let entry = Entry::parse(line);
             if entry.as_ref().is_none_or(|entry| entry.at_ms >= since) {
                 ui::print(&audit_text::line(entry.as_ref(), line));
             }

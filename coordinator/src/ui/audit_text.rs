@@ -47,6 +47,9 @@ fn event_text(event: &AuditEvent) -> String {
         AuditEvent::OperationEnded { operation, holds: false, why } => {
             format!("operation {operation} ended: not satisfied: {why}")
         }
+        AuditEvent::OperationCancelled { by: who, operation, term } => {
+            format!("{}: cancelled operation {operation}, term {term}", by(who))
+        }
         AuditEvent::RequestRejected { by: who, asked, why } => {
             format!("{}: rejected {asked}: {why}", by(who))
         }
