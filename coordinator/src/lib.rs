@@ -3,6 +3,7 @@
 
 mod bundle;
 pub mod cli;
+mod compat;
 pub mod doctor;
 pub mod drill;
 pub mod driver;

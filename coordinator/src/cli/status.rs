@@ -30,7 +30,7 @@ impl StatusArgs {
         let runs = cluster.store.as_ref().map(recorded).unwrap_or_default();
         let status = Status::of(&cluster.loaded.spec, &survey, &runs, now_ms());
         if self.cluster.output == Output::Json {
-            ui::print(&ui::json::line(&status));
+            ui::print(&ui::json::status(&status, cluster.loaded.spec.version));
         } else {
             ui::print(&status_text::text(&status, self.machines));
         }

@@ -118,7 +118,7 @@ impl StatusArgs {
         if self.metrics {
             ui::print(&trust_text::metrics(&report));
         } else if self.cluster.output == Output::Json {
-            ui::print(&ui::json::line(&report));
+            ui::print(&ui::json::trust(&report));
         } else {
             ui::print(&trust_text::text(&report));
         }

@@ -28,7 +28,7 @@ pub struct Title {
 
 impl Title {
     /// Returns the texts for `quorate node VERB NODE`. `done` is the past participle of the verb.
-    pub(super) fn of_node(cluster: &str, node: &NodeName, verb: &str, done: &str) -> Self {
+    pub(crate) fn of_node(cluster: &str, node: &NodeName, verb: &str, done: &str) -> Self {
         Self {
             command: format!("quorate node {verb} {node}"),
             subject: Some(node.clone()),

@@ -17,7 +17,7 @@ const OPERATORS: &str = "operators.crt";
 const OPERATORS_ISSUING: &str = "operators-issuing.pem";
 const NODES: &str = "nodes.crt";
 const NODES_ISSUING: &str = "nodes-issuing.pem";
-const OPERATORS_ROOT_KEY: &str = "operators.key";
+pub(super) const OPERATORS_ROOT_KEY: &str = "operators.key";
 const NODES_ROOT_KEY: &str = "nodes.key";
 /// The keys of new roots, until the old ones are removed.
 const NEXT_OPERATORS_ROOT_KEY: &str = "next-operators.key";

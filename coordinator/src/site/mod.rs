@@ -48,6 +48,7 @@ pub use trust::Deny;
 pub use trust_report::{AuthorityExpiry, ReportedCertificate, ReportedTrust, TrustReport};
 pub use unclaimed::{ClaimNodeError, ClaimedNode, Target, claim_node};
 
+use crate::compat::site::complete_root_keys;
 use crate::fleet::{Channels, GrpcFleet, KnownKeys, TrustCalls};
 use crate::random::NoRandom;
 use crate::spec::{ClusterSpec, Role as NodeRole};
@@ -85,12 +86,18 @@ pub enum SiteError {
     )]
     NoRootKeys { folder: PathBuf },
     #[error(
+        "{folder} has the keys of the root CAs, but no trust.json\nhint: copy trust.json to it from any copy of \
+         the state folder, or from /var/lib/quorate-agent/identity on a node"
+    )]
+    OnlyRootKeys { folder: PathBuf },
+    #[error(
         "no node answers, and only nodes have the newest trust bundle\nhint: check the addresses in the \
          specification"
     )]
     NoBundle,
     #[error(
-        "{path} is missing\nhint: copy /etc/quorate/backup.key to this path, from a node that makes backups"
+        "{path} is missing\nhint: copy /etc/quorate/backup.key to this path, from a node that makes backups; if \
+         none has ever made one, write a new random password to it, with mode 0600"
     )]
     NoPassword { path: PathBuf },
     #[error(
@@ -135,7 +142,7 @@ pub enum SiteError {
     )]
     Ended { path: PathBuf, name: OperatorName, role: Role },
     #[error(
-        "the trust bundle of the site is invalid\nhint: restore the state folder from a backup"
+        "the trust bundle of the site, trust.json, is invalid\nhint: restore the state folder from a backup"
     )]
     Bundle(#[source] BundleError),
     #[error(transparent)]
@@ -219,7 +226,9 @@ impl Site {
         let site = read(&path)?.ok_or_else(missing)?.expose().trim().parse();
         let site = site.map_err(|source| SiteError::Damaged { path, source })?;
         let roots = keys::load(folder, site)?;
-        Ok(Self { folder: folder.to_owned(), roots })
+        let site = Self { folder: folder.to_owned(), roots };
+        complete_root_keys(&site, &folder.join(ROOT_KEYS))?;
+        Ok(site)
     }
 
     pub fn id(&self) -> SiteId {
@@ -230,7 +239,8 @@ impl Site {
     pub fn reissue(&mut self, root_keys: Option<&Path>, now: SystemTime) -> Result<(), SiteError> {
         let keys = load_root_keys(&self.folder, root_keys, self.id())?;
         self.roots = keys.issue(now).map_err(SiteError::Trust)?;
-        keep(&self.folder, &self.roots)
+        keep(&self.folder, &self.roots)?;
+        root_keys.map_or(Ok(()), |moved| complete_root_keys(self, moved))
     }
 
     /// Returns the keys of the nodes, as recorded in the store.

@@ -9,7 +9,7 @@ use quorate_trust::{SignedBundle, TrustBundle};
 
 use super::backup::PASSWORD;
 use super::folder::{make_private, read, write_private};
-use super::keys::{keep, root_keys_of};
+use super::keys::{OPERATORS_ROOT_KEY, keep, root_keys_of};
 use super::{SITE, Site, SiteError, trust};
 use crate::spec::ClusterSpec;
 use crate::store::Store;
@@ -18,6 +18,18 @@ use crate::store::Store;
 const SKIPPED_GENERATIONS: u64 = 1_000;
 
 impl Site {
+    /// Writes the trust bundle and the password of the backups beside the root keys, if missing.
+    pub(crate) fn prepare_recovery(&self, root_keys: &Path) -> Result<(), SiteError> {
+        let password = root_keys.join(PASSWORD);
+        if !password.exists() {
+            write_private(&password, self.backup_password()?.expose())?;
+        }
+        if trust::load(root_keys)?.is_none() {
+            trust::keep(root_keys, &self.bundle()?.1)?;
+        }
+        Ok(())
+    }
+
     /// Creates the state folder of an existing site, with new issuing authorities and the newest
     /// trust bundle of the nodes.
     ///
@@ -33,7 +45,14 @@ impl Site {
             return Err(SiteError::Exists { folder: folder.to_owned() });
         }
         make_private(folder)?;
-        let missing = || SiteError::NoRootKeys { folder: root_keys.to_owned() };
+        let missing = || {
+            let folder = root_keys.to_owned();
+            if folder.join(OPERATORS_ROOT_KEY).exists() {
+                SiteError::OnlyRootKeys { folder }
+            } else {
+                SiteError::NoRootKeys { folder }
+            }
+        };
         let copy = trust::load(root_keys)?.ok_or_else(missing)?;
         let mut newest = copy.read().map_err(SiteError::Bundle)?;
         let password = root_keys.join(PASSWORD);

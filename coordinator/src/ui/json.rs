@@ -3,14 +3,15 @@
 
 use std::collections::BTreeMap;
 
-use quorate_proto::NodeName;
+use quorate_proto::{NodeName, Version};
 use serde::Serialize;
 use serde_json::json;
 
+use crate::compat::reports::{self, with_former};
 use crate::plan::{DesiredSteps, Findings, Observed, Plan};
 use crate::run::{PastRun, RunState, Stamped, View};
-use crate::site::Phase;
-use crate::status::VirtualIpStatus;
+use crate::site::{Phase, TrustReport};
+use crate::status::{Status, VirtualIpStatus};
 use crate::store::StoredEvent;
 
 /// Prints each event.
@@ -45,12 +46,12 @@ pub fn runs(runs: &[PastRun], now_ms: u64) -> String {
             "outcome": stored.outcome,
         })
     };
-    line(&json!({ "runs": runs.iter().map(run).collect::<Vec<_>>() }))
+    line(&with_former(json!({ "runs": runs.iter().map(run).collect::<Vec<_>>() }), reports::RUNS))
 }
 
 /// The result of `plan`.
 pub fn plan(plan: &Plan, defaults: &[(String, String)]) -> String {
-    line(&json!({ "plan": plan, "defaults": defaults }))
+    line(&with_former(json!({ "plan": plan, "defaults": defaults }), reports::PLAN))
 }
 
 /// The result of `verify`.
@@ -65,13 +66,28 @@ pub fn verdict(
     let differences = desired.differing(findings);
     let differences =
         differences.map(|(step, finding)| json!({ "step": step.id, "finding": finding }));
-    line(&json!({
+    let verdict = json!({
         "satisfied": satisfied,
         "unreachable": unreachable.collect::<Vec<_>>(),
         "differences": differences.collect::<Vec<_>>(),
         "unspecified": observed.unspecified().map(|node| &node.name).collect::<Vec<_>>(),
         "virtual_ip": virtual_ip,
-    }))
+    });
+    line(&with_former(verdict, reports::VERIFY))
+}
+
+/// The result of `status`, with the version of Kubernetes in cluster.yaml.
+pub fn status(status: &Status, specified: Version) -> String {
+    let mut report = with_former(json!(status), reports::STATUS);
+    if let Some(fields) = report.as_object_mut() {
+        fields.insert("version".to_owned(), json!(specified));
+    }
+    line(&report)
+}
+
+/// The result of `trust status`.
+pub fn trust(report: &TrustReport) -> String {
+    line(&with_former(json!(report), reports::TRUST))
 }
 
 /// The result of `trust rotate --dry-run`.
