@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 pub use state::{Doing, Ended, Failed, NodeState, RunState};
 
 use crate::plan::ConcurrencyGroup;
+pub use crate::plan::REJECTED;
 use crate::procedure::Title;
 
 /// An event with its position and time. Sequence numbers have no gap.
@@ -100,9 +101,6 @@ pub struct PlannedStep {
     pub after: Vec<StepId>,
     pub group: ConcurrencyGroup,
 }
-
-/// How [`UnreachableNode::why`] begins if the node answers, but cannot work: its disk may be full.
-pub const REJECTED: &str = "it rejected the call";
 
 /// An unreachable node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

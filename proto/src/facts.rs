@@ -1,7 +1,7 @@
 //! The facts that the agent of a node reports. The desired steps of a procedure depend only on
 //! these and the specification.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use crate::audit::AuditHead;
 use crate::backup::{BackupRecord, RestoreRecord};
+use crate::capability::Capability;
 use crate::diagnosis::RestrictedFolder;
 use crate::digest::Sha256;
 use crate::goal_id::GoalId;
@@ -21,6 +22,9 @@ pub struct Facts {
     /// The name in the node's own certificate.
     pub node: NodeName,
     pub agent_version: String,
+    /// The names of the agent's capabilities, also of those that this release does not know.
+    #[serde(default)]
+    pub capabilities: BTreeSet<String>,
     pub machine: Machine,
     /// The newest term that the agent accepted.
     pub term: Term,
@@ -36,6 +40,13 @@ pub struct Facts {
     /// The head of the audit log; `None` if the log is damaged, or the agent does not keep one.
     #[serde(default)]
     pub audit: Option<AuditHead>,
+}
+
+impl Facts {
+    /// Returns whether the agent reports a capability.
+    pub fn supports(&self, capability: Capability) -> bool {
+        self.capabilities.contains(capability.name)
+    }
 }
 
 /// The machine itself.
@@ -306,7 +317,8 @@ pub struct EtcdFacts {
     pub cluster_id: u64,
     /// `None` during an election or without quorum.
     pub leader: Option<u64>,
-    /// Increases with each write, from 1 in an empty cluster.
+    /// Increases with each write, from 1 in an empty cluster; 0 from the early 0.1.0.
+    #[serde(default)]
     pub revision: i64,
     /// The size of the largest database file of a member.
     #[serde(default)]

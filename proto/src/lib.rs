@@ -5,6 +5,7 @@
 
 pub mod audit;
 mod backup;
+mod capability;
 mod causes;
 pub mod compat;
 pub mod diagnosis;
@@ -35,6 +36,7 @@ pub use backup::{
     Backup, BackupRecord, Drill, Occasion, RepositoryFile, Restore, RestoreRecord, RestoreSource,
     RestoreStage, SavedEtcd,
 };
+pub use capability::Capability;
 pub use causes::{causes, in_one_line};
 pub use digest::{DigestError, Sha256, hex, unhex};
 pub use event::{Activity, ActivityKind, Event, Failure};

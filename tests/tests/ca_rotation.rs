@@ -110,6 +110,7 @@ impl Nodes {
             let facts = Facts {
                 node: node.clone(),
                 agent_version: String::new(),
+                capabilities: quorate_proto::Capability::of_this_release(),
                 machine,
                 term: Term::default(),
                 under_way: None,

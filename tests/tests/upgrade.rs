@@ -382,5 +382,5 @@ fn running_kubelet_is_not_replaced_early() {
     };
     assert_eq!(kubelet(&observed), Package::held("kubelet"));
     facts_mut(&mut observed, "worker-1").kubernetes.kubelet_conf = false;
-    assert_eq!(kubelet(&observed), Package::pinned("kubelet", &world.spec.packages.kubernetes));
+    assert_eq!(kubelet(&observed), Package::pinned("kubelet", "1.35.4"));
 }

@@ -7,8 +7,8 @@ use std::net::{IpAddr, SocketAddr};
 use quorate_proto::goal::Endpoint;
 use quorate_proto::{EtcdMember, GoalId, NodeName, Sha256, StepId, Version};
 
-use super::Edit;
 use super::quorum::Refusal;
+use super::{Edit, REJECTED};
 
 const START_MEMBERS: &str =
     "check that they reach each other at port 2380, and run `quorate apply`, which starts them";
@@ -24,9 +24,8 @@ pub enum Blocked {
     /// An unreachable control plane may already have a cluster, which would then exist twice;
     /// unreachable workers are named as well, since they would be missing in the new cluster.
     #[error(
-        "refusing to initialise a new cluster while nodes are unreachable: {}\nhint: start the agent \
-         with `systemctl start quorate-agent`, or remove the node from cluster.yaml",
-        node_list(.nodes)
+        "refusing to initialise a new cluster while nodes are {}, or remove the node from cluster.yaml",
+        absent(.nodes)
     )]
     NodesUnreachable {
         /// Each with the reason.
@@ -65,6 +64,9 @@ pub enum Blocked {
     /// Another peer answers at the address of a node, or its audit log was changed.
     #[error("{}", .0.join("\n"))]
     Untrusted(Vec<String>),
+    /// Agents lack capabilities that steps need.
+    #[error("{}", .0.join("\n"))]
+    AgentsTooOld(Vec<String>),
     #[error(
         "refusing to interrupt {node} while control plane {missing} is down or unreachable: etcd could \
          lose its quorum\nhint: start {missing}, run `quorate node remove {missing}` if its machine is \
@@ -366,7 +368,7 @@ impl Blocked {
         if let Self::Edited(edits) = self {
             return edits.iter().map(ToString::to_string).collect();
         }
-        if let Self::Untrusted(reasons) = self {
+        if let Self::Untrusted(reasons) | Self::AgentsTooOld(reasons) = self {
             return reasons.clone();
         }
         vec![self.to_string()]
@@ -426,6 +428,15 @@ impl fmt::Display for MemberAt {
 
 fn names(nodes: &[NodeName]) -> String {
     Vec::from_iter(nodes.iter().map(NodeName::as_str)).join(", ")
+}
+
+/// Returns the state of nodes without facts, their list, and the hint.
+fn absent(nodes: &[(NodeName, String)]) -> String {
+    let list = node_list(nodes);
+    if nodes.iter().all(|(_, why)| why.starts_with(REJECTED)) {
+        return format!("out of order: {list}\nhint: repair the cause");
+    }
+    format!("unreachable: {list}\nhint: start the agent with `systemctl start quorate-agent`")
 }
 
 fn node_list(nodes: &[(NodeName, String)]) -> String {

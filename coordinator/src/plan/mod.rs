@@ -19,6 +19,7 @@ mod quorum;
 mod result;
 mod rolling;
 mod scope;
+pub(crate) mod skew;
 mod slots;
 mod unchecked;
 mod versions;
@@ -38,7 +39,9 @@ pub(crate) use machines::{check as check_machines, runs_control_plane};
 pub(crate) use membership::{check_joins, view as etcd_view, votes};
 pub use pending::pending;
 use quorate_proto::goal::{ClusterGoal, DrainPurpose, EtcdGoal, Lifetime, Material};
-use quorate_proto::{BackupRecord, EtcdFacts, Facts, Finding, Goal, NodeFacts, NodeName, StepId};
+use quorate_proto::{
+    BackupRecord, Capability, EtcdFacts, Facts, Finding, Goal, NodeFacts, NodeName, StepId,
+};
 pub use quorum::{Change, Count, Refusal, project};
 pub use result::{BlockedStep, PendingStep, Plan, SlotHolder, TakenSlot, Tolerance, Warning};
 pub use scope::Scope;
@@ -136,6 +139,11 @@ impl Observed {
         self.nodes.get(node)?.as_ref().ok().map(|observation| &*observation.facts)
     }
 
+    /// Returns whether a node is reachable, and its agent has a capability.
+    pub fn supports(&self, node: &NodeName, capability: Capability) -> bool {
+        self.facts(node).is_some_and(|facts| facts.supports(capability))
+    }
+
     /// Returns the facts of all reachable nodes.
     pub fn all_facts(&self) -> impl Iterator<Item = &Facts> + Clone {
         self.nodes.keys().filter_map(|node| self.facts(node))
@@ -222,6 +230,15 @@ impl Observed {
     }
 }
 
+/// How the reason in [`Observed::nodes`] begins if the node answers, but cannot work: its disk may
+/// be full.
+pub const REJECTED: &str = "it rejected the call";
+
+/// Returns the word for a node that has no facts for this reason.
+pub(crate) fn absence(why: &str) -> &'static str {
+    if why.starts_with(REJECTED) { "out of order" } else { "unreachable" }
+}
+
 /// The answer of a reachable node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Observation {
@@ -236,6 +253,7 @@ impl Observation {
         let facts = Facts {
             node,
             agent_version: String::new(),
+            capabilities: [].into(),
             machine: quorate_proto::Machine::default(),
             term: quorate_proto::Term::default(),
             under_way: None,

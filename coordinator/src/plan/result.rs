@@ -8,7 +8,7 @@ use quorate_proto::{Finding, GoalId, NodeName, StepId, UnderWay, Version};
 use serde::{Deserialize, Serialize};
 
 use super::quorum::Count;
-use super::{ConcurrencyGroup, Step};
+use super::{ConcurrencyGroup, Step, absence};
 use crate::spec::first_few;
 
 /// The pending steps of a procedure, and what blocks the others.
@@ -81,7 +81,7 @@ pub struct Tolerance {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(rename_all = "kebab-case")]
 pub enum Warning {
-    #[error("{node} is unreachable ({why}): its steps are skipped")]
+    #[error("{node} is {} ({why}): its steps are skipped", absence(why))]
     Unreachable { node: NodeName, why: String },
     #[error(
         "{node} stays drained until its agent answers\nhint: `quorate node uncordon {node}` lets it \

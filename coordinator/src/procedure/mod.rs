@@ -49,7 +49,7 @@ pub use upgrade::{Upgrade, UpgradedNodes};
 
 use self::bring_up::{BringUp, Changes};
 use self::endpoint_change::EndpointChange;
-use crate::plan::{Blocked, ClusterState, DesiredSteps, Observed, StepsBuilder};
+use crate::plan::{Blocked, ClusterState, DesiredSteps, Observed, StepsBuilder, skew};
 use crate::spec::ClusterSpec;
 
 /// The option of commands that back up the cluster first, as it is appended to them.
@@ -179,7 +179,8 @@ impl Procedure {
             restore::check_complete(observed)?;
         }
         let mut desired = self.of().steps(spec, observed)?;
-        packages::fit_to_agents(&mut desired.steps, spec, observed)?;
+        packages::fit_to_agents(&mut desired.steps, spec, observed);
+        skew::check(&desired.steps, observed)?;
         Ok(desired)
     }
 }

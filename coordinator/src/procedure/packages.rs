@@ -1,54 +1,29 @@
-//! Fits the steps that install packages to the agent of each node, in every procedure.
-//!
-//! An agent of version 0.1.0 needs an exact revision, and knows neither `packages.upstream` nor
-//! `containerd.version`. Newer ones accept any revision, and check their sources for the plan.
+//! Extends the steps that install packages, in every procedure, for agents that accept any revision
+//! and search their sources for the plan.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_proto::goal::{Availability, HostGoal, Kind, KubeadmGoal, Package, PackageSource};
-use quorate_proto::{Goal, NodeName, Version};
+use quorate_proto::{Capability, Goal, NodeName};
 
-use crate::plan::{Blocked, Observed, Step};
+use crate::plan::{Observed, Step};
 use crate::spec::{ClusterSpec, PackageSettings};
 
-const FIRST_AGENT: Version = Version { major: 0, minor: 2, patch: 0 };
-
-/// # Errors
-/// If an agent is too old for a field of the specification.
-pub(super) fn fit_to_agents(
-    steps: &mut Vec<Step>,
-    spec: &ClusterSpec,
-    observed: &Observed,
-) -> Result<(), Blocked> {
+pub(super) fn fit_to_agents(steps: &mut Vec<Step>, spec: &ClusterSpec, observed: &Observed) {
     let backups = steps.iter().filter(|step| step.goal.kind() == Kind::BackedUp);
     let with_restic: BTreeSet<NodeName> = backups.map(|step| step.id.node.clone()).collect();
-    let (mut searches, mut sources, mut refused) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
-    for step in steps.iter_mut() {
+    let (mut searches, mut sources) = (Vec::new(), BTreeMap::new());
+    let is_able = |step: &&mut Step| observed.supports(&step.id.node, Capability::PACKAGE_SEARCH);
+    for step in steps.iter_mut().filter(is_able) {
         let node = &step.id.node;
-        let Some(agent) = observed.facts(node).map(|facts| &facts.agent_version) else { continue };
-        let release = agent.split(['-', '+']).next().and_then(|it| it.parse::<Version>().ok());
-        if release >= Some(FIRST_AGENT) {
-            accept_revisions(&mut step.goal, &spec.packages);
-            if let Goal::Host(HostGoal::PackageSource(source)) = &step.goal {
-                sources.insert(node.clone(), source.clone());
-            } else if step.goal.kind() == Kind::Packages {
-                searches.extend(search(
-                    step,
-                    sources.remove(node),
-                    with_restic.contains(node),
-                    spec,
-                ));
-            }
-        } else if let Some(field) = newer_field(&step.goal, &spec.packages) {
-            let why = format!(
-                "quorate-agent {agent} does not support {field}: upgrade the package quorate-agent \
-                 on the node, or remove the field"
-            );
-            refused.insert(node.clone(), why);
+        accept_revisions(&mut step.goal, &spec.packages);
+        if let Goal::Host(HostGoal::PackageSource(source)) = &step.goal {
+            sources.insert(node.clone(), source.clone());
+        } else if step.goal.kind() == Kind::Packages {
+            searches.extend(search(step, sources.remove(node), with_restic.contains(node), spec));
         }
     }
     steps.extend(searches);
-    if refused.is_empty() { Ok(()) } else { Err(Blocked::Refused(refused.into_iter().collect())) }
 }
 
 fn accept_revisions(goal: &mut Goal, settings: &PackageSettings) {
@@ -81,13 +56,4 @@ fn search(
     let goal = Availability { packages, source };
     let goal = Goal::Host(HostGoal::PackagesAvailable(Box::new(goal)));
     Some(Step { after: installation.after.clone(), ..Step::new(node, goal) })
-}
-
-/// Returns the field for which a goal needs a newer agent than 0.1.0.
-fn newer_field(goal: &Goal, settings: &PackageSettings) -> Option<&'static str> {
-    if matches!(goal, Goal::Host(HostGoal::PackageSource(source)) if source.upstream.is_some()) {
-        return Some("spec.packages.upstream");
-    }
-    let is_pinned = |it: &Package| it.name == settings.containerd && it.version.is_some();
-    goal.packages().iter().any(is_pinned).then_some("spec.containerd.version")
 }

@@ -6,6 +6,7 @@ use quorate_proto::NodeName;
 
 use super::names;
 use super::node::{NodeStatus, Stage};
+use crate::plan::{REJECTED, absence};
 use crate::spec::Role;
 
 /// Returns how many nodes run, which do not and why, and the operations that run now.
@@ -13,6 +14,11 @@ pub(super) fn of(nodes: &[NodeStatus]) -> String {
     let mut parts = vec![control_planes(nodes)];
     for (stage, label) in GROUPS {
         parts.extend(group(label, nodes, |node| node.stage == *stage));
+    }
+    for label in [absence(REJECTED), "unreachable"] {
+        parts.extend(group(label, nodes, |node| {
+            node.unreachable.as_deref().map(absence) == Some(label)
+        }));
     }
     parts.extend(group("not Ready", nodes, |node| {
         let stages = [Stage::Joined, Stage::Serving, Stage::Running];
@@ -52,7 +58,6 @@ const GROUPS: &[(Stage, &str)] = &[
     (Stage::Installed, "packages installed"),
     (Stage::Bare, "no kubelet installed"),
     (Stage::NoMember, "not in etcd"),
-    (Stage::Unreachable, "unreachable"),
 ];
 
 /// Returns `label: node, node` for the nodes that match, if any does.

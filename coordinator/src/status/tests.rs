@@ -55,6 +55,7 @@ spec:
                 nodes: None,
                 node: node.name.clone(),
                 agent_version: "0.1.0".to_owned(),
+                capabilities: [].into(),
                 machine,
                 term: Term::default(),
                 under_way: None,

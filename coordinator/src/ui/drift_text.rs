@@ -3,13 +3,13 @@
 use quorate_proto::{NodeFacts, NodeName};
 
 use super::{plural, status_text, summary};
-use crate::plan::{DesiredSteps, Findings, Observed};
+use crate::plan::{DesiredSteps, Findings, Observed, absence};
 use crate::spec::ClusterSpec;
 use crate::status::{VirtualIpStatus, recovery};
 
 /// Returns the unreachable nodes, one per line.
 pub fn unreachable(observed: &Observed) -> String {
-    let line = |(node, why): (&NodeName, &str)| format!("{node} is unreachable: {why}\n");
+    let line = |(node, why): (&NodeName, &str)| format!("{node} is {}: {why}\n", absence(why));
     observed.unreachable().map(line).collect()
 }
 

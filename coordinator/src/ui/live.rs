@@ -6,6 +6,7 @@ use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
 use quorate_proto::{Event, NodeName};
 
 use super::{duration, plain, summary};
+use crate::plan::absence;
 use crate::run::{NodeState, RunEvent, RunState, Stamped, View};
 
 /// Draws with indicatif, which adapts to the size of the terminal.
@@ -102,7 +103,7 @@ fn head(state: &RunState, at_ms: u64) -> String {
 /// Returns the line of a node.
 pub(super) fn row(state: &RunState, name: &NodeName, node: &NodeState, at_ms: u64) -> String {
     if let Some(why) = &node.unreachable {
-        return format!("unreachable: {why}");
+        return format!("{}: {why}", absence(why));
     }
     if let Some(doing) = &node.doing {
         let elapsed = Duration::from_millis(at_ms.saturating_sub(doing.since_ms)).as_secs();

@@ -3,6 +3,7 @@
 use quorate_proto::{ActivityKind, Event, NodeName, StepId};
 
 use super::{blocked, duration, plural, seconds, summary};
+use crate::plan::absence;
 use crate::run::{RunEvent, RunStarted, RunState, Stamped, UnreachableNode, View};
 use crate::store::StoredEvent;
 
@@ -57,14 +58,17 @@ pub(super) fn lines(state: &RunState, stamped: &Stamped) -> String {
                 text += &at("", &format!("{} by unreachable nodes", blocked(steps.iter())));
             }
             for unreachable in unreachable {
-                text += &on(&unreachable.node, &format!("unreachable: {}", unreachable.why));
+                text += &on(
+                    &unreachable.node,
+                    &format!("{}: {}", absence(&unreachable.why), unreachable.why),
+                );
             }
             text
         }
         RunEvent::Waiting { unreachable, seconds } => {
             let missed = |unreachable: &UnreachableNode| {
                 let UnreachableNode { node, why } = unreachable;
-                on(node, &format!("unreachable, waiting up to {seconds} s: {why}"))
+                on(node, &format!("{}, waiting up to {seconds} s: {why}", absence(why)))
             };
             unreachable.iter().map(missed).collect()
         }

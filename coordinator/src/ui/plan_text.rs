@@ -9,9 +9,10 @@ use quorate_proto::{Drift, Finding, NodeName, StepId};
 
 pub use self::grouped::commands;
 use super::{blocked, duration, indented, plural};
-use crate::plan::{Count, Observed, PendingStep, Plan, Tolerance, Warning};
+use crate::plan::{Count, Observed, PendingStep, Plan, REJECTED, Tolerance, Warning};
 use crate::procedure::Title;
 use crate::spec::{ClusterSpec, NodeSpec, first_few};
+use crate::status::recovery;
 
 /// The level of detail.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,17 +34,30 @@ pub fn text(spec: &ClusterSpec, title: &Title, plan: &Plan, detail: Detail) -> S
         );
     }
     let next = if plan.steps.is_empty() && plan.under_way.is_empty() {
-        "start the unreachable machines, then run the same command again".to_owned()
+        format!("{}, then run the same command again", recovery(absent(plan)))
     } else {
         format!("run `{}`", title.command)
     };
     let (pending, satisfied) = (plural(plan.steps.len(), "step"), plan.satisfied.len());
-    let head = format!("cluster {}: {pending} pending, {satisfied} satisfied\n", spec.name);
+    let open = if plan.steps.is_empty() && !plan.blocked.is_empty() {
+        format!("{} blocked", plural(plan.blocked.len(), "step"))
+    } else {
+        format!("{pending} pending")
+    };
+    let head = format!("cluster {}: {open}, {satisfied} satisfied\n", spec.name);
     let steps = match detail {
         Detail::Grouped => grouped::steps(spec, plan),
         Detail::Full => each(spec, plan),
     };
     format!("{head}{steps}{}\nnext: {next}\n", around(plan))
+}
+
+/// Returns the nodes without facts, each with the reason.
+fn absent(plan: &Plan) -> impl Iterator<Item = (&NodeName, &str)> {
+    plan.warnings.iter().filter_map(|warning| {
+        let Warning::Unreachable { node, why } = warning else { return None };
+        Some((node, why.as_str()))
+    })
 }
 
 fn each(spec: &ClusterSpec, plan: &Plan) -> String {
@@ -131,7 +145,7 @@ fn shown(drifts: &[Drift]) -> String {
 fn blocked_and_warnings(plan: &Plan) -> String {
     let warning = |warning: &Warning| format!("  {}\n", indented(&warning.to_string(), 4));
     let mut text: String = plan.warnings.iter().map(warning).collect();
-    if !plan.blocked.is_empty() {
+    if !plan.blocked.is_empty() && absent(plan).any(|(_, why)| !why.starts_with(REJECTED)) {
         let unreachable = plan.blocked.iter().map(|blocked| blocked.unreachable.as_str());
         let unreachable = Vec::from_iter(unreachable.collect::<BTreeSet<_>>()).join(", ");
         let steps = blocked(plan.blocked.iter().map(|blocked| &blocked.step));

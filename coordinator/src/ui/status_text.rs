@@ -3,6 +3,7 @@
 use quorate_proto::{DriftRecord, Facts, NodeName};
 
 use super::{backup_text, duration, first_few, indented, plural, table, utc, utc_s};
+use crate::plan::absence;
 use crate::run::short;
 use crate::spec::Role;
 use crate::status::{
@@ -100,7 +101,8 @@ fn stage(node: &NodeStatus) -> String {
     let kubelet = kubelet.map_or_else(String::new, |version| format!(", kubelet {version}"));
     match node.stage {
         Stage::Unreachable => {
-            return format!("unreachable: {}", node.unreachable.as_deref().unwrap_or("unknown"));
+            let why = node.unreachable.as_deref().unwrap_or("unknown");
+            return format!("{}: {why}", absence(why));
         }
         Stage::LoadBalancer => "reachable",
         Stage::Bare => "no kubelet installed",

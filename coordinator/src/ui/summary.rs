@@ -3,6 +3,7 @@
 use quorate_proto::{Finding, StepId};
 
 use super::{duration, indented, plural, seconds};
+use crate::plan::absence;
 use crate::run::{Account, Ended, Failed, Outcome, REJECTED, RunState};
 use crate::status::recovery;
 
@@ -138,7 +139,7 @@ fn again(state: &RunState) -> String {
              `quorate node remove {node}`\n"
         );
         let hint = if why.starts_with(REJECTED) { "" } else { &hint };
-        format!("  {node} is unreachable: {why}\n{hint}")
+        format!("  {node} is {}: {why}\n{hint}", absence(why))
     });
     let (failures, hints): (String, String) = (failures.collect(), hints.collect());
     let fix = (!failures.is_empty()).then(|| "fix the failures, ".to_owned());

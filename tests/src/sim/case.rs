@@ -381,6 +381,7 @@ impl SimCluster {
             Blocked::Undetermined { .. } => !self.api_answers(),
             Blocked::NoControlPlane
             | Blocked::Untrusted(_)
+            | Blocked::AgentsTooOld(_)
             | Blocked::ForeignCluster { .. }
             | Blocked::JoinedElsewhere { .. }
             | Blocked::DataWithoutAuthority { .. }

@@ -116,15 +116,12 @@ impl Examined {
         let mut world = SimCluster::new(sample(3, workers), false);
         let mut gathered = Gathered::default();
         gathered.survey.observed = observe(&mut world, Rules::ALL);
-        Self { spec: world.spec, gathered }.with_flannel_and_new_agents()
+        Self { spec: world.spec, gathered }.with_flannel()
     }
 
-    fn with_flannel_and_new_agents(mut self) -> Self {
+    fn with_flannel(mut self) -> Self {
         if let Plugin::Manifest { manifest, .. } = &mut self.spec.plugin {
             manifest.yaml = include_str!("../../../packaging/flannel.yaml").to_owned();
-        }
-        for node in self.gathered.survey.observed.nodes.values_mut().flatten() {
-            node.facts.agent_version = "0.2.0".to_owned();
         }
         self
     }
@@ -178,7 +175,7 @@ async fn interrupted_survey_concludes_nothing() {
 #[tokio::test]
 async fn old_agent_is_left_out() {
     let mut cluster = Examined::bare(2);
-    facts_mut(&mut cluster.gathered.survey.observed, "cp-2").agent_version = "0.1.0".to_owned();
+    facts_mut(&mut cluster.gathered.survey.observed, "cp-2").capabilities.clear();
     cluster.survey(Network::default()).await;
     let report = cluster.report();
     assert_eq!((report.is_healthy(), report.not_examined.len()), (true, 1));
@@ -199,7 +196,7 @@ async fn each_worker_adds_the_same_paths() {
 
 #[tokio::test]
 async fn new_node_is_measured_beside_a_cluster() {
-    let mut cluster = Examined::healthy().with_flannel_and_new_agents();
+    let mut cluster = Examined::healthy().with_flannel();
     facts_mut(&mut cluster.gathered.survey.observed, "lb-1").kubernetes.in_force.balances = true;
     cluster.survey(Network::default()).await;
     assert_eq!(cluster.report().survey, None);

@@ -1,6 +1,6 @@
 //! Plans for packages with agents of different versions, and for an upgrade of containerd.
 
-use quorate::plan::{Blocked, Observed, Step};
+use quorate::plan::{Observed, Step};
 use quorate::procedure::{Procedure, Upgrade};
 use quorate::spec::ClusterSpec;
 use quorate_proto::goal::Kind;
@@ -12,10 +12,7 @@ use crate::plan::{change_node, facts_mut, planned, running_cluster};
 const NODES: [&str; 5] = ["cp-1", "cp-2", "cp-3", "worker-1", "worker-2"];
 
 fn cluster(containerd: Option<&str>) -> (ClusterSpec, Observed) {
-    let (mut world, mut observed) = running_cluster(3, 2);
-    for node in NODES {
-        facts_mut(&mut observed, node).agent_version = "0.2.0".to_owned();
-    }
+    let (mut world, observed) = running_cluster(3, 2);
     world.spec.packages.containerd_version = containerd.map(|it| it.parse().unwrap());
     (world.spec, observed)
 }
@@ -82,6 +79,7 @@ fn node_with_the_version_has_no_drain() {
 fn old_agent_gets_a_revision_and_no_new_goal() {
     let (mut spec, mut observed) = cluster(None);
     facts_mut(&mut observed, "worker-2").agent_version = "0.1.0".to_owned();
+    facts_mut(&mut observed, "worker-2").capabilities.clear();
     let desired = Procedure::BringUp.desired_steps(&spec, &observed).unwrap();
     for (node, is_old) in [("worker-1", false), ("worker-2", true)] {
         let goal = |kind| {
@@ -95,7 +93,5 @@ fn old_agent_gets_a_revision_and_no_new_goal() {
     }
     spec.packages.containerd_version = "2.2.1".parse().ok();
     let blocked = Procedure::BringUp.desired_steps(&spec, &observed).unwrap_err();
-    assert!(
-        matches!(&blocked, Blocked::Refused(it) if it.len() == 1 && it[0].0 == name("worker-2"))
-    );
+    insta::assert_snapshot!(blocked.to_string());
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::join_all;
 use quorate_proto::diagnosis::{Connection, Port, Protocol, SurveyReply, SurveyStep};
 use quorate_proto::goal::{Firewall, HostGoal};
-use quorate_proto::{Finding, Goal, NodeName};
+use quorate_proto::{Capability, Finding, Goal, NodeName};
 use uuid::Uuid;
 
 use super::paths::{self, Path, is_new};
@@ -14,8 +14,6 @@ use crate::fleet::Fleet;
 use crate::plan::Observed;
 use crate::spec::{ClusterSpec, NodeSpec, first_few};
 
-/// The agent that does not have the call.
-const OLD_AGENT: &str = "0.1.0";
 /// Each path may need a second attempt, by its target.
 const PATHS: usize = SurveyStep::MOST_ATTEMPTS / 2;
 
@@ -33,9 +31,9 @@ pub async fn measure(
         found.skipped.push("new machines: no survey while an operation is running".to_owned());
         return Some(found);
     }
-    let version = |node: &NodeSpec| observed.facts(&node.name).map(|it| it.agent_version.as_str());
-    let reachable = spec.nodes.iter().filter(|node| version(node).is_some());
-    let (old, able): (Vec<_>, Vec<_>) = reachable.partition(|it| version(it) == Some(OLD_AGENT));
+    let reachable = spec.nodes.iter().filter(|node| observed.facts(&node.name).is_some());
+    let (able, old): (Vec<_>, Vec<_>) =
+        reachable.partition(|it| observed.supports(&it.name, Capability::SURVEY));
     if !old.is_empty() {
         let old = first_few(&Vec::from_iter(old.iter().map(|it| it.name.to_string())), 4);
         found.skipped.push(format!("{old}: the survey needs a newer package quorate-agent"));

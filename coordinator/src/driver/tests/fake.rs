@@ -329,6 +329,7 @@ impl Fleet for FakeFleet {
             nodes: None,
             node: name.clone(),
             agent_version: "0.1.0".to_owned(),
+            capabilities: [].into(),
             machine: Machine {
                 machine_id: format!("machine of {name}"),
                 clock_ms: now_ms(),

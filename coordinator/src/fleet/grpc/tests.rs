@@ -149,6 +149,7 @@ fn facts(name: &str) -> Facts {
     Facts {
         node: node_name(name),
         agent_version: String::new(),
+        capabilities: [].into(),
         machine: Machine::default(),
         term: Term::default(),
         under_way: None,

@@ -103,16 +103,30 @@ impl Checks {
             .map(|(node, at)| (node.clone(), Goals::new(Arc::clone(&self.desired), Arc::clone(at))))
     }
 
-    /// Adds the answer of one node. A node that fails to answer counts as unreachable.
+    /// Adds the answer of one node. A node that fails to answer counts as unreachable, and one that
+    /// rejects its goals blocks the plan.
     pub fn take(&mut self, node: NodeName, answer: Result<Vec<Finding>, FleetError>) {
-        match answer {
-            Ok(findings) => {
-                let at = self.places.get(&node).into_iter().flat_map(|at| at.iter());
-                let ids = at.filter_map(|at| self.desired.steps.get(*at)).map(|step| &step.id);
-                self.findings.extend(ids.cloned().zip(findings));
-            }
-            Err(error) => drop(self.observed.nodes.insert(node, Err(error.why()))),
-        }
+        let findings = match answer {
+            Ok(findings) => findings,
+            Err(FleetError::Refused { why, .. }) => vec![self.rejection(&node, &why)],
+            Err(error) => return drop(self.observed.nodes.insert(node, Err(error.why()))),
+        };
+        let at = self.places.get(&node).into_iter().flat_map(|at| at.iter());
+        let ids = at.filter_map(|at| self.desired.steps.get(*at)).map(|step| &step.id);
+        self.findings.extend(ids.cloned().zip(findings));
+    }
+
+    fn rejection(&self, node: &NodeName, why: &str) -> Finding {
+        let own = env!("CARGO_PKG_VERSION");
+        let agent = self.observed.facts(node).map_or(own, |facts| &facts.agent_version);
+        let hint = if agent == own {
+            format!(
+                "correct the value in cluster.yaml, or see `journalctl -u quorate-executor` on {node}"
+            )
+        } else {
+            format!("install quorate-agent {own} on {node}")
+        };
+        Finding::Refused { why: format!("agent {agent} rejected its checks: {why}\nhint: {hint}") }
     }
 
     /// Plans the pending steps.

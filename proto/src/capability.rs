@@ -1,0 +1,55 @@
+//! What agents understand beyond the goals, fields and calls of 0.1.0.
+
+use std::collections::BTreeSet;
+
+use crate::Goal;
+use crate::goal::{HostGoal, Kind};
+
+/// An ability that an agent reports in its facts. An agent rejects goals that need one it lacks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Capability {
+    /// The name in [`crate::Facts::capabilities`].
+    pub name: &'static str,
+    /// The first release that has it.
+    pub since: &'static str,
+    /// The field, flag or command that needs it.
+    pub used_by: &'static str,
+}
+
+impl Capability {
+    /// Accepts any revision of a package, and searches the sources for a plan.
+    pub const PACKAGE_SEARCH: Self =
+        Self::new("package-search", "0.2.0", "the search for packages");
+    pub const UPSTREAM: Self = Self::new("upstream", "0.2.0", "spec.packages.upstream");
+    pub const CONTAINERD_VERSION: Self =
+        Self::new("containerd-version", "0.2.0", "spec.containerd.version");
+    pub const SURVEY: Self = Self::new("survey", "0.2.0", "the survey of `quorate doctor`");
+
+    const ALL: &[Self] =
+        &[Self::PACKAGE_SEARCH, Self::UPSTREAM, Self::CONTAINERD_VERSION, Self::SURVEY];
+
+    const fn new(name: &'static str, since: &'static str, used_by: &'static str) -> Self {
+        Self { name, since, used_by }
+    }
+
+    /// Returns the names that an agent of this release reports.
+    pub fn of_this_release() -> BTreeSet<String> {
+        Self::ALL.iter().map(|capability| capability.name.to_owned()).collect()
+    }
+
+    /// Returns what an agent needs to understand a goal; `None` if 0.1.0 does.
+    pub fn needed_by(goal: &Goal) -> Option<Self> {
+        let pins_containerd = || {
+            goal.packages().iter().any(|it| it.name.contains("containerd") && it.version.is_some())
+        };
+        match (goal.kind(), goal) {
+            (Kind::PackagesAvailable, _) => Some(Self::PACKAGE_SEARCH),
+            (Kind::ContainerdVersion, _) => Some(Self::CONTAINERD_VERSION),
+            (Kind::Packages, _) if pins_containerd() => Some(Self::CONTAINERD_VERSION),
+            (_, Goal::Host(HostGoal::PackageSource(it))) if it.upstream.is_some() => {
+                Some(Self::UPSTREAM)
+            }
+            _ => None,
+        }
+    }
+}
