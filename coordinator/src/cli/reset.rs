@@ -32,6 +32,7 @@ pub(super) async fn reset(
             address,
             second_address: None,
             agent_port,
+            agent_address: None,
             roles: BTreeSet::from([Role::Worker]),
             labels: NodeLabels::default(),
         });

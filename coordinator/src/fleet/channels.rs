@@ -10,7 +10,7 @@ use quorate_trust::{Credentials, NodeKeys, SiteId, TrustError, node_channel_of};
 use tonic::transport::Channel;
 
 use super::{FleetError, KnownKeys};
-use crate::spec::{ClusterSpec, NodeSpec};
+use crate::spec::ClusterSpec;
 
 /// The channels to the nodes of one specification.
 #[derive(Debug, Clone)]
@@ -29,8 +29,7 @@ impl Channels {
         credentials: &Arc<ArcSwap<Credentials>>,
         known: &KnownKeys,
     ) -> Result<Self, TrustError> {
-        let agent = |node: &NodeSpec| SocketAddr::new(node.address, node.agent_port);
-        let agents = spec.nodes.iter().map(|node| (node.name.clone(), agent(node)));
+        let agents = spec.nodes.iter().map(|node| (node.name.clone(), node.agent()));
         Self::to(agents, site, credentials, known)
     }
 

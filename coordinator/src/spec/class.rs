@@ -69,6 +69,7 @@ pub const FIELDS: &[Field] = &[
         Procedure,
         "remove the node and join it again; to end a load balancer, disable its service",
     ),
+    field("spec.nodes[].agentAddress", Free, "only quorate uses it"),
     field("spec.nodes[].agentPort", Free, "only quorate uses it"),
     field("spec.nodes[].labels", Free, "the Node objects get them"),
     field("spec.nodes[].annotations", Free, "the Node objects get them"),

@@ -2,7 +2,7 @@
 //! of nodes, at least one control plane, a supported version, and networks that do not overlap.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use quorate_proto::diagnosis::Practice;
 use quorate_proto::goal::{
@@ -120,6 +120,8 @@ pub struct NodeSpec {
     pub second_address: Option<IpAddr>,
     /// The port of its agent.
     pub agent_port: u16,
+    /// `None` if the coordinator calls the agent at `address`.
+    pub agent_address: Option<IpAddr>,
     pub roles: BTreeSet<Role>,
     /// Labels include those of its zone and region.
     pub labels: NodeLabels,
@@ -193,6 +195,11 @@ impl PackageSettings {
 }
 
 impl NodeSpec {
+    /// Returns where the coordinator calls the agent.
+    pub fn agent(&self) -> SocketAddr {
+        SocketAddr::new(self.agent_address.unwrap_or(self.address), self.agent_port)
+    }
+
     /// Returns each of its addresses.
     pub fn addresses(&self) -> impl Iterator<Item = IpAddr> {
         std::iter::once(self.address).chain(self.second_address)

@@ -312,6 +312,8 @@ pub(super) struct Node {
     /// The port of the agent. Default: 7443.
     #[schemars(range(min = 1))]
     pub(super) agent_port: Option<u16>,
+    /// The address at which `quorate` calls the agent instead: in a management network, or of a tunnel.
+    pub(super) agent_address: Option<String>,
     /// Labels of the Node object. Those that are removed here are removed from the node.
     #[serde(default)]
     pub(super) labels: BTreeMap<String, String>,

@@ -27,10 +27,22 @@ pub(super) fn nodes(file: &[file::Node], report: &mut Report) -> Vec<(NodeSpec, 
         let path = format!("spec.nodes[{index}]");
         let roles = roles(entry, &path, report);
         let labels = labels::labels(entry, &path, report);
-        for (name, (address, second_address)) in expand(entry, &path, report).unwrap_or_default() {
+        let expanded = expand(entry, &path, report).unwrap_or_default();
+        let mut agents =
+            agent_addresses(entry, expanded.len(), &path, report).into_iter().flatten();
+        for (name, (address, second_address)) in expanded {
+            let agent_address = agents.next().map(|(first, _)| first);
             let (roles, labels) = (roles.clone(), labels.clone());
             let agent_port = port(entry);
-            let node = NodeSpec { name, address, second_address, agent_port, roles, labels };
+            let node = NodeSpec {
+                name,
+                address,
+                second_address,
+                agent_port,
+                agent_address,
+                roles,
+                labels,
+            };
             nodes.push((node, path.clone()));
         }
     }
@@ -79,6 +91,25 @@ fn expand(
         report.error(&address_path, message, hint);
     }
     Some(names?.into_iter().zip(addresses?).collect())
+}
+
+/// Returns `agentAddress` for each node of an entry. Unlike `address`, it may be on loopback.
+fn agent_addresses(
+    entry: &file::Node,
+    count: usize,
+    path: &str,
+    report: &mut Report,
+) -> Option<Vec<ranges::Addresses>> {
+    let written =
+        ranges::node_addresses(entry.agent_address.as_ref().filter(|_| count > 0)?, count);
+    let hint = "write one IP address for each node, or a range";
+    let path = format!("{path}.agentAddress");
+    let addresses = report.parsed(&path, written, hint)?;
+    if addresses.iter().any(|(it, second)| second.is_some() || !(it.is_loopback() || is_host(*it)))
+    {
+        report.error(&path, "an agent cannot be called there", hint);
+    }
+    Some(addresses)
 }
 
 /// Whether other machines can use an address. kubeadm rejects link-local ones.

@@ -104,6 +104,7 @@ fn node(node: &str, host: u16, role: Role) -> NodeSpec {
         address: IpAddr::V4(Ipv4Addr::from_bits(NETWORK.to_bits() + u32::from(host))),
         second_address: None,
         agent_port: AGENT_PORT,
+        agent_address: None,
         roles: BTreeSet::from([role]),
         labels: NodeLabels::default(),
     }

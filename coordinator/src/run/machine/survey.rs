@@ -1,7 +1,6 @@
 //! Combines the answers of all nodes: facts, then checks of every goal, then the plan.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use quorate_proto::{Finding, NodeName, Term};
@@ -11,7 +10,7 @@ use super::refresh::Planner;
 use crate::fleet::FleetError;
 use crate::plan::{Blocked, DesiredSteps, Findings, Observation, Observed, Plan};
 use crate::run::{REJECTED, UnreachableNode};
-use crate::spec::ClusterSpec;
+use crate::spec::{ClusterSpec, NodeSpec};
 
 /// The answers of all nodes to Describe.
 #[derive(Debug, Clone, Default)]
@@ -53,7 +52,7 @@ impl Survey {
     pub fn check_trusted(&self, spec: &ClusterSpec) -> Result<(), Blocked> {
         let reason = |(node, why): &(NodeName, String)| {
             let known = spec.node(node);
-            let at = known.map(|known| SocketAddr::new(known.address, known.agent_port));
+            let at = known.map(NodeSpec::agent);
             let at = at.map(|at| format!(", {at}")).unwrap_or_default();
             format!("another peer answers at the address of {node}{at}: {why}")
         };
