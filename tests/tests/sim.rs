@@ -5,10 +5,10 @@ use std::time::Instant;
 
 use quorate_tests::sim::{FaultRates, Log, Rules, Tally, Violation, explore, replay, violations};
 
-/// Number of seeds of the test. `QUORATE_SEEDS` sets another one.
-const SEEDS: u64 = 122;
+/// Number of seeds of the test. `QUORATE_SEEDS` sets another one, as `make sim` does.
+const SEEDS: u64 = 16;
 /// Least number of cases for these seeds.
-const CASES: usize = 20_000;
+const CASES: usize = 2_000;
 
 fn number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok().map(|value| value.parse().expect("a number"))
