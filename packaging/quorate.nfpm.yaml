@@ -144,6 +144,8 @@ rpm:
   compression: zstd
   # The name of the machine that built it would make the same build differ elsewhere.
   buildhost: localhost
+  # Empty except in `make release`: a signature has its time, and so differs each time.
+  signature: {key_file: "${RPM_KEY_FILE}"}
 
 overrides:
   deb:
