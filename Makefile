@@ -3,6 +3,7 @@
 # Always the whole workspace: for a part of it cargo may resolve other features, and then compiles
 # everything again.
 CARGO_FLAGS := --locked --workspace
+FAST := $(CARGO_FLAGS) --profile fast
 LAB := tests/lab/lab
 PROMETHEUS := $(abspath tests/lab/prometheus)
 BIN := target/debug
@@ -15,7 +16,7 @@ LAB_ENV = QUORATE_BIN=$(abspath $(BIN)) QUORATE_AGENT=$(abspath $(BIN)/quorate-a
 # Removes the nodes also if the command fails. KEEP=1 leaves them.
 DOWN_AFTER = $(if $(KEEP),,trap '$(LAB) down' EXIT;)
 
-.PHONY: help build test check test-all fmt lint doc deny units unit schema cases lab lab-test crash-matrix topologies doctor-matrix drill-matrix monitoring-test rules demo demo-down bench-bringup bench-failover bench-etcd bench-overhead bench-upgrade upgrade-chain restore-matrix bench-backup bench-apply bench-agent bench-storm bench-storm-lab bench-enrol bench-fleet sim fuzz packages packages-check agent-deb vm-test
+.PHONY: help build test check test-all fmt lint doc deny units unit schema cases lab lab-test crash-matrix topologies doctor-matrix drill-matrix monitoring-test rules demo demo-down bench-bringup bench-failover bench-etcd bench-overhead bench-upgrade upgrade-chain restore-matrix bench-backup bench-apply bench-agent bench-storm bench-storm-lab bench-enrol bench-fleet sim fuzz packages packages-check release agent-deb vm-test
 
 help:
 	@sed -n 's/^## /\n/p; s/^\([a-z-]*\):.*## /  \1\t/p' $(MAKEFILE_LIST) | tail -n +2 | expand -t 20
@@ -32,8 +33,8 @@ check: fmt lint doc units rules ## formatting, clippy, shellcheck, rustdoc, syst
 
 demo: ## six bare nodes become a cluster on this machine (root, Debian)
 	@$(LAB) why-not
-	@$(MAKE) --no-print-directory --silent agent-deb
-	@$(LAB_ENV) UPGRADES="$(UPGRADES)" tests/lab/demo
+	@$(MAKE) --no-print-directory --silent build
+	@QUORATE_BIN=$(abspath $(BIN)) CONTAINERD_2="$(CONTAINERD_2)" UPGRADES="$(UPGRADES)" tests/lab/demo
 
 demo-down: ## ends the demo's nodes and removes their state
 	$(LAB) down
@@ -72,17 +73,20 @@ rules: ## the alerting rules and their tests, with Debian's promtool and amtool
 	cd packaging/monitoring && $(PROMETHEUS) promtool check config prometheus.yml && \
 		$(PROMETHEUS) promtool test rules quorate-rules.test.yml && $(PROMETHEUS) amtool check-config alertmanager.yml
 
-sim: ## the simulation alone, 20,000 cases in under a minute; SEEDS=n for more of it
-	$(if $(SEEDS),QUORATE_SEEDS=$(SEEDS)) cargo test $(CARGO_FLAGS) --test all killed_runs -- --nocapture
-	cargo test $(CARGO_FLAGS) --test all sim:: -- --nocapture --skip killed_runs
+sim: ## the simulation alone, optimised, with 20,000 cases; SEEDS=n for more of it
+	QUORATE_SEEDS=$(or $(SEEDS),122) cargo test $(FAST) --test all killed_runs -- --nocapture
+	cargo test $(FAST) --test all sim:: -- --nocapture --skip killed_runs
 
 ## Long tests, and generated files
+
+release: ## signed repositories for apt and dnf, a static quorate and checksums, in target/dist; KEY=name of gpg's key
+	packaging/release
 
 packages-check: ## the packages, lintian, rpmlint, the same bytes again, install, upgrade and removal (root, Debian)
 	packaging/check
 
 test-all: export ALL := 1
-test-all: test check lab-test crash-matrix ## all tests, all stories and the whole crash matrix (root, Debian, hours)
+test-all: test sim check lab-test crash-matrix ## all tests, all stories and the whole crash matrix (root, Debian, hours)
 
 deny: ## licences, sources and duplicate versions of all crates, with cargo-deny; `make test` checks the same with less
 	command -v cargo-deny >/dev/null || cargo install --locked cargo-deny
@@ -126,20 +130,23 @@ restore-matrix: agent-deb ## etcd is restored after each kind of loss, while eve
 
 ## Benchmarks
 
+# Those in the lab take the programs of `build`.
+bench-%: export CARGO_PROFILE_DEV_OPT_LEVEL := 1
+
 bench-storm: ## an agent under a flood of connections and calls
-	cargo build $(CARGO_FLAGS) --bin storm
-	ulimit -n 20000; $(BIN)/storm
+	cargo build $(FAST) --bin storm
+	ulimit -n 20000; target/fast/storm
 
 bench-storm-lab: agent-deb ## the same of a node of the demo's cluster
 	cargo build $(CARGO_FLAGS) --bin storm
 	$(LAB_ENV) tests/lab/bench-storm
 
 bench-enrol: ## 1,000 machines enrol simultaneously with a coordinator that has one processor
-	cargo build $(CARGO_FLAGS) --bin quorate --bin enrol-storm
-	ulimit -n 8192; $(BIN)/enrol-storm $(BIN)/quorate
+	cargo build $(FAST) --bin quorate --bin enrol-storm
+	ulimit -n 8192; target/fast/enrol-storm target/fast/quorate
 
 bench-fleet: ## a plan and an apply for 2,000 simulated nodes
-	cargo test $(CARGO_FLAGS) --test all two_thousand -- --ignored --nocapture
+	cargo test $(FAST) --test all two_thousand -- --ignored --nocapture
 
 bench-bringup: agent-deb ## bring-up by quorate over bring-up by the documented sequence
 	$(DOWN_AFTER) $(LAB_ENV) tests/lab/bench-bringup

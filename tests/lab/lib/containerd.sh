@@ -38,6 +38,7 @@ make_containerd() {
 
 # Prints the version of containerd 2 that a node with apt installs; nothing for that of its Debian.
 node_containerd() {
+    [[ -n $CONTAINERD_2 ]] || return 0
     case $1 in
     cp-1 | cp-4) echo "$UBUNTU_CONTAINERD" ;;
     cp-3 | worker-2) echo "$NEWEST_CONTAINERD" ;;

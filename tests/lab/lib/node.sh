@@ -54,7 +54,7 @@ node_agent() {
     cp "$QUORATE_LAB/quorate-agent" "$root/usr/bin/quorate-agent.new"
     mv "$root/usr/bin/quorate-agent.new" "$root/usr/bin/quorate-agent"
     install -D -m 644 -t "$root/usr/lib/systemd/system" "$packaging"/quorate-{agent,executor}.service \
-        "$packaging/quorate-executor.socket"
+        "$packaging"/quorate-{executor.socket,backup.service,backup.timer}
     install -D -m 644 "$packaging/quorate-agent.sysusers" "$root/usr/lib/sysusers.d/quorate-agent.conf"
     install -D -m 644 "$packaging/quorate-agent.tmpfiles" "$root/usr/lib/tmpfiles.d/quorate-agent.conf"
     # Nodes that are not running do this at boot.

@@ -82,7 +82,7 @@ make_pause() { artefact pause go_pause; }
 prepare_all() {
     local version step steps=(make_keys "make_debian $DEBIAN")
     for version in "${VERSIONS[@]}"; do steps+=("make_kubernetes $version"); done
-    steps+=("make_containerd $UBUNTU_CONTAINERD" "make_containerd $NEWEST_CONTAINERD")
+    [[ -z $CONTAINERD_2 ]] || steps+=("make_containerd $UBUNTU_CONTAINERD" "make_containerd $NEWEST_CONTAINERD")
     steps+=(make_coredns make_flanneld make_flannel_cni make_pause make_debs make_repositories make_images)
     STEPS=${#steps[@]}
     for step in "${steps[@]}"; do

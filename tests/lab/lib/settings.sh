@@ -17,6 +17,8 @@ ETCD=v3.6.5
 # That of Ubuntu 22.04 and 24.04, whose `ctr images mount` fails.
 UBUNTU_CONTAINERD=v2.2.1
 NEWEST_CONTAINERD=v2.4.3
+# If it is empty, as in the demo, neither is compiled, and all nodes have Debian's containerd.
+CONTAINERD_2=${CONTAINERD_2-1}
 COREDNS=v1.13.1
 FLANNEL=v0.28.4
 FLANNEL_CNI=v0.9.1
