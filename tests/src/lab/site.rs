@@ -37,6 +37,11 @@ impl Lab {
         }
     }
 
+    /// Returns the same lab with the programs in another folder.
+    pub fn with_programs(&self, folder: &Path) -> Self {
+        Self { programs: folder.to_owned(), ..self.clone() }
+    }
+
     /// Returns why this machine cannot run the lab.
     pub fn obstacle(&self) -> Option<String> {
         let output = self.script("lab", &["why-not"]);
@@ -223,7 +228,11 @@ impl Lab {
         self.programs.join(name)
     }
 
-    fn must(&self, script: &str, args: &[&str]) -> String {
+    /// Runs one of the lab's scripts, and returns its output.
+    ///
+    /// # Panics
+    /// If it fails.
+    pub fn must(&self, script: &str, args: &[&str]) -> String {
         let output = self.script(script, args);
         assert!(output.status.success(), "{script} {}: {}", args.join(" "), text(&output));
         String::from_utf8_lossy(&output.stdout).into_owned()

@@ -33,6 +33,7 @@ mod monitoring;
 mod node_local;
 mod offline;
 mod readme;
+mod released;
 mod removal;
 mod repairs;
 mod restore;
