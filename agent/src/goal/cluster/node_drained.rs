@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use quorate_proto::goal::{Drain, DrainPurpose, Evictions};
 use quorate_proto::{ActivityKind, Drift, Finding};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::evictions::{self, Obstacles};
-use super::node_scheduling::{annotation, is_cordoned, maintained, set, unknown_node};
+use super::node_scheduling::{EVICTING, annotation, is_cordoned, maintained, set, unknown_node};
 use super::{kubectl, read};
 use crate::facts::{FOR_CHANGE, FOR_MAINTENANCE};
 use crate::goal::{Work, wait};
@@ -17,6 +17,8 @@ use crate::host::{Host, HostError, Result};
 const MARGIN: Duration = Duration::from_secs(60);
 /// Most drains end earlier.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
+/// Ends the wait for a pod soon after its grace period, because a finalizer may keep its object.
+const SKIP_DELETED: &str = "--skip-wait-for-delete-timeout=15";
 /// The taint of an unschedulable node.
 const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
 
@@ -27,14 +29,13 @@ pub(super) async fn check(host: &dyn Host, drain: &Drain) -> Result<Finding> {
         // Its kubelet registers it again after the change.
         return if returns { Ok(Finding::Satisfied) } else { unknown_node(host, node).await };
     };
-    let path = format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{node}");
-    let pods = read::list(host, &path).await?;
+    let pods = pods_of(host, drain).await?;
     let evicted: Vec<&Value> = pods.iter().filter(|pod| is_evicted(pod)).collect();
     let Obstacles { objection, waits } = evictions::judge(host, drain, &evicted).await?;
     if let Some(why) = objection {
         return Ok(Finding::Refused { why });
     }
-    let pods = evicted.into_iter().filter(|pod| !returns_to_drained(pod)).count();
+    let pods = evicted.into_iter().filter(|pod| !has_returned(pod, &object)).count();
     let mut drifts = Vec::new();
     if !is_cordoned(&object) {
         drifts.push(Drift::new(format!("unschedulable of node {node}"), "false", "true"));
@@ -56,15 +57,31 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, drain: &Drain) -> Re
     if !is_cordoned(&object) || *purpose != DrainPurpose::Change {
         set(host, work, node, true, value(drain, &object)).await?;
     }
-    match move_pods(host, work, drain, *evictions).await {
+    let pods = pods_of(host, drain).await?;
+    let tolerant = pods.iter().filter(|pod| is_evicted(pod) && returns_to_drained(pod));
+    let tolerant = Vec::from_iter(tolerant.map(|pod| read::text(pod, "/metadata/uid"))).join(",");
+    let patch = json!({"metadata": {"annotations": {EVICTING: tolerant}}});
+    kubectl::patch_node(host, work, node, &patch).await?;
+    match move_pods(host, work, drain, *evictions, None).await {
         Err(HostError::Failed { output, .. })
             if evictions.delete_after_timeout && has_timed_out(&output) =>
         {
             let deletion = Evictions { force: evictions.force, ..Evictions::DEFAULT };
-            move_pods(host, work, drain, Evictions { disable_eviction: true, ..deletion }).await
+            move_pods(
+                host,
+                work,
+                drain,
+                Evictions { disable_eviction: true, ..deletion },
+                Some(SKIP_DELETED),
+            )
+            .await
         }
         moved => moved,
     }
+}
+
+async fn pods_of(host: &dyn Host, Drain { node, .. }: &Drain) -> Result<Vec<Value>> {
+    read::list(host, &format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{node}")).await
 }
 
 /// Runs `kubectl drain`.
@@ -73,13 +90,14 @@ async fn move_pods(
     work: &Work<'_>,
     drain: &Drain,
     evictions: Evictions,
+    option: Option<&str>,
 ) -> Result<()> {
     let node = drain.node.as_str();
     work.progress.doing(ActivityKind::Own, format!("kubectl drain {node}"));
     let timeout = format!("--timeout={}s", evictions.timeout_s);
     let deadline = Duration::from_secs(evictions.timeout_s).saturating_add(MARGIN);
     let mut args = vec!["drain", node, "--ignore-daemonsets", "--delete-emptydir-data", &timeout];
-    args.extend(evictions.options());
+    args.extend(evictions.options().chain(option));
     tokio::select! {
         drained = kubectl::run(host, work, &args, Vec::new(), deadline) => drained,
         () = report_obstacles(host, work, drain, deadline) => Ok(()),
@@ -119,6 +137,15 @@ fn is_evicted(pod: &Value) -> bool {
     !is_static
         && !read::has_ended(pod)
         && !read::owners(pod).any(|owner| read::text(owner, "/kind") == "DaemonSet")
+}
+
+/// Returns whether a pod came to the node after its drain began. kubectl leaves it, too.
+fn has_returned(pod: &Value, node: &Value) -> bool {
+    let before = node.pointer("/metadata/annotations").and_then(|all| all.get(EVICTING)?.as_str());
+    let uid = read::text(pod, "/metadata/uid");
+    returns_to_drained(pod)
+        && is_cordoned(node)
+        && before.is_some_and(|uids| uids.split(',').all(|it| it != uid))
 }
 
 /// Returns whether Kubernetes may create an evicted pod again on the drained node.

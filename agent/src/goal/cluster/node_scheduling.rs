@@ -9,6 +9,8 @@ use crate::facts::{DRAINED, FOR_MAINTENANCE, drained};
 use crate::goal::Work;
 use crate::host::{Host, Result};
 
+/// The annotation with the UIDs of the pods that tolerate the cordon, from the start of a drain.
+pub(super) const EVICTING: &str = "quorate.dev/evicting";
 /// Most names in one message.
 const NAMES: usize = 20;
 
@@ -58,8 +60,13 @@ pub(super) async fn set(
     unschedulable: bool,
     drained: Option<&str>,
 ) -> Result<()> {
+    let annotations = if unschedulable {
+        json!({DRAINED: drained})
+    } else {
+        json!({DRAINED: drained, EVICTING: null})
+    };
     let patch = json!({
-        "metadata": {"annotations": {DRAINED: drained}},
+        "metadata": {"annotations": annotations},
         "spec": {"unschedulable": unschedulable.then_some(true)},
     });
     kubectl::patch_node(host, work, node, &patch).await

@@ -178,3 +178,21 @@ async fn cordon_of_unknown_node_lists_nodes() {
     let why = "the cluster has no node worker-9; it has cp-1".to_owned();
     assert_eq!(finding, Finding::Refused { why });
 }
+
+#[tokio::test]
+async fn pod_that_tolerates_the_cordon_has_to_leave() {
+    let (host, goal) = (initialised().await, drained(Evictions::DEFAULT));
+    let start = |uid: &str| {
+        let (path, mut pod) = pod("web", &replicated());
+        pod["metadata"]["uid"] = uid.into();
+        pod["spec"]["tolerations"] = json!([{"operator": "Exists"}]);
+        host.state().cluster.shared().objects.extend([(path, pod), budget("web", 0)]);
+    };
+    start("first");
+    bring_up(&[scheduling("cp-1", true)], &host, &sample::material()).await;
+    assert!(!check(&goal, &host).await.is_satisfied(), "no eviction is tried");
+    apply(&goal, &host, &sample::material()).await.unwrap_err();
+    assert!(!check(&goal, &host).await.is_satisfied(), "the budget is passed");
+    start("successor");
+    assert_satisfied(&goal, &host).await;
+}
