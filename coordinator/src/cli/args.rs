@@ -23,7 +23,7 @@ pub(super) struct EvictionArgs {
     /// Delete pods even if their PodDisruptionBudget does not allow it
     #[arg(long)]
     disable_eviction: bool,
-    /// Wait this long for the pods of a node, then stop
+    /// Wait this long for the pods of a node, then stop; 0s waits without a limit
     #[arg(long, value_name = "DURATION", default_value = "30m", value_parser = duration)]
     drain_timeout: Duration,
     /// Delete the pods that are left after --drain-timeout, and continue
@@ -34,8 +34,11 @@ pub(super) struct EvictionArgs {
 impl From<EvictionArgs> for Evictions {
     fn from(args: EvictionArgs) -> Self {
         let EvictionArgs { force, disable_eviction, drain_timeout, delete_after_timeout } = args;
-        // kubectl waits without a limit for 0 s.
-        let timeout_s = drain_timeout.as_secs().max(1);
+        let timeout_s = if drain_timeout.is_zero() {
+            Self::NO_LIMIT_S
+        } else {
+            drain_timeout.as_secs().clamp(1, Self::NO_LIMIT_S)
+        };
         Self { force, disable_eviction, timeout_s, delete_after_timeout }
     }
 }
@@ -59,4 +62,31 @@ pub(super) fn duration(text: &str) -> Result<Duration, String> {
         text.parse().map_err(|error: jiff::Error| error.to_string())?;
     let negative = |_error: jiff::Error| "a duration must be positive, such as 2h".to_owned();
     parsed.try_into().map_err(negative)
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_proto::Goal;
+    use quorate_proto::goal::{ClusterGoal, Drain, DrainPurpose};
+
+    use super::*;
+    use crate::plan::Step;
+
+    #[test]
+    fn step_waits_as_long_as_its_drain() {
+        for (written, seconds) in [("10800s", 10_800), ("0s", Evictions::NO_LIMIT_S)] {
+            let evictions = Evictions::from(EvictionArgs {
+                force: false,
+                disable_eviction: false,
+                drain_timeout: duration(written).unwrap(),
+                delete_after_timeout: false,
+            });
+            assert_eq!(evictions.added_to("drain"), format!("drain --drain-timeout {written}"));
+            let drain =
+                Drain { node: "cp-1".parse().unwrap(), purpose: DrainPurpose::Request, evictions };
+            let step =
+                Step::new(&drain.node.clone(), Goal::Cluster(ClusterGoal::NodeDrained(drain)));
+            assert_eq!(step.deadline_s, seconds);
+        }
+    }
 }

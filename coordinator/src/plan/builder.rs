@@ -114,7 +114,7 @@ impl Step {
             restarts: goal.interrupts().map(|what| what.to_string()),
             restores: goal.traits().lifetime == Lifetime::Restore,
             transient: goal.traits().lifetime != Lifetime::Lasting || goal.is_of_one_run(),
-            deadline_s: goal.traits().deadline.as_secs(),
+            deadline_s: goal.deadline_s(),
             goal,
         }
     }

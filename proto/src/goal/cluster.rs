@@ -160,6 +160,10 @@ impl Evictions {
         delete_after_timeout: false,
     };
 
+    /// The timeout that stands for none: ten years. Agents of 0.1.0 would end kubectl after a minute
+    /// for its own value, zero.
+    pub const NO_LIMIT_S: u64 = 3_650 * 86_400;
+
     /// Returns the options that `kubectl drain` and the commands of quorate have in common.
     pub fn options<'a>(self) -> impl Iterator<Item = &'a str> {
         let force = self.force.then_some("--force");
@@ -168,7 +172,8 @@ impl Evictions {
 
     /// Returns a command of quorate with all options.
     pub fn added_to(self, command: &str) -> String {
-        let timeout = format!("--drain-timeout {}s", self.timeout_s);
+        let seconds = if self.timeout_s == Self::NO_LIMIT_S { 0 } else { self.timeout_s };
+        let timeout = format!("--drain-timeout {seconds}s");
         let mut words: Vec<&str> = [command].into_iter().chain(self.options()).collect();
         words.extend((self.timeout_s != Self::DEFAULT.timeout_s).then_some(&*timeout));
         words.extend(self.delete_after_timeout.then_some("--delete-after-timeout"));

@@ -69,6 +69,13 @@ impl Goal {
         self.kind().traits()
     }
 
+    /// Returns after how many seconds an operation is reported as slow.
+    pub fn deadline_s(&self) -> u64 {
+        let usual = self.traits().deadline.as_secs();
+        let Self::Cluster(ClusterGoal::NodeDrained(drain)) = self else { return usual };
+        usual.max(drain.evictions.timeout_s)
+    }
+
     /// Returns whether Kubernetes brings the goal about, so that `apply` only waits.
     pub fn is_awaited(&self) -> bool {
         self.traits().awaited
