@@ -18,8 +18,8 @@ use crate::kubeadm::{phase, render};
 const NAMESPACE: &str = "kube-system";
 /// Selects the pods of kube-proxy, as part of a URL.
 const SELECTOR: &str = "k8s-app%3Dkube-proxy";
-const COREDNS: &str = "/apis/apps/v1/namespaces/kube-system/deployments/coredns";
-const KUBE_PROXY: &str = "/apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy";
+pub(super) const COREDNS: &str = "/apis/apps/v1/namespaces/kube-system/deployments/coredns";
+pub(super) const KUBE_PROXY: &str = "/apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy";
 pub(super) const KUBE_PROXY_CONFIG: &str = "/api/v1/namespaces/kube-system/configmaps/kube-proxy";
 
 pub(super) async fn check(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
@@ -57,9 +57,14 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> 
     if node.cluster.without_kube_proxy {
         return phase::init(host, work, node, "addon coredns").await;
     }
-    phase::init(host, work, node, "addon all").await?;
+    // kubeadm replaces the whole Deployment of CoreDNS, so a setting of kube-proxy must not.
+    let proxy = read::get(host, KUBE_PROXY).await?;
+    let is_installed = proxy.is_some_and(|it| image_drift(node, &it).is_none())
+        && read::get(host, COREDNS).await?.is_some();
+    phase::init(host, work, node, if is_installed { "addon kube-proxy" } else { "addon all" })
+        .await?;
     let older = || older_pods(host);
-    rollout::replace(host, work, "kube-proxy", NAMESPACE, SELECTOR, older).await
+    rollout::replace(host, work, KUBE_PROXY, NAMESPACE, SELECTOR, older).await
 }
 
 /// Returns the pods of kube-proxy that run with an older configuration.

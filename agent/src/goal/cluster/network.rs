@@ -54,9 +54,9 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, manifest: &Manifest)
     kubectl::apply(host, work, "manifest.yaml", yaml.clone()).await?;
     let (workloads, maps) = objects(manifest);
     for workload in &workloads {
-        let Object { namespace, name, selector, .. } = workload;
+        let Object { namespace, path, selector, .. } = workload;
         let older = || older_pods(host, &maps, workload);
-        rollout::replace(host, work, name, namespace, selector, older).await?;
+        rollout::replace(host, work, path, namespace, selector, older).await?;
     }
     let paths = workloads.iter().map(|workload| workload.path.as_str());
     let paths = Vec::from_iter(paths).join(",");

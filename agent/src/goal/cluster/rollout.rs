@@ -30,9 +30,13 @@ pub(super) async fn outdated(
     namespace: &str,
     selector: &str,
 ) -> Result<BTreeSet<String>> {
+    if is_manual(workload) {
+        return Ok(BTreeSet::new());
+    }
     let fields = |map: &Value| map.pointer("/metadata/managedFields")?.as_array().cloned();
     let fields: Vec<Value> = config_maps.iter().filter_map(fields).flatten().collect();
-    let written = fields.iter().map(|field| read::text(field, "/time")).max();
+    let written =
+        fields.iter().filter(|it| has_data(it)).map(|field| read::text(field, "/time")).max();
     let is_older = |pod: &Value| {
         let started = read::text(pod, "/status/startTime");
         // RFC 3339 in UTC sorts as text.
@@ -41,6 +45,17 @@ pub(super) async fn outdated(
     let mut pods = read::pods(host, namespace, selector).await?;
     pods.retain(|pod| is_older(pod) || has_older_template(pod, workload));
     Ok(live(host, pods).await?.iter().map(name).collect())
+}
+
+/// Returns whether the administrator replaces the pods of a DaemonSet.
+pub(super) fn is_manual(workload: &Value) -> bool {
+    read::text(workload, "/spec/updateStrategy/type") == "OnDelete"
+}
+
+/// Returns whether a manager of a ConfigMap has written more than labels and annotations.
+fn has_data(manager: &Value) -> bool {
+    let fields = manager.get("fieldsV1").and_then(Value::as_object);
+    fields.is_none_or(|fields| fields.keys().any(|key| key != "f:metadata"))
 }
 
 /// Returns whether a pod has an older template than its DaemonSet. The images do not show it,
@@ -57,7 +72,7 @@ fn has_older_template(pod: &Value, daemon_set: &Value) -> bool {
 pub(super) async fn replace<F>(
     host: &dyn Host,
     work: &Work<'_>,
-    workload: &str,
+    path: &str,
     namespace: &str,
     selector: &str,
     older: impl Fn() -> F + Send,
@@ -65,6 +80,7 @@ pub(super) async fn replace<F>(
 where
     F: Future<Output = Result<BTreeSet<String>>> + Send,
 {
+    let workload = path.rsplit('/').next().unwrap_or(path);
     let what = format!("the new pods of {workload} are ready");
     let mut wanted = 0;
     loop {
@@ -84,6 +100,8 @@ where
         if older.is_empty() {
             return Ok(());
         }
+        let exist = || none_missing(host, path, namespace, selector);
+        wait::until(exist, host, work, &format!("all pods of {workload} exist"), TIMEOUT).await?;
         let all = pods(host, namespace, selector).await?;
         let (ready, unready): (Vec<_>, Vec<_>) = all
             .iter()
@@ -99,6 +117,25 @@ where
         }
         wanted = newer + part.len();
     }
+}
+
+/// Returns whether a workload has all its pods. If a webhook or a quota prevents new ones, each
+/// repeated run would otherwise delete more.
+async fn none_missing(
+    host: &dyn Host,
+    path: &str,
+    namespace: &str,
+    selector: &str,
+) -> Result<Finding> {
+    let workload = read::get(host, path).await?.unwrap_or_default();
+    let wanted = ["/status/desiredNumberScheduled", "/spec/replicas"]
+        .iter()
+        .find_map(|at| usize::try_from(workload.pointer(at)?.as_u64()?).ok());
+    // Ended pods count: those of a node that was shut down are not replaced.
+    let pods = format!("/api/v1/namespaces/{namespace}/pods?labelSelector={selector}");
+    let found = read::list(host, &pods).await?.len();
+    let drift = |wanted| Drift::new("pods", format!("{found} of {wanted}"), "all");
+    Ok(Finding::from_drifts(wanted.filter(|wanted| found < *wanted).map(drift)))
 }
 
 /// Returns whether there are this number of pods beside the older ones, and all of them are ready.

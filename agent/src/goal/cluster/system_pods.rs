@@ -7,7 +7,8 @@ use std::time::Duration;
 use quorate_proto::{Drift, Finding};
 use serde_json::Value;
 
-use super::{network, read};
+use super::addons::{COREDNS, KUBE_PROXY};
+use super::{network, read, rollout};
 use crate::goal::{Work, wait};
 use crate::host::{Host, Result};
 
@@ -19,12 +20,11 @@ pub(super) async fn check(host: &dyn Host) -> Result<Finding> {
     // Another goal checks the nodes. Kubernetes replaces the pods of a lost one after five minutes.
     let not_ready = read::nodes(host).await?.iter().filter(|node| !node.ready).count();
     let not_ready = u64::try_from(not_ready).unwrap_or_default();
-    for namespace in namespaces(host).await? {
-        let apps = format!("/apis/apps/v1/namespaces/{namespace}");
-        let sets = read::list(host, &format!("{apps}/daemonsets")).await?;
-        drifts.extend(sets.iter().filter_map(|set| daemon_set(set, not_ready)));
-        let deployments = read::list(host, &format!("{apps}/deployments")).await?;
-        drifts.extend(deployments.iter().filter_map(|it| deployment(it, not_ready)));
+    for path in own_workloads(host).await? {
+        // Other goals create a missing one, if the cluster has it at all.
+        let Some(workload) = read::get(host, &path).await? else { continue };
+        let judge = if path.contains("/daemonsets/") { daemon_set } else { deployment };
+        drifts.extend(judge(&workload, not_ready));
     }
     Ok(Finding::from_drifts(drifts))
 }
@@ -33,14 +33,12 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>) -> Result<()> {
     wait::until(|| check(host), host, work, "all system pods are ready", TIMEOUT).await
 }
 
-/// Returns kube-system and the namespaces of the network's workloads.
-async fn namespaces(host: &dyn Host) -> Result<BTreeSet<String>> {
-    let mut namespaces = BTreeSet::from(["kube-system".to_owned()]);
-    if let Some(record) = read::get(host, network::RECORD).await? {
-        let named = read::text(&record, "/data/namespaces").split(',');
-        namespaces.extend(named.filter(|name| !name.is_empty()).map(str::to_owned));
-    }
-    Ok(namespaces)
+/// Returns the paths of the workloads that quorate has installed. Those of others in the same
+/// namespaces do not decide a run.
+async fn own_workloads(host: &dyn Host) -> Result<BTreeSet<String>> {
+    let record = read::get(host, network::RECORD).await?.unwrap_or_default();
+    let of_network = read::text(&record, "/data/workloads").split(',').filter(|it| !it.is_empty());
+    Ok(of_network.chain([COREDNS, KUBE_PROXY]).map(str::to_owned).collect())
 }
 
 /// Returns why a DaemonSet is not ready on all nodes but these.
@@ -48,7 +46,8 @@ fn daemon_set(set: &Value, not_ready: u64) -> Option<Drift> {
     let status = |key: &str| number(set, &format!("/status/{key}"));
     let (desired, ready) = (status("desiredNumberScheduled"), status("numberReady"));
     let seen = status("observedGeneration") == number(set, "/metadata/generation");
-    let found = if !seen || status("updatedNumberScheduled") < desired {
+    let is_rolling = status("updatedNumberScheduled") < desired && !rollout::is_manual(set);
+    let found = if !seen || is_rolling {
         "not rolled out yet".to_owned()
     } else if ready + not_ready < desired {
         format!("{ready} ready")

@@ -30,6 +30,7 @@ mod repairs;
 mod reset;
 mod scheduling;
 mod serving;
+mod tenants;
 mod upgrade;
 
 const FLANNEL: &str = "kind: DaemonSet\n\

@@ -63,7 +63,10 @@ impl Cluster {
 pub(super) fn run(state: &mut State, command: &Command) -> Option<Result<Output, HostError>> {
     let args: Vec<&str> = command.args.iter().map(String::as_str).collect();
     Some(match command.program.as_str() {
-        "kubeadm" if args.starts_with(&["init", "phase", "addon", "kube-proxy"]) => {
+        "kubeadm"
+            if args.starts_with(&["init", "phase", "addon", "kube-proxy"])
+                && command.stdin.is_some() =>
+        {
             Ok(kubeadm::proxy_manifest(command))
         }
         "kubeadm" if args.contains(&"--dry-run") => kubeadm::dry_run(state, command),

@@ -75,6 +75,9 @@ pub(super) fn run(state: &mut State, args: &[&str]) -> Result<Output, HostError>
         ["init", "phase", "bootstrap-token"] => bootstrap_token(state, &settings)?,
         ["init", "phase", "upload-certs"] => upload_certs(state)?,
         ["init", "phase", "addon", "all"] => addons(state, &settings)?,
+        ["init", "phase", "addon", "kube-proxy"] => {
+            put(state, &format!("{SYSTEM}/configmaps/kube-proxy"), proxy_config(&settings))?;
+        }
         _ => return Ok(failure(&format!("unknown command {words:?}"))),
     }
     Ok(printed(""))

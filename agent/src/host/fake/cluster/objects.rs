@@ -180,7 +180,8 @@ fn is_marked(node: &Value) -> bool {
     node.pointer("/metadata/labels").is_some_and(|labels| labels.get(CONTROL_PLANE).is_some())
 }
 
-/// Adds the status that controllers and kubelets would have written.
+/// Adds the status that controllers and kubelets would have written, unless a test has given one to
+/// a workload.
 fn with_status(shared: &Shared, path: &str, mut object: Value) -> Value {
     let networked =
         |key: &String| key.contains("/daemonsets/") && !key.ends_with("/daemonsets/kube-proxy");
@@ -196,7 +197,9 @@ fn with_status(shared: &Shared, path: &str, mut object: Value) -> Value {
     } else {
         return object;
     };
-    if let Value::Object(object) = &mut object {
+    if let Value::Object(object) = &mut object
+        && (path.starts_with(NODES) || !object.contains_key("status"))
+    {
         object.insert("status".to_owned(), status);
     }
     object
