@@ -323,6 +323,22 @@ pub struct Difference {
 
 /// Returns the settings that differ between two configurations.
 pub fn differences(found: &Value, wanted: &Value) -> Vec<Difference> {
+    compare(found, wanted, is_default)
+}
+
+/// Returns the same for two documents of one writer. It omits the zero of a field only if that is
+/// its default, so a `false` or `0` in one of them is a setting.
+pub fn written_differences(found: &Value, wanted: &Value) -> Vec<Difference> {
+    compare(found, wanted, |missing, it| {
+        !it.is_boolean() && !it.is_number() && is_default(missing, it)
+    })
+}
+
+fn compare(
+    found: &Value,
+    wanted: &Value,
+    is_default: fn(&Value, &Value) -> bool,
+) -> Vec<Difference> {
     if found == wanted || is_default(found, wanted) || is_default(wanted, found) {
         return Vec::new();
     }
@@ -332,7 +348,7 @@ pub fn differences(found: &Value, wanted: &Value) -> Vec<Difference> {
     };
     let added = found_keys.keys().filter(|key| !wanted_keys.contains_key(*key));
     let below = wanted_keys.keys().chain(added).flat_map(|key| {
-        let below = differences(&found[key], &wanted[key]).into_iter();
+        let below = compare(&found[key], &wanted[key], is_default).into_iter();
         below.map(move |it| {
             let path = if it.path.is_empty() { key.clone() } else { format!("{key}.{}", it.path) };
             Difference { path, ..it }

@@ -12,7 +12,7 @@ use serde_json::Value;
 use super::{config, read, rollout};
 use crate::goal::Work;
 use crate::host::{Host, Result};
-use crate::kubeadm::config::differences;
+use crate::kubeadm::config::written_differences;
 use crate::kubeadm::{phase, render};
 
 const NAMESPACE: &str = "kube-system";
@@ -41,7 +41,7 @@ pub(super) async fn check(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
         return Ok(Finding::from_drifts(drifts));
     };
     let wanted = render::kube_proxy(host, node).await?;
-    let differing = differences(&read::embedded(&map, "config.conf"), &wanted);
+    let differing = written_differences(&read::embedded(&map, "config.conf"), &wanted);
     drifts.extend(read::server_drift(&map, "kubeconfig.conf", node).map(Drift::in_use));
     let (workload, maps) = (daemon_set.unwrap_or_default(), [map]);
     let outdated = rollout::outdated(host, &workload, &maps, NAMESPACE, SELECTOR);

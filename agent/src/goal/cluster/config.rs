@@ -8,7 +8,7 @@ use super::addons::KUBE_PROXY_CONFIG;
 use super::read;
 use crate::goal::Work;
 use crate::host::{Host, HostError, Result};
-use crate::kubeadm::config::{Difference, cluster_configuration, differences};
+use crate::kubeadm::config::{Difference, cluster_configuration, differences, written_differences};
 use crate::kubeadm::{manifest, phase, render};
 
 const KUBEADM: &str = "/api/v1/namespaces/kube-system/configmaps/kubeadm-config";
@@ -98,7 +98,7 @@ fn kubeadm_differences(node: &KubeNode, map: &Value) -> Vec<Difference> {
 /// kubeadm would write.
 fn kubelet_differences(map: &Value, wanted: &str) -> Vec<Difference> {
     let found = read::embedded(map, "kubelet");
-    let mut differences = differences(&found, &manifest::yaml(wanted.as_bytes()));
+    let mut differences = written_differences(&found, &manifest::yaml(wanted.as_bytes()));
     differences.retain(|it| !OF_EACH_NODE.contains(&it.path.as_str()));
     differences
 }
@@ -115,12 +115,12 @@ mod tests {
     fn removed_kubelet_setting_is_a_drift() {
         let paths = |yaml: &str| {
             let map = json!({"data": {"kubelet": yaml}});
-            let wanted =
-                "maxPods: 0\ncontainerRuntimeEndpoint: unix:///run/containerd/containerd.sock\n";
+            let wanted = "containerRuntimeEndpoint: unix:///run/containerd/containerd.sock\n";
             kubelet_differences(&map, wanted).into_iter().map(|it| it.path).collect::<Vec<_>>()
         };
         assert_eq!(paths("containerRuntimeEndpoint: ''\n"), [""; 0]);
         assert_eq!(paths("maxPods: 50\n"), ["maxPods"]);
+        assert_eq!(paths("eventRecordQPS: 0\n"), ["eventRecordQPS"]);
     }
 
     #[test]

@@ -94,7 +94,7 @@ async fn settings(
     let drift = |Difference { path, found, wanted }| {
         Drift::new(format!("{path} in {KUBELET_CONFIG}"), text(found), text(wanted))
     };
-    let differences = config::differences(&manifest::yaml(config), &wanted).into_iter();
+    let differences = config::written_differences(&manifest::yaml(config), &wanted).into_iter();
     let mut drifts: Vec<Drift> = differences.map(drift).collect();
     // The hold is part of the node's preparation, and needs no restart.
     let package = Package { held: false, ..package(node) };

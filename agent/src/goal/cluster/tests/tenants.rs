@@ -70,3 +70,19 @@ async fn setting_of_kube_proxy_leaves_coredns() {
     bring_up(&[addons(Some("ipvs"))], &host, &sample::material()).await;
     assert_eq!(host.state().cluster.shared().objects[COREDNS]["spec"]["minReadySeconds"], 7);
 }
+
+#[tokio::test]
+async fn false_and_zero_are_set_and_removed() {
+    for (field, value) in [("serializeImagePulls", json!(false)), ("eventRecordQPS", json!(0))] {
+        let host = initialised().await;
+        let set =
+            node_with(|node| node.cluster.kubelet.extend([(field.to_owned(), value.clone())]));
+        for node in [set, node_with(|_| {})] {
+            let stored = Goal::Cluster(ClusterGoal::ClusterConfig(node.clone()));
+            for goal in [stored, Goal::Kubeadm(KubeadmGoal::KubeletStarted, node)] {
+                assert!(!check(&goal, &host).await.is_satisfied(), "{field} in {}", goal.id());
+                bring_up(&[goal], &host, &sample::material()).await;
+            }
+        }
+    }
+}

@@ -91,7 +91,7 @@ async fn changes(host: &dyn Host, node: &KubeNode) -> Result<Vec<Drift>> {
     if let Some(keys) = found.as_object_mut() {
         keys.retain(|key, _| !INITIAL.contains(&key.as_str()));
     }
-    let changed = config::differences(&found, &Value::Object(settings(node)));
+    let changed = config::written_differences(&found, &Value::Object(settings(node)));
     let changed = changed.into_iter().map(|it| {
         let what = format!("{} in {ETCD_CONFIG}", it.path);
         Drift::new(what, it.found.to_string(), it.wanted.to_string())
