@@ -324,3 +324,11 @@ fn removal_of_worker_keeps_etcd() {
     assert_eq!(loss.steps(), ["cp-1/node-removed:worker-9"]);
     assert_eq!(loss.removed().unwrap().tolerance, None);
 }
+
+#[test]
+fn unknown_list_of_nodes_skips_no_drain() {
+    let Loss { spec, mut observed, removal } = Loss::of_a_voter();
+    observed.nodes.values_mut().flatten().for_each(|node| node.facts.nodes = None);
+    let procedure = Procedure::Remove(Removal { alive: true, ..removal });
+    assert_eq!(procedure.desired_steps(&spec, &observed), Err(Blocked::NoApiServer));
+}

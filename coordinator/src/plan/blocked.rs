@@ -357,7 +357,7 @@ impl Blocked {
     /// Returns whether the same checks may succeed a second later: an API server restarts, or a
     /// machine was too busy to answer in time.
     pub fn may_pass(&self) -> bool {
-        matches!(self, Self::Undetermined { .. })
+        matches!(self, Self::Undetermined { .. } | Self::NoApiServer)
     }
 
     /// Returns the reasons one by one.

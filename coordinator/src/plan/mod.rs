@@ -183,6 +183,11 @@ impl Observed {
         self.nodes.keys().find_map(reported).unwrap_or_default()
     }
 
+    /// Requires that an API server has reported the Node objects, for a guard that depends on them.
+    pub(crate) fn require_cluster_nodes(&self) -> Result<(), Blocked> {
+        if self.cluster_nodes().is_empty() { Err(Blocked::NoApiServer) } else { Ok(()) }
+    }
+
     /// Whether the node has a kubelet that belongs to a cluster, or a member of an external etcd.
     pub(crate) fn has_joined(&self, node: &NodeName) -> bool {
         let joined = |facts: &Facts| facts.kubernetes.kubelet_conf || runs_external_etcd(facts);

@@ -72,9 +72,7 @@ fn check_nodes(spec: &ClusterSpec, observed: &Observed, is_under_way: bool) -> R
             return Err(Blocked::NotBack { node: node.name.clone(), why: why.to_owned() });
         }
     }
-    if observed.cluster_nodes().is_empty() {
-        return Err(Blocked::NoApiServer);
-    }
+    observed.require_cluster_nodes()?;
     let locked_out = |node: &str, why| Err(Blocked::LockedOut { node: node.to_owned(), why });
     if let Some(node) = observed.unspecified().next() {
         return locked_out(&node.name, "is not in cluster.yaml");

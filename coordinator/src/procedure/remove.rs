@@ -86,6 +86,9 @@ impl Steps for Removal {
         if self.backup {
             before = back_up::before(Occasion::Removal, &mut builder, spec, observed, &[]);
         }
+        if *alive {
+            observed.require_cluster_nodes()?;
+        }
         if *alive && observed.is_ready(node) {
             let drain =
                 Drain { node: node.clone(), purpose: DrainPurpose::Request, evictions: *evictions };

@@ -34,9 +34,7 @@ impl Replacement {
             // Every member counts as unhealthy then.
             return Err(Blocked::NoLeader);
         }
-        if observed.cluster_nodes().is_empty() {
-            return Err(Blocked::NoApiServer);
-        }
+        observed.require_cluster_nodes()?;
         let serves = if spec.has_member(old) {
             votes(old, observed)
         } else {

@@ -6,7 +6,7 @@ use quorate_proto::{Backup, Drill, NodeName};
 use serde::Serialize;
 
 use crate::plan::Observed;
-use crate::spec::ClusterSpec;
+use crate::spec::{ClusterSpec, Role};
 
 /// The output of `quorate backup list --output json`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
@@ -21,6 +21,8 @@ pub struct BackupStatus {
     pub drill: Option<Drill>,
     /// How long ago the newest backup of etcd was made.
     pub age_s: Option<i64>,
+    /// The control planes and members of etcd whose backups are unknown.
+    pub unreachable: Vec<NodeName>,
 }
 
 impl BackupStatus {
@@ -29,6 +31,11 @@ impl BackupStatus {
         let now_s = i64::try_from(now_ms / 1000).unwrap_or(i64::MAX);
         let mut status = Self::default();
         for node in &spec.nodes {
+            let has_backups =
+                [Role::ControlPlane, Role::Etcd].iter().any(|it| node.roles.contains(it));
+            if has_backups && observed.facts(&node.name).is_none() {
+                status.unreachable.push(node.name.clone());
+            }
             let Some(record) = observed.backups(&node.name) else { continue };
             status.problems.extend(record.problem(now_s).map(|why| (node.name.clone(), why)));
             status.backups.extend(record.backups.iter().cloned());

@@ -3,13 +3,13 @@
 use quorate_proto::{Backup, Drill, NodeName, SavedEtcd};
 
 use super::{duration, table, utc_s};
-use crate::spec::plural;
+use crate::spec::{first_few, plural};
 use crate::status::BackupStatus;
 
 /// Returns one line per backup, then the last drill, then the problems.
 pub fn text(status: &BackupStatus) -> String {
     if status.backups.is_empty() && status.unverified.is_empty() {
-        return "no backups\n".to_owned() + &problems(status);
+        return unknown(status).unwrap_or_else(|| "no backups\n".to_owned()) + &problems(status);
     }
     let head = ["ID", "TIME (UTC)", "NODE", "KUBERNETES", "ETCD", "KEYS", "SIZE", "BEFORE"];
     let mut all = Vec::from_iter(status.backups.iter().chain(&status.unverified));
@@ -36,7 +36,12 @@ pub fn text(status: &BackupStatus) -> String {
         ]
     });
     let rows: Vec<[String; 8]> = std::iter::once(head.map(str::to_owned)).chain(rows).collect();
-    table(&rows, 5..7) + &drill(status) + &problems(status)
+    table(&rows, 5..7) + &drill(status) + &unknown(status).unwrap_or_default() + &problems(status)
+}
+
+fn unknown(BackupStatus { unreachable, .. }: &BackupStatus) -> Option<String> {
+    let nodes = first_few(&Vec::from_iter(unreachable.iter().map(NodeName::to_string)), 8);
+    (!unreachable.is_empty()).then(|| format!("warning: the backups of {nodes} are unknown\nhint: `quorate status` shows why their agents report nothing\n"))
 }
 
 /// Returns a line about the last test with a temporary control plane; nothing before the first.
@@ -72,6 +77,7 @@ pub(super) fn line(status: &BackupStatus) -> String {
             let age_ms = u64::try_from(age_s).unwrap_or_default().saturating_mul(1000);
             format!("etcd was backed up {} ago", duration(age_ms))
         }
+        None if !status.unreachable.is_empty() => "unknown, as not all nodes report".to_owned(),
         None if status.unverified.is_empty() => "ETCD HAS NO BACKUP".to_owned(),
         None => "ETCD HAS NO VERIFIED BACKUP".to_owned(),
     };
@@ -111,6 +117,7 @@ mod tests {
         let why =
             "failed: restic: Fatal: unable to save snapshot: no space left on device".to_owned();
         let status = BackupStatus {
+            unreachable: Vec::new(),
             backups: vec![backup("07376582", Some(etcd)), backup("df98f1ec", None)],
             unverified: vec![Backup { at_s: 1_766_007_000, ..backup("5be0c1d2", None) }],
             problems: [("cp-2".parse().unwrap(), why)].into(),

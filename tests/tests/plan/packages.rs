@@ -63,6 +63,15 @@ fn containerd_and_kubelet_share_a_drain() {
 }
 
 #[test]
+fn unknown_list_of_nodes_skips_no_check_of_apis() {
+    let (mut spec, mut observed) = cluster(None);
+    observed.nodes.values_mut().flatten().for_each(|node| node.facts.nodes = None);
+    spec.version = "v1.36.0".parse().unwrap();
+    let desired = Procedure::Upgrade(Upgrade::of(&spec)).desired_steps(&spec, &observed).unwrap();
+    assert!(desired.steps.iter().any(|step| step.goal.kind() == Kind::RemovedApisUnused));
+}
+
+#[test]
 fn node_with_the_version_has_no_drain() {
     let (spec, mut observed) = cluster(Some("2.2.1"));
     for node in &NODES[1..] {

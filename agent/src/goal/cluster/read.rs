@@ -38,10 +38,9 @@ pub(in crate::goal) async fn node_at(
 }
 
 /// Reads the Node object of this machine with the kubelet's credentials, which workers have too.
+/// It is null if the node is not registered.
 pub(crate) async fn own_node(host: &dyn Host, name: &NodeName) -> Result<Value> {
-    let path = format!("/api/v1/nodes/{name}");
-    let request = ApiRequest { method: ApiMethod::Get, path, at: ApiServer::OfKubelet };
-    host.api(&request).await.map(|answer| answer.body)
+    Ok(node_at(host, ApiServer::OfKubelet, name).await?.unwrap_or_default())
 }
 
 /// Reads the items of a list.

@@ -125,6 +125,7 @@ pub(super) async fn ready(
         Err(HostError::Unreachable { service, source }) => {
             format!("unknown: {service} does not answer: {source}")
         }
+        Err(HostError::NoRights) => "unknown: the API server rejects the kubelet".to_owned(),
         Err(other) => return Err(other),
     };
     Ok(Finding::Drifted(vec![Drift::new(format!("node {}", node.node), found, "Ready")]))

@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use super::*;
 use crate::goal::cluster::addons::{COREDNS, KUBE_PROXY, KUBE_PROXY_CONFIG};
+use crate::goal::cluster::read;
 
 const PROXY_POD: &str = "/api/v1/namespaces/kube-system/pods/kube-proxy-1";
 
@@ -14,13 +15,15 @@ fn edit(host: &FakeHost, path: &str, change: impl FnOnce(&mut Value)) {
 fn addons(mode: Option<&str>) -> Goal {
     let setting = mode.map(|mode| ("mode".to_owned(), mode.into()));
     Goal::Cluster(ClusterGoal::Addons(node_with(|node| {
-        node.cluster.kube_proxy.extend(setting.clone())
+        node.cluster.kube_proxy.extend(setting.clone());
     })))
 }
 
 /// Returns a cluster in which a field of kube-proxy's ConfigMap is newer than its pod.
 async fn with_written(field: &str) -> FakeHost {
     let host = initialised().await;
+    // With a network, the node is Ready.
+    edit(&host, &KUBE_PROXY.replace("kube-proxy", "network"), |set| *set = json!({}));
     edit(&host, PROXY_POD, |pod| {
         pod["metadata"] = json!({"name": "kube-proxy-1", "labels": {"k8s-app": "kube-proxy"}});
         pod["spec"]["nodeName"] = "cp-1".into();
@@ -85,4 +88,11 @@ async fn false_and_zero_are_set_and_removed() {
             }
         }
     }
+}
+
+#[tokio::test]
+async fn error_of_the_api_is_no_node() {
+    let host = initialised().await;
+    host.state().cluster.shared().ready_from_ms = u64::MAX;
+    read::own_node(&host, &sample::name("cp-1")).await.unwrap_err();
 }
