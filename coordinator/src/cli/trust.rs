@@ -12,6 +12,7 @@ use super::rotate::RotateArgs;
 use super::{CliError, ClusterArgs, Exit, load};
 use crate::fleet::{FleetError, Pushed, TrustCalls};
 use crate::site::{Deny, Site, TrustReport};
+use crate::spec::first_few;
 use crate::ui::{self, Output, trust_text};
 
 #[derive(Debug, clap::Subcommand)]
@@ -138,9 +139,25 @@ impl DenyTarget {
         // Read first: without it the bundle could not be sent to any node.
         let spec = load(&with.cluster.file)?.spec;
         let keys = with.keys.root_keys.as_deref();
+        // It is denied anyway, because a recovered store lacks earlier certificates.
+        if !site.has_issued(&deny)? {
+            ui::print_error(
+                "warning: this site has no record of such a certificate\nhint: compare the spelling with `quorate trust status`\n",
+            );
+        }
         let bundle = site.deny(&deny, keys, SystemTime::now())?;
         ui::print(&format!("revoked in trust bundle generation {}\n", bundle.generation));
-        push(&site, &site.run_calls(&spec, SystemTime::now())?).await
+        let exit = push(&site, &site.run_calls(&spec, SystemTime::now())?).await?;
+        let others = site.enrolled_beside(&spec, SystemTime::now())?;
+        if others.is_empty() {
+            return Ok(exit);
+        }
+        let others = first_few(&Vec::from_iter(others.iter().map(NodeName::to_string)), 8);
+        let file = with.cluster.file.display();
+        Err(CliError::message(Exit::Failed, format!("enrolled nodes that are not in {file} lack the denial: {others}")).hint(
+            "run `quorate trust push -f FILE` with their specification, or `quorate trust deny node NAME` for a \
+             node that is gone",
+        ))
     }
 }
 

@@ -20,7 +20,6 @@ use super::keys::{
 use super::{RenewalMode, Site, SiteError, renew_all, trust};
 use crate::fleet::Pushed;
 use crate::spec::ClusterSpec;
-use crate::store::seconds;
 
 /// The phase of a rotation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -164,13 +163,12 @@ impl Rotation<'_> {
         site: &Site,
         now: SystemTime,
     ) -> Result<BTreeMap<NodeName, String>, SiteError> {
-        let held = site.store()?.node_certificates().map_err(SiteError::Store)?;
-        let alive = held.into_iter().filter(|held| {
-            let named = self.spec.node(&held.node).is_some();
-            held.state.is_of_use() && held.not_after >= seconds(now) && !named
-        });
         let why = "it has a certificate of this site, but is not in the specification";
-        Ok(alive.map(|held| (held.node, why.to_owned())).collect())
+        Ok(site
+            .enrolled_beside(self.spec, now)?
+            .into_iter()
+            .map(|node| (node, why.to_owned()))
+            .collect())
     }
 
     /// Sends the newest bundle to all nodes, and returns those without it.

@@ -1,5 +1,6 @@
 //! The trust bundle of the site: the trusted roots, and the revoked operators, nodes and keys.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
@@ -9,6 +10,7 @@ use quorate_trust::{Denial, Denied, KeyDigest, OperatorName, RootKeys, SignedBun
 use super::folder::{lock, read, write_private};
 use super::keys::{load_root_keys, root_keys_folder};
 use super::{Site, SiteError};
+use crate::spec::ClusterSpec;
 use crate::store::seconds;
 
 /// The newest bundle, signed.
@@ -70,6 +72,33 @@ impl Site {
     ) -> Result<(), SiteError> {
         keep(&self.folder, bundle)?;
         keep(&root_keys_folder(&self.folder, root_keys), bundle)
+    }
+
+    /// Returns whether the store has a certificate that a denial would revoke.
+    pub(crate) fn has_issued(&self, deny: &Deny) -> Result<bool, SiteError> {
+        let store = self.store()?;
+        let operators = store.operators().map_err(SiteError::Store)?;
+        let nodes = store.node_certificates().map_err(SiteError::Store)?;
+        Ok(match deny {
+            Deny::Operators => true,
+            Deny::Operator(name) => operators.iter().any(|it| it.name == *name),
+            Deny::Node(name) => nodes.iter().any(|it| it.node == *name),
+            Deny::Key(key) => {
+                operators.iter().any(|it| it.key == *key) || nodes.iter().any(|it| it.key == *key)
+            }
+        })
+    }
+
+    /// Returns the nodes that have a valid certificate and are not in a specification.
+    pub(crate) fn enrolled_beside(
+        &self,
+        spec: &ClusterSpec,
+        now: SystemTime,
+    ) -> Result<BTreeSet<NodeName>, SiteError> {
+        let held = self.store()?.node_certificates().map_err(SiteError::Store)?;
+        let valid =
+            held.into_iter().filter(|it| it.state.is_of_use() && it.not_after >= seconds(now));
+        Ok(valid.map(|it| it.node).filter(|node| spec.node(node).is_none()).collect())
     }
 
     /// Revokes certificates in a new bundle. It takes effect on a node once it was sent there.
