@@ -45,6 +45,7 @@ mod server;
 mod settings;
 mod sources;
 mod survey;
+mod tenants;
 mod topologies;
 mod trust;
 mod upgrade;
