@@ -136,7 +136,9 @@ async fn command(cli: &Cli) -> Result<(), CommandError> {
     match &cli.command {
         Command::Serve => {
             log(settings.log_level);
-            let executor = Arc::new(OverSocket::at(executor::SOCKET));
+            let socket = std::env::var_os("QUORATE_EXECUTOR_SOCKET");
+            let executor =
+                Arc::new(OverSocket::at(socket.unwrap_or_else(|| executor::SOCKET.into())));
             Ok(serve::serve(&settings, host, executor).await?)
         }
         Command::Execute => {
