@@ -1,4 +1,4 @@
-//! Checks that docs/CLI.md has the help of both programs.
+//! Checks that docs/CLI.md has the help of both programs, and that these keep their commands.
 
 use clap::Command;
 
@@ -41,4 +41,33 @@ fn reference_has_the_help_of_all_commands() {
         std::fs::write(PAGE, &page).unwrap();
     }
     assert!(std::fs::read_to_string(PAGE).unwrap() == page, "run `UPDATE=1 make test`");
+}
+
+#[test]
+fn released_commands_and_flags_are_kept() {
+    let released = [
+        include_str!("../../tests/compat/1eb0058/commands.txt"),
+        include_str!("../../tests/compat/30366e60/commands.txt"),
+    ];
+    let all = all();
+    let is_kept = |line: &str| {
+        let (path, flag) = line.split_once(" -").unwrap_or((line, "-help"));
+        let mut words = path.split(' ');
+        let program = words.next()?;
+        let (_, program) = all.iter().find(|(name, _)| name == program)?;
+        let command = words.try_fold(program, Command::find_subcommand)?;
+        command.get_arguments().find(|arg| match flag.strip_prefix('-') {
+            Some(long) => arg
+                .get_long()
+                .into_iter()
+                .chain(arg.get_all_aliases().unwrap_or_default())
+                .any(|it| it == long),
+            None => arg.get_short() == flag.chars().next(),
+        })
+    };
+    let lines = released.iter().flat_map(|text| text.lines()).chain(["quorate plan --never"]);
+    assert_eq!(
+        Vec::from_iter(lines.filter(|line| is_kept(line).is_none())),
+        ["quorate plan --never"]
+    );
 }

@@ -1,0 +1,51 @@
+//! Opens what the releases have stored and printed: the files in tests/compat.
+
+mod node;
+mod reports;
+mod site;
+
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
+
+use serde_json::Value;
+
+use crate::house::root;
+use crate::programs::site::LocalSite;
+
+const EARLY: Release = Release("1eb0058");
+const FIRST: Release = Release("30366e60");
+const RELEASES: [Release; 2] = [EARLY, FIRST];
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+struct Release(&'static str);
+
+impl Release {
+    fn path(self, name: &str) -> PathBuf {
+        root().join("tests/compat").join(self.0).join(name)
+    }
+
+    fn text(self, name: &str) -> String {
+        fs::read_to_string(self.path(name)).unwrap()
+    }
+
+    /// Returns command, exit code and output of the commands in a state of the cluster.
+    fn commands(self, state: &str) -> Vec<Value> {
+        let lines = self.text(&format!("{state}.jsonl"));
+        lines.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+    }
+
+    fn output(self, state: &str, command: &str) -> Value {
+        self.commands(state).into_iter().find(|it| it["command"] == command).unwrap()["output"]
+            .take()
+    }
+
+    /// Returns a copy of all files, with the modes that git does not keep.
+    fn site(self) -> LocalSite {
+        let site = LocalSite::empty();
+        let mut copy = Command::new("sh");
+        copy.args(["-c", r#"umask 077 && cp -R "$0"/* "$1""#]).args([self.path(""), site.path("")]);
+        assert!(copy.status().unwrap().success());
+        site
+    }
+}
