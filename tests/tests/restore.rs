@@ -349,3 +349,18 @@ fn copy_of_the_specification_is_no_reason_for_a_run() {
     assert_eq!(copies(&[Kind::Sysctls]), 0);
     assert_eq!(copies(&[Kind::SpecCopied, Kind::Sysctls]), 2);
 }
+
+#[test]
+fn backup_without_a_member_follows_the_restore() {
+    let (mut world, mut observed) = running(with_external_etcd(sample(2, 0), 3));
+    world.spec.backups = Some(daily());
+    record(&mut observed, "cp-1", RestoreStage::Stopped);
+    record(&mut observed, "etcd-2", RestoreStage::Restored);
+    for node in ["cp-1", "etcd-2"] {
+        facts_mut(&mut observed, node).kubernetes.restore.as_mut().unwrap().restore.node =
+            name("etcd-2");
+    }
+    let order = order(&Procedure::BringUp, &(world.spec, observed));
+    let backup = order.iter().find(|line| line.starts_with("cp-1/backed-up ")).unwrap();
+    assert!(backup.contains("cp-1/restore-ended"), "{backup}");
+}

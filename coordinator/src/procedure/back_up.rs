@@ -150,8 +150,13 @@ pub(super) fn schedule(
         // Earlier it would delay the join of the node, or lack its manifests.
         let joined = [Kind::KubeletCertificate, Kind::ApiServerReady];
         let joined = joined.into_iter().filter(|_| node.has_kubelet());
+        // Without a member, a node counts etcd as stopped and skips backups until the restore ends.
+        let is_restoring =
+            observed.facts(&node.name).is_some_and(|it| it.kubernetes.restore.is_some());
+        let resumed = (is_restoring && !spec.has_member(&node.name)).then_some(Kind::RestoreEnded);
         // apt locks its database.
-        let own = joined.chain([Kind::Packages]).map(|kind| StepId::new(&node.name, kind));
+        let own =
+            joined.chain(resumed).chain([Kind::Packages]).map(|kind| StepId::new(&node.name, kind));
         let after: Vec<StepId> = members.iter().cloned().chain(own).collect();
         let goal = Goal::Etcd(EtcdGoal::BackedUp(plan(spec, backups, node)));
         // One at a time creates a common repository.

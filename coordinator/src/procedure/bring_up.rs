@@ -124,11 +124,11 @@ impl Steps for BringUp {
         up.finish_cluster(&steps, observed);
         up.drain_backends(&steps);
         up.check_balancers(&steps);
-        schedule_backups(&mut up.builder, spec, observed, &up.members);
-        up.synchronise_clocks();
         let dns = StepId::new(&up.primary.name, Kind::ClusterDns);
         let last: Vec<StepId> = up.members.iter().cloned().chain([dns]).collect();
         end_restore(&mut up.builder, observed, &last);
+        schedule_backups(&mut up.builder, spec, observed, &up.members);
+        up.synchronise_clocks();
         Ok(up.builder.finish())
     }
 }
