@@ -96,17 +96,24 @@ fn grouped(number: usize) -> String {
 }
 
 /// Checks that the simulation finds these violations when rules are disabled.
-#[expect(clippy::print_stdout, reason = "the number of cases is the result")]
 fn finds(rules: Rules, fault_rates: FaultRates, reasons: &[&str]) {
+    finds_from(&[], rules, fault_rates, reasons);
+}
+
+/// The same for rare violations, beginning with the seeds that have shown them. If a change of the
+/// plans makes such a test slow, take the seeds that it prints.
+#[expect(clippy::print_stdout, reason = "the seeds are the result")]
+fn finds_from(likely: &[u64], rules: Rules, fault_rates: FaultRates, reasons: &[&str]) {
     let mut missing = reasons.to_vec();
-    let mut cases = 0;
-    for seed in 0..1_000 {
-        cases += violations(seed, rules, fault_rates, &mut |why| {
-            missing.retain(|reason| !why.contains(reason));
+    for seed in likely.iter().copied().chain(0..1_000) {
+        violations(seed, rules, fault_rates, &mut |why| {
+            for reason in missing.extract_if(.., |reason| why.contains(*reason)) {
+                println!("seed {seed}: {reason}");
+            }
             missing.is_empty()
         });
         if missing.is_empty() {
-            return println!("found in {} cases: {}", grouped(cases), reasons.join(", "));
+            return;
         }
     }
     panic!("of {reasons:?} these were not found: {missing:?}");
@@ -115,15 +122,20 @@ fn finds(rules: Rules, fault_rates: FaultRates, reasons: &[&str]) {
 #[test]
 fn ignored_running_operation_is_caught() {
     let rules = Rules { running_first: false, ..Rules::ALL };
-    finds(rules, FaultRates::SLOW, &["workers join at the same time"]);
+    finds_from(&[324], rules, FaultRates::SLOW, &["workers join at the same time"]);
 }
 
 #[test]
 fn ignored_unreachable_join_is_caught() {
     let rules = Rules { unreachable_slots: false, ..Rules::ALL };
     let fault_rates = FaultRates::UNREACHABLE;
-    finds(rules, fault_rates.at_planes(95), &["changes of etcd's membership at the same time"]);
-    finds(rules, fault_rates.at_planes(15), &["workers join at the same time"]);
+    finds_from(
+        &[208],
+        rules,
+        fault_rates.at_planes(95),
+        &["changes of etcd's membership at the same time"],
+    );
+    finds_from(&[22], rules, fault_rates.at_planes(15), &["workers join at the same time"]);
 }
 
 #[test]
@@ -142,7 +154,7 @@ fn accepted_older_term_is_caught() {
 #[test]
 fn missing_claim_is_caught() {
     let rules = Rules { claims: false, ..Rules::ALL };
-    finds(rules, FaultRates::SLOW, &["workers join at the same time"]);
+    finds_from(&[180], rules, FaultRates::SLOW, &["workers join at the same time"]);
 }
 
 #[test]
@@ -158,7 +170,8 @@ fn trusted_exit_code_is_caught() {
 
 #[test]
 fn second_cluster_is_caught() {
-    finds(
+    finds_from(
+        &[34],
         Rules { init_guard: false, ..Rules::ALL },
         FaultRates::UNREACHABLE,
         &["initialised a second cluster"],
@@ -194,13 +207,13 @@ fn join_with_older_config_is_caught() {
 #[test]
 fn simultaneous_restarts_are_caught() {
     let rules = Rules { rolling: false, last_look: false, ..Rules::ALL };
-    finds(rules, FaultRates::NONE, &["is interrupted while"]);
+    finds_from(&[29], rules, FaultRates::NONE, &["is interrupted while"]);
 }
 
 #[test]
 fn restart_without_redundancy_is_caught() {
     let rules = Rules { disruption_guard: false, last_look: false, ..Rules::ALL };
-    finds(rules, FaultRates::UNREACHABLE.at_planes(95), &["is interrupted while"]);
+    finds_from(&[344], rules, FaultRates::UNREACHABLE.at_planes(95), &["is interrupted while"]);
 }
 
 #[test]
@@ -214,7 +227,7 @@ fn kubelet_before_api_servers_is_caught() {
     let rules = Rules { kubelets_last: false, ..Rules::ALL };
     let reasons =
         ["newer than an API server", "upgraded beside its pods", "reboots beside its pods"];
-    finds(rules, FaultRates::NONE, &reasons);
+    finds_from(&[11, 29, 353], rules, FaultRates::NONE, &reasons);
 }
 
 #[test]
