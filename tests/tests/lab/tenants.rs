@@ -68,8 +68,14 @@ fn setting_of_kube_proxy_leaves_coredns(cluster: &Cluster) {
 
     kubectl(cluster, "-n kube-system set resources deployment coredns --limits=memory=1Gi");
     kubectl(cluster, "-n kube-system rollout status deployment/coredns --timeout=2m");
-    kubectl(cluster, r#"-n kube-system patch configmap kube-proxy --patch={"data":{"note":"1"}}"#);
-    assert!(cluster.must(&["apply"]).contains("deleting pod kube-proxy"));
+    let pods = || kubectl(cluster, "-n kube-system get pods -l k8s-app=kube-proxy --output=name");
+    let (usual, changed) = ("mode: nftables", "mode: nftables\n      oomScoreAdj: 0");
+    for edit in [(usual, changed), (changed, usual)] {
+        cluster.edit(&[edit]);
+        let former = pods();
+        cluster.must(&["apply"]);
+        assert_ne!(pods(), former, "kube-proxy was not restarted");
+    }
     assert!(
         kubectl(cluster, "-n kube-system get deployment coredns --output=yaml")
             .contains("memory: 1Gi")
