@@ -3,24 +3,21 @@
 //! A procedure consists of its file here, a variant of [`Procedure`], and its command in `cli`.
 
 mod back_up;
-mod balancers;
 mod bring_up;
 mod ca_rotation;
 mod cordon;
 mod drain;
-mod drill;
+mod backup_drill;
 mod endpoint_change;
 mod etcd_certificate;
 mod etcd_snapshot;
-mod fault;
+mod fault_drill;
 mod hand_over;
 mod join;
-mod kubelets;
 mod maintain;
-mod packages;
-mod prepare;
 mod remove;
-mod renewal;
+mod certificate_renewal;
+mod steps;
 mod replace;
 mod reset;
 mod restore;
@@ -30,8 +27,8 @@ mod upgrade;
 
 pub use back_up::BackUp;
 pub use ca_rotation::AuthorityRotation;
-pub use drill::BackupDrill;
-pub use fault::{FaultDrill, Intolerable};
+pub use backup_drill::BackupDrill;
+pub use fault_drill::{FaultDrill, Intolerable};
 pub use hand_over::HandOver;
 pub use join::Join;
 pub use maintain::Maintenance;
@@ -40,7 +37,7 @@ use quorate_proto::Goal;
 use quorate_proto::goal::{ClusterGoal, Drain, Reset, Scheduling};
 use quorate_trust::Role;
 pub use remove::{Removal, Then};
-pub use renewal::Renewal;
+pub use certificate_renewal::Renewal;
 pub use replace::Replacement;
 pub use restore::{AbortRestore, Restoration};
 pub use restore_source::From as RestoreFrom;
@@ -49,6 +46,7 @@ pub use upgrade::{Upgrade, UpgradedNodes};
 
 use self::bring_up::{BringUp, Changes};
 use self::endpoint_change::EndpointChange;
+use self::steps::{balancers, kubelets, packages, prepare};
 use crate::plan::{Blocked, ClusterState, DesiredSteps, Observed, StepsBuilder, skew};
 use crate::spec::ClusterSpec;
 

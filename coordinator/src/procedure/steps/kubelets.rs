@@ -10,7 +10,7 @@ const PORT: u16 = 10250;
 
 /// Returns the kubelets that request their serving certificates from the API: those of all nodes,
 /// in their order, or none.
-pub(super) fn requesting(spec: &ClusterSpec) -> Vec<Kubelet> {
+pub(crate) fn requesting(spec: &ClusterSpec) -> Vec<Kubelet> {
     let settings = &spec.kubeadm.kubelet_configuration;
     // With `tlsCertFile` they serve with that certificate while it is valid.
     let requests = settings.get("serverTLSBootstrap") == Some(&Value::Bool(true))
@@ -26,6 +26,6 @@ pub(super) fn requesting(spec: &ClusterSpec) -> Vec<Kubelet> {
 }
 
 /// Returns the port of all kubelets.
-pub(super) fn port(spec: &ClusterSpec) -> u16 {
+pub(crate) fn port(spec: &ClusterSpec) -> u16 {
     spec.kubeadm.of_kubelet("port").and_then(|port| port.parse().ok()).unwrap_or(PORT)
 }

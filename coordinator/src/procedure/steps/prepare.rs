@@ -25,16 +25,16 @@ const SYSCTLS: [&str; 3] = [
 ];
 
 /// The steps that prepare a node.
-pub(super) struct Prepared {
+pub(crate) struct Prepared {
     /// Host names, packages, the firewall and SELinux, which every program of the node needs.
-    pub(super) installed: Vec<StepId>,
-    pub(super) firewall: Option<StepId>,
+    pub(crate) installed: Vec<StepId>,
+    pub(crate) firewall: Option<StepId>,
     /// All steps, which the join of the node needs.
-    pub(super) all: Vec<StepId>,
+    pub(crate) all: Vec<StepId>,
 }
 
 /// Adds the preparation of a node for its roles.
-pub(super) fn prepare(
+pub(crate) fn prepare(
     builder: &mut StepsBuilder,
     spec: &ClusterSpec,
     observed: &Observed,
@@ -120,7 +120,7 @@ fn inspection(spec: &ClusterSpec, node: &NodeSpec) -> Goal {
 
 /// Nodes accept everything from each other and from pods, because the ports between them depend on
 /// the network plugin.
-pub(super) fn firewall(
+pub(crate) fn firewall(
     builder: &mut StepsBuilder,
     spec: &ClusterSpec,
     node: &NodeSpec,

@@ -9,7 +9,7 @@ use quorate_proto::{Capability, Goal, NodeName};
 use crate::plan::{Observed, Step};
 use crate::spec::{ClusterSpec, PackageSettings};
 
-pub(super) fn fit_to_agents(steps: &mut Vec<Step>, spec: &ClusterSpec, observed: &Observed) {
+pub(crate) fn fit_to_agents(steps: &mut Vec<Step>, spec: &ClusterSpec, observed: &Observed) {
     let backups = steps.iter().filter(|step| step.goal.kind() == Kind::BackedUp);
     let with_restic: BTreeSet<NodeName> = backups.map(|step| step.id.node.clone()).collect();
     let (mut searches, mut sources) = (Vec::new(), BTreeMap::new());

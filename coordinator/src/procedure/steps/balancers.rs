@@ -11,7 +11,7 @@ use crate::spec::{ClusterSpec, NodeSpec, Role};
 /// Adds the steps that take an API server out of service at a load balancer before it stops, and
 /// put it back when it serves. `plan/rolling.rs` removes them unless it stops, and lets that wait
 /// for them.
-pub(super) fn drain_backend(
+pub(crate) fn drain_backend(
     builder: &mut StepsBuilder,
     balancer: &NodeName,
     plane: &NodeName,
@@ -26,7 +26,7 @@ pub(super) fn drain_backend(
 
 /// Returns the goal for the program of each load balancer. All control planes are backends from the
 /// start: health checks exclude those that are not running.
-pub(super) fn load_balancer(spec: &ClusterSpec) -> Option<Goal> {
+pub(crate) fn load_balancer(spec: &ClusterSpec) -> Option<Goal> {
     let settings = spec.load_balancer.as_ref()?;
     let backend = |node: &NodeSpec| Backend {
         node: node.name.clone(),
@@ -42,7 +42,7 @@ pub(super) fn load_balancer(spec: &ClusterSpec) -> Option<Goal> {
 }
 
 /// Returns the goal for the load balancer with this index. The first one gets the address first.
-pub(super) fn virtual_ip(spec: &ClusterSpec, index: usize, node: &NodeSpec) -> Option<Goal> {
+pub(crate) fn virtual_ip(spec: &ClusterSpec, index: usize, node: &NodeSpec) -> Option<Goal> {
     let settings = spec.virtual_ip()?;
     let others = spec.with_role(Role::LoadBalancer).filter(|other| other.name != node.name);
     Some(Goal::Balancer(BalancerGoal::VirtualIp(VirtualIp {
@@ -57,7 +57,7 @@ pub(super) fn virtual_ip(spec: &ClusterSpec, index: usize, node: &NodeSpec) -> O
 }
 
 /// Returns the goal with which SELinux permits the programs of a load balancer.
-pub(super) fn selinux(spec: &ClusterSpec) -> Option<Goal> {
+pub(crate) fn selinux(spec: &ClusterSpec) -> Option<Goal> {
     let (booleans, http_port) = match spec.load_balancer.as_ref()?.program {
         BalancerProgram::Haproxy(_) => (&["haproxy_connect_any"][..], None),
         BalancerProgram::Nginx => {
