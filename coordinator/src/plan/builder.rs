@@ -17,6 +17,8 @@ use crate::spec::{self, ClusterSpec, NodeSpec, Role};
 pub(crate) struct StepsBuilder {
     cluster: Cluster,
     steps: Vec<Step>,
+    /// Steps with the lowest priority.
+    last: Vec<Step>,
     max_unavailable: usize,
     zones: BTreeMap<NodeName, String>,
 }
@@ -27,6 +29,7 @@ impl StepsBuilder {
         Self {
             cluster: cluster(spec, state),
             steps: Vec::new(),
+            last: Vec::new(),
             max_unavailable: spec.max_unavailable,
             zones: spec.with_role(Role::Worker).filter_map(zone).collect(),
         }
@@ -85,6 +88,11 @@ impl StepsBuilder {
         id
     }
 
+    /// Adds a step that no other one needs. Its node executes it when it has no other work.
+    pub(crate) fn add_last(&mut self, node: &NodeName, goal: Goal, after: &[StepId]) {
+        self.last.push(Step { after: after.to_vec(), ..Step::new(node, goal) });
+    }
+
     /// Returns the steps so far that use join material.
     pub(crate) fn using_material(&self) -> Vec<StepId> {
         let is_for_joins = |step: &&Step| step.goal.material() != Material::RegistryCredentials;
@@ -93,7 +101,8 @@ impl StepsBuilder {
     }
 
     pub(crate) fn finish(self) -> DesiredSteps {
-        let Self { steps, max_unavailable, zones, .. } = self;
+        let Self { mut steps, last, max_unavailable, zones, .. } = self;
+        steps.extend(last);
         DesiredSteps { steps, max_unavailable, zones, scope: Scope::default() }
     }
 }

@@ -173,7 +173,7 @@ pub(super) fn schedule(
 /// Returns the nodes that make backups: of etcd and, with an external etcd, also of control planes,
 /// whose files the members do not have. The init control plane comes last, as it has most work, and
 /// the first member of an external etcd first, as it has the key of its authority.
-fn nodes(spec: &ClusterSpec) -> Vec<Vec<&NodeSpec>> {
+pub(super) fn nodes(spec: &ClusterSpec) -> Vec<Vec<&NodeSpec>> {
     let Some(backups) = &spec.backups else { return Vec::new() };
     let with_role = |role| {
         let mut nodes: Vec<&NodeSpec> = spec.with_role(role).collect();

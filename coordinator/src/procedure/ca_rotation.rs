@@ -7,7 +7,7 @@
 use quorate_proto::goal::{CaStage, Entry, Kind, KubeadmGoal};
 use quorate_proto::{Goal, Role, StepId};
 
-use super::bring_up::{BringUp, Changes};
+use super::bring_up::BringUp;
 use super::{Steps, Title};
 use crate::plan::{Blocked, ClusterState, DesiredSteps, Observed, StepsBuilder};
 use crate::spec::{ClusterSpec, NodeSpec, Role as NodeRole};
@@ -51,7 +51,7 @@ impl Steps for AuthorityRotation {
             return Ok(DesiredSteps::default());
         }
         check_nodes(spec, observed, is_under_way)?;
-        let mut all = BringUp::with(Changes::Settings).steps(spec, observed)?;
+        let mut all = BringUp::DEFAULT.steps(spec, observed)?;
         let mut rotation =
             RotationSteps { spec, observed, builder: StepsBuilder::new(spec, &state), state };
         if is_under_way {

@@ -8,7 +8,8 @@ use quorate_proto::goal::{ClusterGoal, Kind, KubeadmGoal};
 use quorate_proto::{Facts, Goal, Role as OperatorRole, StepId};
 
 use super::etcd_certificate::certify_for_external_etcd;
-use super::{Steps, Title, kubelets};
+use super::steps::kubelets;
+use super::{Steps, Title};
 use crate::plan::{
     Blocked, ClusterState, DesiredSteps, Observed, StepsBuilder, VERSIONS, check_immutable,
     runs_control_plane,

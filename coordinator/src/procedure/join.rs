@@ -3,20 +3,17 @@
 
 use std::collections::BTreeSet;
 
-use quorate_proto::goal::{ClusterGoal, Entry, HookPoint, HostGoal, KubeadmGoal, Offer};
+use quorate_proto::goal::{ClusterGoal, HostGoal, Offer};
 use quorate_proto::{Goal, NodeName, Role as OperatorRole, StepId};
 
-use super::prepare::{firewall, prepare};
-use super::{Steps, Title, kubelets};
+use super::steps::prepare::{firewall, prepare};
+use super::steps::{kubelets, workers};
+use super::{Steps, Title};
 use crate::plan::{
-    Blocked, ClusterState, ConcurrencyGroup, DesiredSteps, Observed, StepsBuilder, check_immutable,
-    check_machines, check_versions, hooks,
+    Blocked, ClusterState, DesiredSteps, Observed, StepsBuilder, check_immutable, check_machines,
+    check_versions,
 };
 use crate::spec::{ClusterSpec, NodeSpec, Role};
-
-/// The annotation with which kubeadm up to 1.32 finds the container runtime of a node.
-const CRI_SOCKET: [&str; 2] =
-    ["kubeadm.alpha.kubernetes.io/cri-socket", "unix:///run/containerd/containerd.sock"];
 
 /// Workers to join.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -64,7 +61,14 @@ impl Steps for Join {
         for node in &workers {
             let prepared = prepare(&mut builder, spec, observed, node).all;
             let start = [&prepared[..], &firewalls, std::slice::from_ref(&token)].concat();
-            joined.push(worker(&mut builder, spec, node, &start, vec![token.clone()]));
+            joined.push(workers::join(
+                &mut builder,
+                spec,
+                observed,
+                node,
+                &start,
+                vec![token.clone()],
+            ));
             if spec.time_sync {
                 builder.add(&node.name, Goal::Host(HostGoal::TimeSync), &prepared);
             }
@@ -79,50 +83,7 @@ impl Steps for Join {
             let serving = Goal::Cluster(ClusterGoal::KubeletServing(kubelet));
             builder.add(&primary.name, serving, &joined);
         }
-        finish(&mut builder, spec, observed, &workers, &ready);
+        workers::label_nodes(&mut builder, spec, observed, &workers, &ready);
         Ok(builder.finish())
-    }
-}
-
-/// Adds the steps with which a prepared worker joins, and returns the last one. The request of its
-/// certificate also waits for `later`.
-pub(super) fn worker(
-    builder: &mut StepsBuilder,
-    spec: &ClusterSpec,
-    node: &NodeSpec,
-    start: &[StepId],
-    mut later: Vec<StepId>,
-) -> StepId {
-    let group = ConcurrencyGroup::WorkerJoins { width: spec.worker_joins };
-    let kube = builder.kube(node, Entry::Worker);
-    let started = Goal::Kubeadm(KubeadmGoal::KubeletStarted, kube.clone());
-    later.push(builder.add_in_group(group.clone(), &node.name, started, start));
-    let joined = Goal::Kubeadm(KubeadmGoal::KubeletCertificate, kube);
-    builder.add_in_group(group, &node.name, joined, &later)
-}
-
-/// Adds the labels and the hooks of nodes, after the step that waits until they are Ready.
-pub(super) fn finish(
-    builder: &mut StepsBuilder,
-    spec: &ClusterSpec,
-    observed: &Observed,
-    nodes: &[&NodeSpec],
-    ready: &StepId,
-) {
-    let labels = |node: &&NodeSpec| {
-        let mut labels = node.labels.clone();
-        if spec.version.minor < 33 {
-            // `kubeadm upgrade` needs it, and an interrupted join may lack it.
-            let (name, socket) = CRI_SOCKET.map(str::to_owned).into();
-            labels.annotations.insert(name, socket);
-        }
-        (node.name.clone(), labels)
-    };
-    let labels = Goal::Cluster(ClusterGoal::NodeLabels(nodes.iter().map(labels).collect()));
-    let labelled = builder.add(&ready.node, labels, std::slice::from_ref(ready));
-    for node in nodes {
-        if let Some(hook) = hooks::of_join(observed, &node.name, HookPoint::AfterJoin) {
-            builder.add(&node.name, hook, &[ready.clone(), labelled.clone()]);
-        }
     }
 }

@@ -9,7 +9,7 @@ use quorate_proto::goal::{
 };
 use quorate_proto::{Goal, NodeName, Role as OperatorRole, StepId};
 
-use super::balancers::drain_backend;
+use super::steps::balancers::drain_backend;
 use super::{Steps, Title};
 use crate::plan::{Blocked, ClusterState, DesiredSteps, Observed, StepsBuilder};
 use crate::spec::{ClusterSpec, NodeSpec, Role};

@@ -3,11 +3,13 @@
 //! A procedure consists of its file here, a variant of [`Procedure`], and its command in `cli`.
 
 mod back_up;
+mod backup_drill;
 mod bring_up;
 mod ca_rotation;
+mod certificate_renewal;
 mod cordon;
 mod drain;
-mod backup_drill;
+mod encryption;
 mod endpoint_change;
 mod etcd_certificate;
 mod etcd_snapshot;
@@ -16,18 +18,18 @@ mod hand_over;
 mod join;
 mod maintain;
 mod remove;
-mod certificate_renewal;
-mod steps;
 mod replace;
 mod reset;
 mod restore;
 mod restore_source;
+mod steps;
 mod title;
 mod upgrade;
 
 pub use back_up::BackUp;
-pub use ca_rotation::AuthorityRotation;
 pub use backup_drill::BackupDrill;
+pub use ca_rotation::AuthorityRotation;
+pub use certificate_renewal::Renewal;
 pub use fault_drill::{FaultDrill, Intolerable};
 pub use hand_over::HandOver;
 pub use join::Join;
@@ -37,16 +39,15 @@ use quorate_proto::Goal;
 use quorate_proto::goal::{ClusterGoal, Drain, Reset, Scheduling};
 use quorate_trust::Role;
 pub use remove::{Removal, Then};
-pub use certificate_renewal::Renewal;
 pub use replace::Replacement;
 pub use restore::{AbortRestore, Restoration};
 pub use restore_source::From as RestoreFrom;
 pub use title::Title;
 pub use upgrade::{Upgrade, UpgradedNodes};
 
-use self::bring_up::{BringUp, Changes};
+use self::bring_up::BringUp;
 use self::endpoint_change::EndpointChange;
-use self::steps::{balancers, kubelets, packages, prepare};
+use self::steps::prepare;
 use crate::plan::{Blocked, ClusterState, DesiredSteps, Observed, StepsBuilder, skew};
 use crate::spec::ClusterSpec;
 
@@ -123,7 +124,7 @@ fn one_step(
 impl Procedure {
     fn of(&self) -> &dyn Steps {
         match self {
-            Self::BringUp => &const { BringUp::with(Changes::Settings) },
+            Self::BringUp => &BringUp::DEFAULT,
             Self::ChangeEndpoint => &EndpointChange,
             Self::Join(join) => join,
             Self::Upgrade(upgrade) => upgrade,
@@ -176,8 +177,7 @@ impl Procedure {
         if !matches!(self, Self::Restore(_) | Self::AbortRestore(_)) {
             restore::check_complete(observed)?;
         }
-        let mut desired = self.of().steps(spec, observed)?;
-        packages::fit_to_agents(&mut desired.steps, spec, observed);
+        let desired = self.of().steps(spec, observed)?;
         skew::check(&desired.steps, observed)?;
         Ok(desired)
     }

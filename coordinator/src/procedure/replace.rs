@@ -5,7 +5,7 @@
 use quorate_proto::goal::Evictions;
 use quorate_proto::{EtcdMember, NodeName, Role};
 
-use super::bring_up::{BringUp, Changes};
+use super::bring_up::BringUp;
 use super::{Steps, Title};
 use crate::plan::{Blocked, ClusterState, DesiredSteps, Observed, etcd_view, votes};
 use crate::spec::{ClusterSpec, NodeSpec, Role as SpecRole};
@@ -98,6 +98,6 @@ impl Steps for Replacement {
 
     fn steps(&self, spec: &ClusterSpec, observed: &Observed) -> Result<DesiredSteps, Blocked> {
         ClusterState::of_existing(spec, observed)?;
-        BringUp { changes: Changes::Settings, evictions: self.evictions }.steps(spec, observed)
+        BringUp { evictions: self.evictions }.steps(spec, observed)
     }
 }

@@ -1,17 +1,18 @@
 //! Upgrades Kubernetes on a running cluster to the version in its specification.
 //!
-//! These are the steps of `quorate apply`, which compare each component with the specification and
-//! replace outdated ones node by node, control planes first. Before another minor version, API
-//! servers report the clients that it would break.
+//! etcd is saved first. Outdated components are then replaced node by node: etcd, control planes,
+//! add-ons, kubelets. Before another minor version, API servers report the clients that it would
+//! break.
 
 use std::collections::BTreeSet;
 
 use quorate_proto::goal::{ClusterGoal, Evictions, Kind};
 use quorate_proto::{Facts, Goal, GoalId, NodeName, Role, StepId, Version};
 
-use super::bring_up::{BringUp, Changes};
-use super::{NO_BACKUP, Steps, Title};
-use crate::plan::{Blocked, ClusterState, DesiredSteps, Observed, Scope, Step};
+use super::etcd_snapshot::save_etcd;
+use super::steps::ClusterSteps;
+use super::{NO_BACKUP, Steps, Title, encryption};
+use crate::plan::{Blocked, ClusterState, DesiredSteps, Observed, Scope, Step, VERSIONS};
 use crate::spec::{self, ClusterSpec};
 
 /// An upgrade to a version.
@@ -137,11 +138,18 @@ impl Steps for Upgrade {
 
     fn steps(&self, spec: &ClusterSpec, observed: &Observed) -> Result<DesiredSteps, Blocked> {
         ClusterState::of_existing(spec, observed)?;
-        let up = BringUp {
-            changes: Changes::Versions { backup: self.backup },
-            evictions: self.evictions,
-        };
-        let mut all = up.steps(spec, observed)?;
+        let mut steps = ClusterSteps::checked(spec, observed, &VERSIONS)?;
+        steps.prepare_machines(&spec.nodes);
+        let balancers = steps.configure_load_balancers();
+        let saved = save_etcd(&mut steps.builder, spec, observed, self.backup);
+        let etcd = steps.start_external_etcd(&saved);
+        let planes = steps.start_control_planes(&balancers, etcd, &saved);
+        let network = steps.install_addons(&planes, &[]);
+        let workers = steps.start_kubelets(&planes, self.evictions, &[])?;
+        steps.delete_bootstrap_token(&planes);
+        encryption::rewrite_secrets(&mut steps, &planes);
+        let verified = steps.verify_cluster(&balancers, &planes, &workers, &network)?;
+        let mut all = steps.finish(&planes, verified);
         if let Some(apis) = self.apis {
             all.steps.extend(check_clients(spec, observed, apis));
         }

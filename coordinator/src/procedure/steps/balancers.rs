@@ -1,12 +1,80 @@
-//! The goals of load balancers.
+//! The steps of load balancers.
 
 use quorate_proto::goal::{
     Backend, BalancerGoal, BalancerProgram, LoadBalancer, Selinux, VirtualIp,
 };
 use quorate_proto::{Goal, NodeName, StepId};
 
-use crate::plan::StepsBuilder;
+use super::{ClusterSteps, ControlPlanes};
+use crate::plan::{ConcurrencyGroup, StepsBuilder};
 use crate::spec::{ClusterSpec, NodeSpec, Role};
+
+impl ClusterSteps<'_> {
+    /// One load balancer changes at a time, so that a virtual IP address can move to another one.
+    /// New ones come last: until the others announce that they have it (by VRRP), they would take
+    /// the address, too.
+    pub(crate) fn configure_load_balancers(&mut self) -> Vec<StepId> {
+        let Some(program) = load_balancer(self.spec) else { return Vec::new() };
+        let is_new = |node: &NodeSpec| {
+            let facts = self.observed.facts(&node.name);
+            facts.is_some_and(|facts| facts.kubernetes.in_force.virtual_ip.is_none())
+        };
+        let mut nodes: Vec<_> = self.spec.with_role(Role::LoadBalancer).enumerate().collect();
+        nodes.sort_by_key(|(_, node)| is_new(node));
+        let (mut steps, mut existing) = (Vec::new(), Vec::new());
+        for (index, node) in nodes {
+            // Without containerd: on a control plane, its restart waits until the load balancers
+            // have drained the API server.
+            let needed = &self.installation(&node.name);
+            let group = ConcurrencyGroup::LoadBalancers;
+            let program = program.clone();
+            let program = self.builder.add_in_group(group.clone(), &node.name, program, needed);
+            if let Some(address) = virtual_ip(self.spec, index, node) {
+                let mut after = vec![program.clone()];
+                if is_new(node) {
+                    after.extend(existing.iter().cloned());
+                }
+                let address = self.builder.add_in_group(group, &node.name, address, &after);
+                if !is_new(node) {
+                    existing.push(address.clone());
+                }
+                steps.push(address);
+            }
+            steps.push(program);
+        }
+        steps
+    }
+
+    /// Lets load balancers send no new connections to an API server before a step stops it.
+    /// `pending` places these steps before that one, and removes them if none stops it.
+    pub(crate) fn drain_backends(&mut self, balancers: &[StepId], planes: &ControlPlanes<'_>) {
+        for balancer in self.spec.balancers_that_drain() {
+            let configured = of_node(balancers, &balancer.name);
+            for plane in &planes.all {
+                let (name, serving) = (&plane.node.name, &plane.serving);
+                drain_backend(&mut self.builder, &balancer.name, name, &configured, serving);
+            }
+        }
+    }
+
+    /// Adds a check that an API server answers behind each load balancer, for programs that do not
+    /// report the state of their backends.
+    pub(crate) fn check_balancers(&mut self, balancers: &[StepId], planes: &ControlPlanes<'_>) {
+        if self.spec.balancers_that_drain().next().is_some() {
+            return;
+        }
+        for node in self.spec.with_role(Role::LoadBalancer) {
+            let answers = BalancerGoal::BalancerAnswers(self.spec.endpoint.port);
+            let mut after = of_node(balancers, &node.name);
+            after.extend(planes.all.first().map(|plane| plane.serving.clone()));
+            self.builder.add(&node.name, Goal::Balancer(answers), &after);
+        }
+    }
+}
+
+fn of_node(steps: &[StepId], node: &NodeName) -> Vec<StepId> {
+    steps.iter().filter(|step| step.node == *node).cloned().collect()
+}
 
 /// Adds the steps that take an API server out of service at a load balancer before it stops, and
 /// put it back when it serves. `plan/rolling.rs` removes them unless it stops, and lets that wait

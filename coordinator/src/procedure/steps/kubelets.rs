@@ -1,12 +1,47 @@
 //! The kubelets whose serving certificates quorate approves.
 
-use quorate_proto::goal::Kubelet;
+use quorate_proto::goal::{ClusterGoal, Kind, Kubelet};
+use quorate_proto::{Goal, StepId};
 use serde_json::Value;
 
+use super::ClusterSteps;
+use crate::plan::Blocked;
 use crate::spec::{ClusterSpec, NodeSpec};
 
 /// The port at which API servers connect to kubelets by default.
 const PORT: u16 = 10250;
+
+impl ClusterSteps<'_> {
+    /// Approves the serving certificates of kubelets, each when its kubelet runs with the new
+    /// configuration: until then `kubectl logs` fails on its node.
+    pub(crate) fn certify_kubelets(&mut self) -> Result<(), Blocked> {
+        let kubelets = requesting(self.spec);
+        if kubelets.is_empty() {
+            return Ok(());
+        }
+        let primary = &self.primary.name;
+        // Before this step, administrators have no rights in the cluster.
+        let config = StepId::new(primary, Kind::ClusterConfig);
+        let requests = Goal::Cluster(ClusterGoal::KubeletRequests(kubelets.clone()));
+        self.builder.add(primary, requests, std::slice::from_ref(&config));
+        let nodes = self.spec.kubernetes_nodes().zip(kubelets);
+        for (node, kubelet) in
+            nodes.filter(|(it, _)| self.observed.why_unreachable(&it.name).is_none())
+        {
+            // The primary control plane may be draining the next worker.
+            let by = &self.state.ends_drain_of(node, self.spec, self.observed)?.name;
+            let after = [
+                config.clone(),
+                StepId::new(by, Kind::ApiServerReady),
+                StepId::new(&node.name, Kind::KubeletStarted),
+                StepId::new(&node.name, Kind::KubeletCertificate),
+            ];
+            let serving = Goal::Cluster(ClusterGoal::KubeletServing(kubelet));
+            self.builder.add(by, serving, &after);
+        }
+        Ok(())
+    }
+}
 
 /// Returns the kubelets that request their serving certificates from the API: those of all nodes,
 /// in their order, or none.

@@ -1,6 +1,130 @@
-//! Builders of the steps that several procedures share.
+//! Builders of the steps that several procedures share. Each takes the steps that come first, and
+//! returns those that later ones need: the order is in the file of the procedure.
+//!
+//! Nothing runs here. Nodes work in parallel, and each executes one step at a time: if several of
+//! its steps can start, the one that was added first does.
 
+mod addons;
 pub(super) mod balancers;
+mod bootstrap;
+mod checks;
+mod control_plane;
+mod drains;
+mod etcd;
 pub(super) mod kubelets;
 pub(super) mod packages;
 pub(super) mod prepare;
+pub(super) mod workers;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_proto::goal::{ClusterGoal, HostGoal, KubeNode};
+use quorate_proto::{Goal, NodeName, StepId};
+
+pub(super) use self::control_plane::{Chain, ControlPlanes};
+use self::prepare::{Prepared, prepare};
+use super::{back_up, restore};
+use crate::plan::{
+    Blocked, ClusterState, DesiredSteps, Observed, StepsBuilder, check_etcd, check_immutable,
+    check_machines, check_versions, older_kubelets,
+};
+use crate::spec::{ClusterSpec, NodeSpec};
+
+/// The steps of a procedure that concerns all nodes, as far as they are listed.
+pub(crate) struct ClusterSteps<'a> {
+    pub(crate) spec: &'a ClusterSpec,
+    pub(crate) observed: &'a Observed,
+    pub(crate) state: ClusterState,
+    /// The control plane that runs cluster-wide steps.
+    pub(crate) primary: &'a NodeSpec,
+    pub(crate) builder: StepsBuilder,
+    prepared: BTreeMap<&'a NodeName, Prepared>,
+    /// Nodes whose kubelet has another minor version than the specification.
+    older_kubelets: BTreeSet<NodeName>,
+}
+
+impl<'a> ClusterSteps<'a> {
+    /// Begins after the checks of machines, versions and immutable fields, of which the procedure
+    /// changes those in `changed`.
+    pub(crate) fn checked(
+        spec: &'a ClusterSpec,
+        observed: &'a Observed,
+        changed: &[&str],
+    ) -> Result<Self, Blocked> {
+        check_machines(spec, observed)?;
+        check_etcd(spec, observed)?;
+        let state = ClusterState::of(spec, observed)?;
+        if state.initialised {
+            check_immutable(spec, observed, changed)?;
+            check_versions(spec, observed)?;
+        } else if let Some(first) = spec.version.first_for_new_clusters() {
+            return Err(Blocked::PatchTooOld { found: spec.version, first });
+        }
+        Self::new(spec, observed, state)
+    }
+
+    /// Begins without any check.
+    pub(crate) fn new(
+        spec: &'a ClusterSpec,
+        observed: &'a Observed,
+        state: ClusterState,
+    ) -> Result<Self, Blocked> {
+        Ok(Self {
+            spec,
+            observed,
+            primary: state.primary(spec)?,
+            builder: StepsBuilder::new(spec, &state),
+            state,
+            prepared: BTreeMap::new(),
+            older_kubelets: older_kubelets(spec, observed),
+        })
+    }
+
+    /// Prepares machines in parallel. Later steps of these nodes wait for that.
+    pub(crate) fn prepare_machines(&mut self, nodes: impl IntoIterator<Item = &'a NodeSpec>) {
+        for node in nodes {
+            let steps = prepare(&mut self.builder, self.spec, self.observed, node);
+            self.prepared.insert(&node.name, steps);
+        }
+    }
+
+    /// Returns the steps that prepare a node.
+    fn preparation(&self, node: &NodeName) -> Vec<StepId> {
+        self.prepared.get(node).map(|steps| steps.all.clone()).unwrap_or_default()
+    }
+
+    /// Returns the part of a node's preparation that does not wait for containerd.
+    pub(crate) fn installation(&self, node: &NodeName) -> Vec<StepId> {
+        self.prepared.get(node).map(|steps| steps.installed.clone()).unwrap_or_default()
+    }
+
+    /// Returns the data of a control plane for the goals of kubeadm.
+    pub(crate) fn kube(&self, plane: &NodeSpec) -> KubeNode {
+        self.builder.kube(plane, self.state.entry(&plane.name))
+    }
+
+    /// Adds a cluster-wide step.
+    pub(crate) fn on_primary(&mut self, goal: ClusterGoal, after: &[StepId]) -> StepId {
+        self.builder.add(&self.primary.name, Goal::Cluster(goal), after)
+    }
+
+    /// Ends a restore once the cluster is `verified`, schedules backups, and returns all steps.
+    pub(crate) fn finish(mut self, planes: &ControlPlanes<'_>, verified: StepId) -> DesiredSteps {
+        let members = planes.members();
+        restore::end(&mut self.builder, self.observed, &[&members[..], &[verified]].concat());
+        back_up::schedule(&mut self.builder, self.spec, self.observed, &members);
+        self.synchronise_clocks();
+        self.builder.finish()
+    }
+
+    /// Adds time synchronisation with the lowest priority, so that a control plane can recover
+    /// while its NTP servers are unreachable. `check_machines` has compared the clocks of all
+    /// nodes.
+    fn synchronise_clocks(&mut self) {
+        for node in self.spec.nodes.iter().filter(|_| self.spec.time_sync) {
+            // The other packages are installed before, since apt locks its database.
+            let prepared = self.preparation(&node.name);
+            self.builder.add(&node.name, Goal::Host(HostGoal::TimeSync), &prepared);
+        }
+    }
+}

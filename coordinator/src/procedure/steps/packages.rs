@@ -1,59 +1,42 @@
-//! Extends the steps that install packages, in every procedure, for agents that accept any revision
-//! and search their sources for the plan.
+//! The versions of packages that each agent is asked for, and the search for them in a plan.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use quorate_proto::goal::{Availability, HostGoal, Kind, KubeadmGoal, Package, PackageSource};
+use quorate_proto::goal::{Availability, HostGoal, KubeNode, KubeadmGoal, Package};
 use quorate_proto::{Capability, Goal, NodeName};
 
-use crate::plan::{Observed, Step};
-use crate::spec::{ClusterSpec, PackageSettings};
+use crate::plan::Observed;
+use crate::procedure::back_up;
+use crate::spec::{ClusterSpec, NodeSpec, Role};
 
-pub(crate) fn fit_to_agents(steps: &mut Vec<Step>, spec: &ClusterSpec, observed: &Observed) {
-    let backups = steps.iter().filter(|step| step.goal.kind() == Kind::BackedUp);
-    let with_restic: BTreeSet<NodeName> = backups.map(|step| step.id.node.clone()).collect();
-    let (mut searches, mut sources) = (Vec::new(), BTreeMap::new());
-    let is_able = |step: &&mut Step| observed.supports(&step.id.node, Capability::PACKAGE_SEARCH);
-    for step in steps.iter_mut().filter(is_able) {
-        let node = &step.id.node;
-        accept_revisions(&mut step.goal, &spec.packages);
-        if let Goal::Host(HostGoal::PackageSource(source)) = &step.goal {
-            sources.insert(node.clone(), source.clone());
-        } else if step.goal.kind() == Kind::Packages {
-            searches.extend(search(step, sources.remove(node), with_restic.contains(node), spec));
-        }
-    }
-    steps.extend(searches);
-}
-
-fn accept_revisions(goal: &mut Goal, settings: &PackageSettings) {
-    let relax = |version: &mut String| {
-        if *version == settings.kubernetes {
-            settings.accepted_kubernetes().clone_into(version);
-        }
-    };
-    if let Goal::Host(HostGoal::Packages(goal)) = goal {
-        goal.packages.iter_mut().filter_map(|package| package.version.as_mut()).for_each(relax);
-    } else if let Goal::Kubeadm(KubeadmGoal::KubeletStarted, node) = goal {
-        relax(&mut node.cluster.package_version);
+/// Returns the version of the packages of Kubernetes: with any revision, if the agent accepts that.
+pub(super) fn version<'a>(node: &NodeName, spec: &'a ClusterSpec, observed: &Observed) -> &'a str {
+    if observed.supports(node, Capability::PACKAGE_SEARCH) {
+        spec.packages.accepted_kubernetes()
+    } else {
+        &spec.packages.kubernetes
     }
 }
 
-/// Returns the step that searches for those packages of a node that its distribution may lack.
-fn search(
-    installation: &Step,
-    source: Option<PackageSource>,
-    needs_restic: bool,
-    spec: &ClusterSpec,
-) -> Option<Step> {
-    let node = &installation.id.node;
-    let kubeadm = installation.goal.packages().iter().find(|package| package.name == "kubeadm");
-    let of_kubelet = kubeadm.into_iter().flat_map(|it| [it.clone(), spec.packages.runtime()]);
-    let packages: Vec<_> = of_kubelet.chain(needs_restic.then(|| Package::any("restic"))).collect();
-    if packages.is_empty() {
+/// Returns the goal that installs and starts the kubelet.
+pub(crate) fn kubelet_started(mut on: KubeNode, spec: &ClusterSpec, observed: &Observed) -> Goal {
+    version(&on.node, spec, observed).clone_into(&mut on.cluster.package_version);
+    Goal::Kubeadm(KubeadmGoal::KubeletStarted, on)
+}
+
+/// Returns the goal that searches for those packages of a node that its distribution may lack;
+/// `None` if there are none, or its agent cannot search.
+pub(super) fn search(node: &NodeSpec, spec: &ClusterSpec, observed: &Observed) -> Option<Goal> {
+    let mut packages = Vec::new();
+    if node.has_kubelet() {
+        let kubeadm = Package::pinned("kubeadm", version(&node.name, spec, observed));
+        packages.extend([kubeadm, spec.packages.runtime()]);
+    }
+    // Workers make no backups, and there may be thousands of them.
+    let backs_up = node.main_role() != Role::Worker
+        && back_up::nodes(spec).concat().iter().any(|it| it.name == node.name);
+    packages.extend(backs_up.then(|| Package::any("restic")));
+    if packages.is_empty() || !observed.supports(&node.name, Capability::PACKAGE_SEARCH) {
         return None;
     }
-    let goal = Availability { packages, source };
-    let goal = Goal::Host(HostGoal::PackagesAvailable(Box::new(goal)));
-    Some(Step { after: installation.after.clone(), ..Step::new(node, goal) })
+    let source = spec.sources(observed.facts(&node.name)).packages.cloned();
+    Some(Goal::Host(HostGoal::PackagesAvailable(Box::new(Availability { packages, source }))))
 }

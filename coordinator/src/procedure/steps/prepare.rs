@@ -12,6 +12,7 @@ use quorate_proto::goal::{
 use quorate_proto::{Goal, StepId};
 
 use super::balancers::{load_balancer, selinux};
+use super::packages;
 use crate::plan::{ConcurrencyGroup, Observed, StepsBuilder, hooks};
 use crate::spec::{ClusterSpec, NodeSpec, Plugin, Role};
 
@@ -53,7 +54,11 @@ pub(crate) fn prepare(
         let source = Goal::Host(HostGoal::PackageSource(source));
         sources.push(builder.add(&node.name, source, &sources));
     }
-    let packages = Goal::Host(HostGoal::Packages(packages(spec, node, has_joined)));
+    if let Some(search) = packages::search(node, spec, observed) {
+        builder.add_last(&node.name, search, &sources);
+    }
+    let version = packages::version(&node.name, spec, observed);
+    let packages = Goal::Host(HostGoal::Packages(packages(spec, node, version, has_joined)));
     let packages = builder.add_in_group(disk.clone(), &node.name, packages, &sources);
     let firewall = firewall(builder, spec, node);
     let mut installed = vec![hosts, packages.clone()];
@@ -192,8 +197,8 @@ fn kernel(builder: &mut StepsBuilder, spec: &ClusterSpec, node: &NodeSpec) -> Ve
 
 /// On a node that has joined, the versions of the kubelet and of containerd are not part of the
 /// preparation: they change in the steps that restart them.
-fn packages(spec: &ClusterSpec, node: &NodeSpec, has_joined: bool) -> Packages {
-    let pinned = |name: &str| Package::pinned(name, &spec.packages.kubernetes);
+fn packages(spec: &ClusterSpec, node: &NodeSpec, version: &str, has_joined: bool) -> Packages {
+    let pinned = |name: &str| Package::pinned(name, version);
     let mut packages = Vec::new();
     if node.has_kubelet() {
         let runtime = spec.packages.runtime();
@@ -246,7 +251,10 @@ fn containerd(
 
 /// Returns the packages of all nodes, with those that goals install when they need them.
 pub(crate) fn all_packages(spec: &ClusterSpec) -> BTreeMap<String, Option<String>> {
-    let of_nodes = spec.nodes.iter().flat_map(|node| packages(spec, node, false).packages);
+    let of_nodes = spec
+        .nodes
+        .iter()
+        .flat_map(|node| packages(spec, node, &spec.packages.kubernetes, false).packages);
     let others =
         [Some("curl"), spec.backups.as_ref().map(|_| "restic"), spec.time_sync.then_some("chrony")];
     let all = of_nodes.chain(others.into_iter().flatten().map(Package::any));
