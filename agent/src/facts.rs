@@ -53,6 +53,8 @@ pub async fn kubernetes(host: &dyn Host) -> Result<KubernetesFacts> {
         ca_rotation: ca_rotation::of(host).await?,
         backup: backup::reported(host).await,
         restore: backup::restore::record(host).await?,
+        servers: backup::servers::reported(host).await?,
+        etcd_database: None,
         drift: drift::record(host).await?,
         hooks: host.list(HookPoint::FOLDER).await?,
         restricted_folders: mounts::restricted(host).await?,

@@ -180,6 +180,10 @@ impl Worker {
         if kubernetes.etcd_data && etcd.as_ref().is_none_or(|etcd| etcd.leader.is_none()) {
             kubernetes.etcd_commit = facts::etcd_commit(host).await;
         }
+        if etcd.is_some() {
+            kubernetes.etcd_database =
+                crate::goal::own_database(host).await.ok().map(|(_, own)| own);
+        }
         Ok(Facts {
             node: node.clone(),
             agent_version: env!("CARGO_PKG_VERSION").to_owned(),

@@ -235,6 +235,20 @@ pub struct RestoreRecord {
     pub backup: Option<Backup>,
 }
 
+/// The servers that a node can start from its own files, without kubeadm. During a restore these are
+/// the ones that it has stopped.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Servers {
+    /// `None` unless the node also has the manifests of controller manager and scheduler.
+    pub api_server: Option<Version>,
+    /// The highest number of a key with which it decrypts Secrets; zero without encryption.
+    pub encryption: u16,
+    pub etcd: Option<Version>,
+    /// The quota of etcd; zero without a member.
+    pub quota_bytes: u64,
+}
+
 /// How far a node has come in a restore.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]

@@ -23,10 +23,19 @@ impl Capability {
     pub const UPSTREAM: Self = Self::new("upstream", "0.2.0", "spec.packages.upstream");
     pub const CONTAINERD_VERSION: Self =
         Self::new("containerd-version", "0.2.0", "spec.containerd.version");
+    pub const ETCD_SPACE: Self = Self::new("etcd-space", "0.2.0", "`quorate etcd defrag`");
+    /// Also compares the data of a restore with the quota.
+    pub const RESUME: Self = Self::new("resume", "0.2.0", "a restore with the former settings");
     pub const SURVEY: Self = Self::new("survey", "0.2.0", "the survey of `quorate doctor`");
 
-    const ALL: &[Self] =
-        &[Self::PACKAGE_SEARCH, Self::UPSTREAM, Self::CONTAINERD_VERSION, Self::SURVEY];
+    const ALL: &[Self] = &[
+        Self::PACKAGE_SEARCH,
+        Self::UPSTREAM,
+        Self::CONTAINERD_VERSION,
+        Self::ETCD_SPACE,
+        Self::RESUME,
+        Self::SURVEY,
+    ];
 
     const fn new(name: &'static str, since: &'static str, used_by: &'static str) -> Self {
         Self { name, since, used_by }
@@ -44,6 +53,8 @@ impl Capability {
         };
         match (goal.kind(), goal) {
             (Kind::PackagesAvailable, _) => Some(Self::PACKAGE_SEARCH),
+            (Kind::EtcdDefragmented | Kind::EtcdDisarmed, _) => Some(Self::ETCD_SPACE),
+            (Kind::ServersResumed, _) => Some(Self::RESUME),
             (Kind::ContainerdVersion, _) => Some(Self::CONTAINERD_VERSION),
             (Kind::Packages, _) if pins_containerd() => Some(Self::CONTAINERD_VERSION),
             (_, Goal::Host(HostGoal::PackageSource(it))) if it.upstream.is_some() => {

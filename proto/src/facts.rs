@@ -8,10 +8,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::audit::AuditHead;
-use crate::backup::{BackupRecord, RestoreRecord};
+use crate::backup::{BackupRecord, RestoreRecord, Servers};
 use crate::capability::Capability;
 use crate::diagnosis::RestrictedFolder;
 use crate::digest::Sha256;
+use crate::etcd_database::EtcdDatabase;
 use crate::goal_id::GoalId;
 use crate::id::{NodeName, OperationId, Term};
 use crate::version::Version;
@@ -122,6 +123,11 @@ pub struct KubernetesFacts {
     /// The restore that is under way.
     #[serde(default)]
     pub restore: Option<RestoreRecord>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub servers: Option<Servers>,
+    /// `None` if the node has no member that answers, or its agent is 0.1.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub etcd_database: Option<EtcdDatabase>,
     /// `None` if the node has never checked itself for drift.
     #[serde(default)]
     pub drift: Option<DriftRecord>,

@@ -11,6 +11,7 @@ pub mod compat;
 pub mod diagnosis;
 mod digest;
 pub mod drill;
+mod etcd_database;
 mod event;
 mod facts;
 mod finding;
@@ -34,11 +35,12 @@ pub mod wire;
 pub use audit::AuditHead;
 pub use backup::{
     Backup, BackupRecord, Drill, Occasion, RepositoryFile, Restore, RestoreRecord, RestoreSource,
-    RestoreStage, SavedEtcd,
+    RestoreStage, SavedEtcd, Servers,
 };
 pub use capability::Capability;
 pub use causes::{causes, in_one_line};
 pub use digest::{DigestError, Sha256, hex, unhex};
+pub use etcd_database::EtcdDatabase;
 pub use event::{Activity, ActivityKind, Event, Failure};
 pub use facts::{
     CaFacts, CaRotationFacts, CertificateFacts, ClusterSettings, DriftRecord, EtcdFacts,

@@ -10,6 +10,7 @@ pub(crate) mod fetch;
 mod image;
 mod repository;
 pub mod restore;
+pub(crate) mod servers;
 mod service;
 mod suitability;
 mod temporary_etcd;

@@ -43,6 +43,7 @@ pub(super) struct Repository<'a> {
     host: &'a dyn Host,
     plan: &'a BackupPlan,
     environment: Vec<(String, String)>,
+    takes_locks: bool,
 }
 
 impl<'a> Repository<'a> {
@@ -67,6 +68,12 @@ impl<'a> Repository<'a> {
         }
     }
 
+    /// Opens a repository for a restore, which ignores locks: that of a lost node would last half an
+    /// hour. restic authenticates all that it reads, so a concurrent pruning can only make it fail.
+    pub(super) async fn read(host: &'a dyn Host, plan: &'a BackupPlan) -> Result<Self> {
+        Ok(Self { takes_locks: false, ..Self::open(host, plan).await? })
+    }
+
     async fn new(host: &'a dyn Host, plan: &'a BackupPlan) -> Result<Self> {
         let given = host.read_secret(ENVIRONMENT).await?;
         let given = given.as_ref().map_or("", |given| given.expose());
@@ -77,7 +84,7 @@ impl<'a> Repository<'a> {
             ("RESTIC_CACHE_DIR", CACHE),
         ];
         let environment = given.chain(own).map(|(name, value)| (name.to_owned(), value.to_owned()));
-        let repository = Self { host, plan, environment: environment.collect() };
+        let repository = Self { host, plan, environment: environment.collect(), takes_locks: true };
         // A run that was killed leaves its lock.
         host.run(&repository.command(&["unlock"])).await?;
         Ok(repository)
@@ -269,7 +276,8 @@ impl<'a> Repository<'a> {
     }
 
     fn command(&self, args: &[&str]) -> Command {
-        Command { env: self.environment.clone(), ..Command::new("restic", args).within(DEADLINE) }
+        let args = [if self.takes_locks { &[][..] } else { &["--no-lock"] }, args].concat();
+        Command { env: self.environment.clone(), ..Command::new("restic", &args).within(DEADLINE) }
     }
 
     /// Runs restic, and waits while another node has locked the repository.
@@ -284,6 +292,8 @@ impl<'a> Repository<'a> {
             }
             self.host.pause(LOCK_INTERVAL).await;
             waited += LOCK_INTERVAL;
+            // restic also fails on a lock that has become stale meanwhile.
+            self.host.run(&self.command(&["unlock"])).await?;
         }
     }
 }

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use quorate_proto::goal::{BackupPlan, RestorePlan};
 use quorate_proto::{
-    Backup, EtcdMember, Restore, RestoreRecord, RestoreSource, RestoreStage, SavedEtcd,
+    Backup, EtcdDatabase, EtcdMember, Restore, RestoreRecord, RestoreSource, RestoreStage,
+    SavedEtcd,
 };
 
 pub(crate) use super::remove;
@@ -17,7 +18,7 @@ use crate::kubeadm::{ETCD_CA_KEY, ETCD_DATA, PKI, manifest};
 /// The restore that is under way.
 const RECORD: &str = "/var/lib/quorate-executor/restore.json";
 /// The folder of etcd, which may be a disk of its own.
-const ETCD: &str = "/var/lib/etcd";
+pub(super) const ETCD: &str = "/var/lib/etcd";
 const PREPARED: &str = "restored-";
 /// The file beside prepared data that describes their backup.
 const SOURCE: &str = "backup.json";
@@ -98,7 +99,7 @@ pub async fn run(host: &dyn Host, plan: &str) -> Result<()> {
 pub async fn authority(host: &dyn Host, plan: &str) -> Result<()> {
     let plan: BackupPlan = parse(plan)?;
     let restore = async {
-        Repository::open(host, &plan).await?.restore_control_plane(RESTORED).await?;
+        Repository::read(host, &plan).await?.restore_control_plane(RESTORED).await?;
         let selected = format!("{FOLDER}/pki");
         make_folder(host, &selected).await?;
         for name in AUTHORITIES {
@@ -128,19 +129,25 @@ async fn prepare(host: &dyn Host, plan: &RestorePlan) -> Result<()> {
     let member = Member { name: plan.restore.node.as_str(), peer_url: &url, data: incomplete };
     let token = format!("--initial-cluster-token={}", plan.restore.id);
     let restore = async |programs: &Programs, snapshot: &str, skipped: u64| {
+        temporary_etcd::stop(host).await?;
         let options = ["--bump-revision", &skipped.to_string(), "--mark-compacted", &token];
         programs.restore(host, snapshot, &member, &options).await
     };
+    let quota = plan.quota_bytes.unwrap_or(u64::MAX);
     match &plan.restore.source {
         RestoreSource::Backup(id) => {
             let (mut backup, highest) = read_backup(host, plan, id.as_deref(), is_new).await?;
             let programs = Programs::of_backup(host).await?;
             suitability::check(host, plan, &backup, programs.version).await?;
             let snapshot = format!("{RESTORED}{SNAPSHOT}");
+            temporary_etcd::serve(host, &programs, &snapshot).await?;
+            if let Some(bytes) = temporary_etcd::make_room(host, &programs, quota).await? {
+                check_quota(&backup, bytes, quota)?;
+                host.remove(&snapshot).await?;
+                temporary_etcd::save(host, &programs, &snapshot).await?;
+            }
             if backup.etcd.is_none() {
-                // No etcd has started with an unverified snapshot yet, and nothing has stopped.
-                let Contents { revision, keys } =
-                    temporary_etcd::contents(host, &programs, &snapshot).await?;
+                let Contents { revision, keys } = temporary_etcd::served(host, &programs).await?;
                 backup.etcd = Some(SavedEtcd { version: programs.version, revision, keys });
             }
             let behind = highest.saturating_sub(backup.revision());
@@ -148,9 +155,12 @@ async fn prepare(host: &dyn Host, plan: &RestorePlan) -> Result<()> {
             stored::write(host, &format!("{incomplete}/{SOURCE}"), &backup).await?;
         }
         RestoreSource::Survivor => {
-            let programs = Programs::of_member(host).await?;
+            let programs = Programs::before(host, &plan.restore).await?;
             let data = format!("{}/member", former(&plan.restore));
-            temporary_etcd::save(host, &programs, &data, SNAPSHOT).await?;
+            temporary_etcd::serve_member(host, &programs, &data).await?;
+            // The member has had these data with its quota, so their size is no reason to refuse.
+            temporary_etcd::make_room(host, &programs, quota).await?;
+            temporary_etcd::save(host, &programs, SNAPSHOT).await?;
             restore(&programs, SNAPSHOT, SKIPPED_REVISIONS).await?;
         }
     }
@@ -161,6 +171,19 @@ async fn prepare(host: &dyn Host, plan: &RestorePlan) -> Result<()> {
     let owner = ["--recursive", "--reference", ETCD, "--", incomplete];
     host.output_of(&Command::new("chown", &owner).within(DEADLINE)).await?;
     rename(host, incomplete, &prepared).await
+}
+
+/// Refuses data with which etcd would raise its alarm at the first write.
+fn check_quota(backup: &Backup, bytes: u64, quota: u64) -> Result<()> {
+    if bytes < quota {
+        return Ok(());
+    }
+    Err(HostError::Refused(format!(
+        "backup {} has {bytes} bytes after a compaction, and the quota of etcd is {quota}; raise {} \
+         in spec.kubeadm.extraArgs.etcd, or choose another one with --snapshot",
+        backup.id,
+        EtcdDatabase::QUOTA
+    )))
 }
 
 /// Reads a backup from the repository. Also returns the highest revision that etcd has had: after
@@ -174,7 +197,7 @@ async fn read_backup(
     let Some(backups) = &plan.backups else {
         return Err(HostError::Refused("the repository is unknown".to_owned()));
     };
-    let repository = Repository::open(host, backups).await?;
+    let repository = Repository::read(host, backups).await?;
     let Listed { verified: all, unverified } = repository.contents().await?;
     let wanted = id.map_or_else(|| "backup of etcd".to_owned(), |id| format!("backup {id}"));
     let named = unverified.iter().find(|backup| backup.is_named(id));

@@ -92,6 +92,7 @@ mod tests {
             kubernetes: version("v1.36.0"),
             encryption: 2,
             revision: 0,
+            quota_bytes: None,
         };
         change(&host, &mut plan, &mut etcd);
         check(&host, &plan, &backup, etcd).await

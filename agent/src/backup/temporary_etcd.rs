@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use quorate_proto::{Version, VersionError};
+use quorate_proto::{Restore, Version, VersionError};
 
-use super::{FOLDER, RESTORED, image, remove, service};
+use super::{FOLDER, RESTORED, image, remove, servers, service};
 use crate::goal::external_etcd_version;
 use crate::host::{Command, Host, HostError, Result};
 use crate::kubeadm::manifest::StaticPod;
@@ -49,6 +49,16 @@ impl Programs {
             None => newest_image(host).await?,
         };
         Self::of_image(host, &image).await
+    }
+
+    /// Returns the programs that the member had before a restore. An upgrade may have fetched a
+    /// newer image, whose data the member would not read.
+    pub(super) async fn before(host: &dyn Host, restore: &Restore) -> Result<Self> {
+        let manifest = servers::manifest(host, Some(restore), "etcd").await?;
+        match manifest.and_then(|text| StaticPod::parse(text.as_bytes())) {
+            Some(pod) => Self::of_image(host, &pod.image).await,
+            None => Self::of_member(host).await,
+        }
     }
 
     /// Returns the programs that the member had when it made the backup that was read, if the node
@@ -100,7 +110,7 @@ async fn images(host: &dyn Host) -> Result<Vec<String>> {
 }
 
 /// Returns the version in a tag such as `3.6.6-0`.
-fn version_of(image: &str) -> std::result::Result<Version, VersionError> {
+pub(super) fn version_of(image: &str) -> std::result::Result<Version, VersionError> {
     let tag = image.rsplit(':').next().unwrap_or_default();
     tag.split('-').next().unwrap_or_default().parse()
 }
@@ -150,9 +160,9 @@ pub(super) async fn contents(
     snapshot: &str,
 ) -> Result<Contents> {
     serve(host, programs, snapshot).await?;
-    let counted = count(host, programs, &["--endpoints", SOCKET]).await;
+    let contents = served(host, programs).await;
     stop(host).await?;
-    counted?.ok_or_else(|| HostError::Refused("the temporary etcd reports no keys".to_owned()))
+    contents
 }
 
 /// Starts a temporary etcd with the data of a snapshot, which runs until [`stop`].
@@ -162,23 +172,68 @@ pub(super) async fn serve(host: &dyn Host, programs: &Programs, snapshot: &str) 
     start(host, programs, &[]).await
 }
 
-/// Saves a snapshot of a member that has stopped. Its database alone would lack the last writes,
-/// which are only in its log.
-pub(super) async fn save(
-    host: &dyn Host,
-    programs: &Programs,
-    member: &str,
-    snapshot: &str,
-) -> Result<()> {
+/// Starts a temporary etcd with a copy of a member that has stopped, which runs until [`stop`]. Its
+/// database alone would lack the last writes, which are only in its log.
+pub(super) async fn serve_member(host: &dyn Host, programs: &Programs, member: &str) -> Result<()> {
     remove(host, DATA).await?;
     host.output_of(&Command::new("mkdir", &["--parents", "--mode=0700", "--", DATA])).await?;
     let copy = Command::new("cp", &["--archive", "--", member, DATA]);
     host.output_of(&copy.within(DEADLINE)).await?;
-    start(host, programs, &["--force-new-cluster"]).await?;
-    let args = ["--endpoints", SOCKET, "snapshot", "save", snapshot];
-    let saved = host.output_of(&Command::new(&programs.etcdctl, &args).within(DEADLINE)).await;
-    stop(host).await?;
-    saved.map(drop)
+    start(host, programs, &["--force-new-cluster"]).await
+}
+
+/// Returns what the running temporary etcd has.
+pub(super) async fn served(host: &dyn Host, programs: &Programs) -> Result<Contents> {
+    let counted = count(host, programs, &["--endpoints", SOCKET]).await?;
+    counted.ok_or_else(|| HostError::Refused("the temporary etcd reports no keys".to_owned()))
+}
+
+/// Saves a snapshot of the running temporary etcd.
+pub(super) async fn save(host: &dyn Host, programs: &Programs, snapshot: &str) -> Result<()> {
+    etcdctl(host, programs, &["snapshot", "save", snapshot]).await.map(drop)
+}
+
+/// Frees space in the running temporary etcd if it has an alarm or less than a fifth of a quota
+/// left, and returns its size in bytes then. A snapshot keeps both alarms and free pages.
+pub(super) async fn make_room(
+    host: &dyn Host,
+    programs: &Programs,
+    quota_bytes: u64,
+) -> Result<Option<u64>> {
+    let has_alarm = etcdctl(host, programs, &["alarm", "list"]).await?.contains("alarm:");
+    if !has_alarm && status(host, programs, "DBSize").await? < quota_bytes / 5 * 4 {
+        return Ok(None);
+    }
+    etcdctl(host, programs, &["alarm", "disarm"]).await?;
+    let revision = status(host, programs, "Revision").await?.to_string();
+    match etcdctl(host, programs, &["compaction", "--physical", &revision]).await {
+        Err(error) if !is_compacted(&error) => return Err(error),
+        _ => {}
+    }
+    etcdctl(host, programs, &["defrag"]).await?;
+    status(host, programs, "DBSize").await.map(Some)
+}
+
+async fn status(host: &dyn Host, programs: &Programs, name: &str) -> Result<u64> {
+    let answer = etcdctl(host, programs, &["endpoint", "status", "--write-out=fields"]).await?;
+    let missing = || HostError::Refused(format!("the temporary etcd reports no {name}"));
+    field(&answer, name).ok_or_else(missing)
+}
+
+async fn etcdctl(host: &dyn Host, programs: &Programs, command: &[&str]) -> Result<String> {
+    let args = [command, &["--endpoints", SOCKET, "--command-timeout=30m"]].concat();
+    host.output_of(&Command::new(&programs.etcdctl, &args).within(DEADLINE)).await
+}
+
+/// Returns a number in the output of `--write-out=fields`.
+fn field(answer: &str, name: &str) -> Option<u64> {
+    let mut fields = answer.lines().filter_map(|line| line.split_once(':'));
+    fields.find(|(found, _)| found.trim().trim_matches('"') == name)?.1.trim().parse().ok()
+}
+
+fn is_compacted(error: &HostError) -> bool {
+    let HostError::Failed { output, .. } = error else { return false };
+    output.iter().any(|line| line.contains("has been compacted"))
 }
 
 /// Starts the temporary etcd with the data in its folder.
@@ -211,11 +266,7 @@ pub(super) async fn keys_of_member(
     let revision = revision.to_string();
     args.extend(["--cert", &certificate, "--key", &key, "--rev", &revision]);
     match count(host, programs, &args).await {
-        Err(HostError::Failed { output, .. })
-            if output.iter().any(|line| line.contains("has been compacted")) =>
-        {
-            Ok(None)
-        }
+        Err(error) if is_compacted(&error) => Ok(None),
         counted => Ok(counted?.map(|contents| contents.keys)),
     }
 }
@@ -224,19 +275,15 @@ pub(super) async fn keys_of_member(
 async fn count(host: &dyn Host, programs: &Programs, at: &[&str]) -> Result<Option<Contents>> {
     // JSON has no counts.
     let query = ["get", "", "--prefix", "--count-only", "--write-out=fields"];
-    let args = [&query[..], at].concat();
+    let args = [&query[..], &["--command-timeout=2m"], at].concat();
     let command = Command::new(&programs.etcdctl, &args).within(Duration::from_mins(2));
     let answer = host.output_of(&command).await?;
-    let field = |name: &str| {
-        let mut fields = answer.lines().filter_map(|line| line.split_once(':'));
-        fields.find(|(found, _)| found.trim() == name)?.1.trim().parse().ok()
-    };
-    let [revision, keys] = ["\"Revision\"", "\"Count\""].map(field);
+    let [revision, keys] = ["Revision", "Count"].map(|name| field(&answer, name));
     Ok(revision.zip(keys).map(|(revision, keys)| Contents { revision, keys }))
 }
 
 /// Stops the temporary etcd, if there is one.
-async fn stop(host: &dyn Host) -> Result<()> {
+pub(super) async fn stop(host: &dyn Host) -> Result<()> {
     // It fails if the unit does not exist.
     host.run(&Command::new("systemctl", &["stop", "--", UNIT])).await.map(drop)
 }

@@ -5,6 +5,7 @@ use quorate_proto::{EtcdMember, Restore, RestoreSource};
 
 use super::*;
 use crate::host::fake::FakeHost;
+use crate::host::fake::etcd::Database;
 use crate::host::fake::restic::Snapshot;
 
 fn plan(repository: &str) -> BackupPlan {
@@ -182,6 +183,7 @@ async fn unverified_snapshot_is_checked_by_its_restore() {
             kubernetes: "v1.35.4".parse().unwrap(),
             encryption: 0,
             revision: 0,
+            quota_bytes: None,
         };
         restore::run(&host, &serde_json::to_string(&plan).unwrap()).await?;
         restore::prepared_from(&host, &plan.restore).await
@@ -207,4 +209,53 @@ fn denied_program_is_explained_by_noexec() {
         reason(&HostError::Io { attempt: format!("{verb} {FOLDER}/programs/etcdctl"), source })
     };
     assert!(denied("running").contains("noexec") && !denied("reading").contains("noexec"));
+}
+
+/// Prepares the data of a restore for a quota of 100 bytes.
+async fn prepare(host: &FakeHost, source: RestoreSource) -> Result<()> {
+    let plan = RestorePlan {
+        restore: Restore { id: "today".to_owned(), source, node: "cp-1".parse().unwrap() },
+        address: [10, 0, 0, 1].into(),
+        backups: Some(plan("/var/backups/quorate")),
+        kubernetes: "v1.35.4".parse().unwrap(),
+        encryption: 0,
+        revision: 0,
+        quota_bytes: Some(100),
+    };
+    restore::run(host, &serde_json::to_string(&plan).unwrap()).await
+}
+
+#[tokio::test]
+async fn restored_data_have_room_and_no_alarm() {
+    for source in [RestoreSource::Backup(None), RestoreSource::Survivor] {
+        for (history_bytes, alarm) in [(0, true), (90, false)] {
+            let host = control_plane("/var/backups/quorate");
+            run(&host).await.unwrap();
+            host.state().restic.copy =
+                Database { live_bytes: 30, history_bytes, alarm, ..Database::default() };
+            prepare(&host, source.clone()).await.unwrap();
+            let saved = host.state().restic.saved.unwrap();
+            assert_eq!((saved.bytes(), saved.alarm), (30, false));
+        }
+    }
+}
+
+#[tokio::test]
+async fn backup_above_the_quota_is_refused() {
+    let host = control_plane("/var/backups/quorate");
+    run(&host).await.unwrap();
+    host.state().restic.copy.live_bytes = 100;
+    let error = prepare(&host, RestoreSource::Backup(None)).await.unwrap_err();
+    assert!(error.to_string().contains("quota-backend-bytes"), "{error}");
+}
+
+#[tokio::test]
+async fn lock_of_a_lost_node_delays_only_backups() {
+    let host = control_plane("/var/backups/quorate");
+    run(&host).await.unwrap();
+    host.state().restic.lock_stale_ms = Some(1_800_000);
+    prepare(&host, RestoreSource::Backup(None)).await.unwrap();
+    assert_eq!(host.state().uptime_ms, 0);
+    run(&host).await.unwrap();
+    assert_eq!(host.state().uptime_ms, 1_800_000);
 }

@@ -1,4 +1,6 @@
-//! Reads the members of etcd and their health, and changes the membership.
+//! Reads the members of etcd and their health, changes the membership, and frees space.
+
+mod space;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +14,7 @@ use quorate_proto::generated::etcd::{
     Member, MemberAddRequest, MemberListRequest, MemberPromoteRequest, MemberRemoveRequest,
     MoveLeaderRequest, StatusRequest, StatusResponse,
 };
-use quorate_proto::{EtcdFacts, EtcdMember};
+use quorate_proto::{EtcdDatabase, EtcdFacts, EtcdMember};
 use rustls::ClientConfig;
 use tonic::transport::{Channel, Endpoint, Uri};
 use tonic::{Code, Status};
@@ -20,15 +22,13 @@ use tonic::{Code, Status};
 use super::etcd_snapshot;
 use super::tls::{self, Authority};
 use crate::host::linux::LinuxHost;
-use crate::host::{Etcd, HostError, MemberChange, Result};
+use crate::host::{Etcd, HostError, MemberChange, OWN_MEMBER as OWN, Result, Upkeep};
 use crate::kubeadm_paths::{ETCD_CA, ETCD_CLIENT, ETCD_SERVER};
 
 /// A healthy member answers in milliseconds; one in an election may take a second.
 const DEADLINE: Duration = Duration::from_secs(2);
 /// A quorum has to write a change; etcd itself times out after 7 s.
 const CHANGE_DEADLINE: Duration = Duration::from_secs(15);
-/// The member on this node: kubeadm lets etcd listen at the loopback address of the node's family.
-const OWN: [&str; 2] = ["https://127.0.0.1:2379", "https://[::1]:2379"];
 
 #[async_trait]
 impl Etcd for LinuxHost {
@@ -87,6 +87,15 @@ impl Etcd for LinuxHost {
         let config = Arc::new(credentials().await?);
         let own = first_channel(&config, &OWN.map(str::to_owned)).await?;
         etcd_snapshot::save(own, &self.at(path)).await
+    }
+
+    async fn etcd_database(&self, url: &str) -> Result<EtcdDatabase> {
+        self.status_at(&Arc::new(credentials().await?), url).await.map(space::database)
+    }
+
+    async fn maintain_etcd(&self, url: &str, task: Upkeep) -> Result<()> {
+        let member = first_channel(&Arc::new(credentials().await?), &[url.to_owned()]).await?;
+        space::maintain(member, &name(url), task).await
     }
 }
 
@@ -163,14 +172,17 @@ impl LinuxHost {
     /// The checks of a node ask for it several times, and only the first one waits for a machine
     /// that is off.
     async fn status(&self, config: &Arc<ClientConfig>, member: &Member) -> Option<StatusResponse> {
-        let url = member.client_ur_ls.first()?;
+        self.status_at(config, member.client_ur_ls.first()?).await.ok()
+    }
+
+    async fn status_at(&self, config: &Arc<ClientConfig>, url: &str) -> Result<StatusResponse> {
         let ask = async {
             let channel = channel(config, url).await?;
             let reply = MaintenanceClient::new(channel).status(StatusRequest {}).await;
             let reply = reply.map_err(|status| HostError::unreachable(&name(url), status))?;
             Ok(reply.into_inner())
         };
-        self.servers.answer(url, &name(url), DEADLINE, ask).await.ok()
+        self.servers.answer(url, &name(url), DEADLINE, ask).await
     }
 }
 

@@ -110,7 +110,8 @@ mod tests {
 
     use quorate_proto::generated::etcd::maintenance_server::{Maintenance, MaintenanceServer};
     use quorate_proto::generated::etcd::{
-        MoveLeaderRequest, MoveLeaderResponse, StatusRequest, StatusResponse,
+        AlarmRequest, AlarmResponse, DefragmentRequest, DefragmentResponse, MoveLeaderRequest,
+        MoveLeaderResponse, StatusRequest, StatusResponse,
     };
     use tokio::net::TcpListener;
     use tonic::transport::Server;
@@ -144,6 +145,20 @@ mod tests {
             };
             let messages: Vec<_> = self.0.chunks(20).map(message).collect();
             Ok(Response::new(futures_util::stream::iter(messages)))
+        }
+
+        async fn alarm(
+            &self,
+            _: Request<AlarmRequest>,
+        ) -> std::result::Result<Response<AlarmResponse>, Status> {
+            Ok(Response::new(AlarmResponse::default()))
+        }
+
+        async fn defragment(
+            &self,
+            _: Request<DefragmentRequest>,
+        ) -> std::result::Result<Response<DefragmentResponse>, Status> {
+            Ok(Response::new(DefragmentResponse::default()))
         }
 
         async fn move_leader(

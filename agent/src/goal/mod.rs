@@ -23,6 +23,7 @@ pub(crate) use self::balancer::{
 };
 pub(crate) use self::cluster::config::settings as cluster_settings;
 pub(crate) use self::cluster::read;
+pub(crate) use self::etcd::space::own as own_database;
 pub(crate) use self::etcd::used_version as external_etcd_version;
 use crate::host::{Host, HostError, Result};
 pub use crate::work::Work;

@@ -17,8 +17,8 @@ use quorate_proto::{Machine, Secret, Sha256};
 pub use self::command::{Command, Output, Profile, Unit};
 pub use self::error::{HostError, Result};
 pub use self::services::{
-    ApiAnswer, ApiMethod, ApiRequest, ApiServer, Cri, Dns, Etcd, KubeApi, MemberChange, Tcp,
-    TlsServer, UnixLine,
+    ApiAnswer, ApiMethod, ApiRequest, ApiServer, Cri, Dns, Etcd, KubeApi, MemberChange, OWN_MEMBER,
+    Tcp, TlsServer, UnixLine, Upkeep,
 };
 use crate::progress::Progress;
 

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 
 use async_trait::async_trait;
 use quorate_proto::diagnosis::PortState;
-use quorate_proto::{EtcdFacts, Secret};
+use quorate_proto::{EtcdDatabase, EtcdFacts, Secret};
 use serde_json::Value;
 
 use super::Result;
@@ -40,6 +40,38 @@ pub trait Etcd: Send + Sync {
     /// # Errors
     /// If less space than twice the snapshot is free: etcd may use the same disk.
     async fn save_etcd(&self, path: &str) -> Result<()>;
+    /// Returns the database of the member at a client URL. That needs no quorum.
+    async fn etcd_database(&self, url: &str) -> Result<EtcdDatabase> {
+        Err(super::HostError::unreachable(url, "this host does not report databases"))
+    }
+    /// Frees space through the member at a client URL, and returns when that is complete.
+    async fn maintain_etcd(&self, url: &str, task: Upkeep) -> Result<()> {
+        Err(super::HostError::unreachable(url, format!("this host cannot let it {task}")))
+    }
+}
+
+/// The member on this node: kubeadm lets etcd listen at the loopback address of the node's family.
+pub const OWN_MEMBER: [&str; 2] = ["https://127.0.0.1:2379", "https://[::1]:2379"];
+
+/// Work on the space of etcd. Each can be repeated.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Upkeep {
+    /// Discards the history before a revision on all members. Their files keep their size.
+    Compact { revision: i64 },
+    /// Shrinks the file of one member, which answers no request meanwhile.
+    Defragment,
+    /// Ends the alarm NOSPACE of all members.
+    Disarm,
+}
+
+impl fmt::Display for Upkeep {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Compact { .. } => "compact its history",
+            Self::Defragment => "defragment its database",
+            Self::Disarm => "disarm its alarm",
+        })
+    }
 }
 
 /// A change of etcd's membership. kubeadm adds the members of a stacked etcd.

@@ -101,6 +101,7 @@ impl Steps for Restoration {
             kubernetes: spec.version,
             encryption: spec.encryption.unwrap_or_default(),
             revision: restore_source::highest_revision(observed),
+            quota_bytes: None,
         });
         let from_backup = matches!(restore.source, RestoreSource::Backup(_));
         // A backup that cannot be read stops nothing. A member has to stop before it is read.

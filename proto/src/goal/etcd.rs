@@ -63,6 +63,36 @@ pub enum EtcdGoal {
     RestoreAborted(Restore),
     /// The member is removed. Only on request of a person.
     EtcdMemberRemoved(MemberRemoval),
+    /// The servers that a restore has stopped on this node run again, with their former versions
+    /// and settings and the restored data.
+    ServersResumed(Resumption),
+    /// The member has returned the free space in its database.
+    EtcdDefragmented(Defragmentation),
+    /// etcd does not have the alarm NOSPACE.
+    EtcdDisarmed,
+}
+
+/// How a node starts its servers after a restore.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Resumption {
+    pub restore: Restore,
+    pub node: NodeName,
+    pub address: IpAddr,
+    /// The address of the member that has got the data.
+    pub first: IpAddr,
+    /// A greater quota than the member had: the data may need it.
+    pub quota_bytes: Option<u64>,
+}
+
+/// A defragmentation that a person requests.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Defragmentation {
+    /// Distinguishes it from earlier requests.
+    pub id: String,
+    /// The revision before which the history is discarded first.
+    pub compact: Option<i64>,
 }
 
 /// Key and certificate of a member of external etcd, without extension.
@@ -115,6 +145,9 @@ pub struct RestorePlan {
     pub encryption: u16,
     /// The highest revision that etcd is known to have had.
     pub revision: u64,
+    /// The quota with which etcd will start.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quota_bytes: Option<u64>,
 }
 
 impl RestorePlan {

@@ -21,8 +21,8 @@ pub use cluster::{
     PodNetwork, Scheduling, Taint, TaintEffect, TaintError,
 };
 pub use etcd::{
-    BackupPlan, BackupRequest, Backups, ETCD_CLIENT, ETCD_SERVER, EtcdGoal, EtcdIssued,
-    EtcdRelease, EtcdSigning, EtcdSubject, MemberRemoval, RestorePlan,
+    BackupPlan, BackupRequest, Backups, Defragmentation, ETCD_CLIENT, ETCD_SERVER, EtcdGoal,
+    EtcdIssued, EtcdRelease, EtcdSigning, EtcdSubject, MemberRemoval, RestorePlan, Resumption,
 };
 pub use host::{
     ApiServerFiles, Availability, ConfigFile, DebRepository, Firewall, Hook, HookPoint, HostGoal,

@@ -443,6 +443,17 @@ table! {
         EtcdRestored "etcd-restored"
             => text("restoring etcd", "etcd has the restored data")
                 .by_hand("ls /var/lib/etcd/member").by_admin();
+        ServersResumed "servers-resumed"
+            => text("starting the servers with their former settings",
+                "the servers run with the restored data")
+                .by_hand("ls /etc/kubernetes/manifests").within_s(900).by_admin();
+        EtcdDefragmented "etcd-defragmented"
+            => text("defragmenting the etcd member", "the etcd member is defragmented")
+                .by_hand("ls -lh /var/lib/etcd/member/snap/db").within_s(900)
+                .interrupts(Interruption::Etcd);
+        EtcdDisarmed "etcd-disarmed"
+            => text("disarming the alarm NOSPACE", "etcd has no alarm NOSPACE")
+                .by_hand("curl http://127.0.0.1:2381/health").within_s(60);
         RestoreEnded "restore-ended"
             => text("ending the restore", "no restore is under way")
                 .by_hand("ls /var/lib/quorate-executor/restore.json").within_s(60);

@@ -9,7 +9,9 @@ pub(super) mod external;
 use std::time::Duration;
 
 use quorate_proto::goal::{Entry, KubeNode};
-use quorate_proto::{ActivityKind, Drift, EtcdFacts, EtcdMember as Member, Finding, RestoreStage};
+use quorate_proto::{
+    ActivityKind, Drift, EtcdDatabase, EtcdFacts, EtcdMember as Member, Finding, RestoreStage,
+};
 
 use crate::backup::restore;
 use crate::goal::kubeadm::crashes::Starts;
@@ -25,8 +27,6 @@ const REPLACEMENT: Replacement =
     Replacement { name: "etcd", component: "etcd", files: &[MANIFEST], mode: 0o600 };
 /// Arguments that only matter to a member without data.
 const FIRST_START: [&str; 2] = ["initial-cluster", "initial-cluster-state"];
-/// The quota if none is set, in bytes.
-const DEFAULT_QUOTA: u64 = 2 << 30;
 /// etcd starts in seconds. The kubelet may have to pull its image first.
 const TIMEOUT: Duration = Duration::from_secs(180);
 /// The former change of the membership may not be complete yet. Elections take seconds.
@@ -121,14 +121,8 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> 
 /// Returns the reason why a member must not start with the wanted quota. It would raise an alarm
 /// that stops all writes of the cluster, until a person disarms it.
 fn exceeded_quota(node: &KubeNode, database_bytes: u64) -> Option<String> {
-    const NAME: &str = "quota-backend-bytes";
-    let quota: i64 = match node.cluster.extra_args.etcd.get(NAME) {
-        Some(text) => text.parse().ok()?,
-        None => 0,
-    };
-    // A negative quota disables the limit.
-    let quota = u64::try_from(quota).ok()?;
-    let quota = if quota == 0 { DEFAULT_QUOTA } else { quota };
+    const NAME: &str = EtcdDatabase::QUOTA;
+    let quota = EtcdDatabase::quota_of(node.cluster.extra_args.etcd.get(NAME));
     (quota <= database_bytes).then(|| {
         format!(
             "{NAME} of etcd is {quota} in cluster.yaml, but the database has {database_bytes} bytes, \

@@ -11,6 +11,7 @@ use quorate_proto::{Drift, Finding, Restore, RestoreRecord, RestoreStage};
 use crate::backup;
 use crate::backup::restore::{self, make_folder, rename};
 use crate::goal::host::service_running::{ServiceState, systemctl};
+use crate::goal::replacement::Replacement;
 use crate::goal::{Work, wait};
 use crate::host::{Command, Host, Process, Result};
 use crate::kubeadm::manifest::StaticPod;
@@ -51,12 +52,34 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, restore: &Restore) -
     }
     let what = "etcd and the API server have ended";
     wait::until(async || ended(host, &former).await, host, work, what, TIMEOUT).await?;
+    prefer_tested(host, &former).await?;
     keep(host, ETCD_DATA, &format!("{former}/member")).await?;
     let kubelet = ServiceState::of(host, KUBELET).await?;
     if kubelet.installed() {
         kubelet.enable_and_start(host).await?;
     }
     restore::set_record(host, &record(RestoreStage::Stopped)).await
+}
+
+/// Keeps the manifests with which the control plane last served, if their change was interrupted:
+/// the new ones may be why it is down.
+async fn prefer_tested(host: &dyn Host, former: &str) -> Result<()> {
+    for component in manifest::COMPONENTS {
+        let name = if component == SERVICE { SERVICE } else { "static-pods" };
+        let change = Replacement { name, component, files: &[], mode: 0o600 };
+        let path = format!("{former}/{component}.yaml");
+        if change.is_pending(host).await?
+            && let Some(tested) = change.former(host, &manifest::path(component)).await?
+            && let Some(untested) = host.read(&path).await?
+        {
+            // A newer version may have written data that the former one does not read.
+            let image = |text: &[u8]| StaticPod::parse(text).map(|pod| pod.image);
+            if image(&tested) == image(&untested) {
+                host.write(&path, &tested, change.mode).await?;
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Moves a file or folder to the folder of former data, if it exists. An empty one would keep

@@ -7,6 +7,8 @@ mod backups_ended;
 mod drilled;
 mod etcd_certificate;
 mod etcd_certificate_issued;
+mod etcd_defragmented;
+mod etcd_disarmed;
 mod etcd_healthy;
 mod etcd_installed;
 mod etcd_key;
@@ -19,7 +21,11 @@ mod repository_checked;
 mod restore_aborted;
 mod restore_ended;
 mod restore_prepared;
+mod servers_resumed;
+pub(crate) mod space;
 mod spec_copied;
+#[cfg(test)]
+pub(in crate::goal) mod tests;
 
 use quorate_proto::goal::EtcdGoal;
 
@@ -48,4 +54,7 @@ modules!(EtcdGoal {
     EtcdGoal::RestoreEnded => restore_ended(),
     EtcdGoal::RestoreAborted(restore) => restore_aborted(restore),
     EtcdGoal::EtcdMemberRemoved(removal) => etcd_member_removed(removal),
+    EtcdGoal::ServersResumed(resumption) => servers_resumed(resumption),
+    EtcdGoal::EtcdDefragmented(request) => etcd_defragmented(request),
+    EtcdGoal::EtcdDisarmed => etcd_disarmed(),
 });

@@ -19,6 +19,7 @@ use tokio::sync::mpsc;
 
 use super::{etcd, foreign, packages};
 use crate::goal::balancer;
+use crate::goal::etcd::tests as members;
 use crate::goal::host::inspected;
 use crate::goal::{Work, cluster, of};
 use crate::host::HostError;
@@ -135,6 +136,9 @@ fn samples() -> Vec<Sample> {
             host.state().put("/var/lib/etcd/restored-today/member/snap/db", "restored");
             host
         }),
+        sample(members::resumed(), members::stopped),
+        sample(members::defragmented(), || members::alarmed(70)),
+        sample(Goal::Etcd(EtcdGoal::EtcdDisarmed), || members::alarmed(0)),
         sample(Goal::Etcd(EtcdGoal::RestoreEnded), || restoring(RestoreStage::Stopped)),
         sample(Goal::Etcd(EtcdGoal::RestoreAborted(restore_plan().restore)), stopped),
         sample(Goal::Etcd(EtcdGoal::EtcdSnapshot("v1.36.4".parse().unwrap())), || {
@@ -287,6 +291,7 @@ fn restore_plan() -> RestorePlan {
         kubernetes: "v1.35.4".parse().unwrap(),
         encryption: 0,
         revision: 0,
+        quota_bytes: None,
     }
 }
 

@@ -32,6 +32,7 @@ pub struct Shared {
     /// Objects by their path in the API.
     pub objects: BTreeMap<String, Value>,
     pub members: Vec<EtcdMember>,
+    pub database: super::etcd::Database,
     /// Nodes whose machine has failed. Their Nodes and mirror pods still exist.
     pub lost: BTreeSet<String>,
     /// `ADDRESS:PORT` of each running API server, and of the endpoint.

@@ -1,16 +1,110 @@
-//! The fake program and service of external etcd. Its archive contains only the version.
+//! The fake etcd: its members and its database, and the program and service of an external one,
+//! whose archive contains only the version.
 
-use quorate_proto::EtcdMember;
+use async_trait::async_trait;
+use quorate_proto::{EtcdDatabase, EtcdFacts, EtcdMember};
 use serde_json::Value;
 
-use super::{State, printed};
-use crate::host::{HostError, MemberChange, Output};
+use super::{FakeHost, State, cluster, printed};
+use crate::host::{Etcd, Files as _, HostError, MemberChange, Output, Upkeep};
 use crate::kubeadm::manifest;
 use crate::kubeadm_paths::ETCD_CONFIG;
 
 /// The path of the program without its version.
 pub(super) const PROGRAM: &str = "/usr/local/bin/etcd-";
 const UNIT: &str = "/etc/systemd/system/etcd.service";
+
+/// The database, which is the same on all members.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Database {
+    pub live_bytes: u64,
+    /// Former revisions, which a compaction frees.
+    pub history_bytes: u64,
+    /// Free pages, which a defragmentation returns.
+    pub free_bytes: u64,
+    /// Zero if members do not report it.
+    pub quota_bytes: u64,
+    /// Whether NOSPACE is raised.
+    pub alarm: bool,
+}
+
+impl Database {
+    /// Returns the size of the file.
+    pub fn bytes(&self) -> u64 {
+        self.live_bytes + self.history_bytes + self.free_bytes
+    }
+
+    pub(super) fn maintain(&mut self, task: Upkeep) {
+        match task {
+            Upkeep::Compact { .. } => self.free_bytes += std::mem::take(&mut self.history_bytes),
+            Upkeep::Defragment => self.free_bytes = 0,
+            Upkeep::Disarm => self.alarm = false,
+        }
+    }
+}
+
+#[async_trait]
+impl Etcd for FakeHost {
+    async fn etcd(&self, peers: &[String]) -> Result<EtcdFacts, HostError> {
+        let mut state = self.state();
+        start_learner(&state);
+        let mut facts = cluster::etcd(&mut state, peers)?;
+        let alarm = state.cluster.shared().database.alarm;
+        facts.members.iter_mut().for_each(|member| member.healthy &= !alarm);
+        Ok(facts)
+    }
+
+    async fn change_etcd(&self, _: &[String], what: &MemberChange) -> Result<(), HostError> {
+        change(&mut self.state(), what)
+    }
+
+    async fn save_etcd(&self, path: &str) -> Result<(), HostError> {
+        self.write(path, b"snapshot", 0o600).await
+    }
+
+    async fn etcd_database(&self, url: &str) -> Result<EtcdDatabase, HostError> {
+        let mut state = self.state();
+        let facts = cluster::etcd(&mut state, &[])?;
+        let peer_url = url.replace(":2379", ":2380");
+        let member = facts.members.iter().find(|member| member.peer_urls.contains(&peer_url));
+        if member.is_some_and(|member| !member.healthy) {
+            return Err(HostError::unreachable(&format!("etcd at {url}"), "connection refused"));
+        }
+        let database = state.cluster.shared().database;
+        Ok(EtcdDatabase {
+            member: member.map_or(1, |member| member.id),
+            version: "3.6.6".to_owned(),
+            revision: facts.revision,
+            has_leader: true,
+            bytes: database.bytes(),
+            used_bytes: database.live_bytes + database.history_bytes,
+            quota_bytes: Some(database.quota_bytes).filter(|quota| *quota > 0),
+            alarms: database.alarm.then(|| EtcdDatabase::NOSPACE.to_owned()).into_iter().collect(),
+        })
+    }
+
+    async fn maintain_etcd(&self, _: &str, task: Upkeep) -> Result<(), HostError> {
+        let mut state = self.state();
+        state.change(task.to_string())?;
+        state.cluster.shared().database.maintain(task);
+        Ok(())
+    }
+}
+
+/// Models the start of a static pod whose member was added: it has to name all members.
+fn start_learner(state: &State) {
+    let text = state.text(&manifest::path("etcd"));
+    let Some(pod) = manifest::StaticPod::parse(text.as_bytes()) else { return };
+    let [name, all, joins] = ["name", "initial-cluster", "initial-cluster-state"]
+        .map(|name| pod.arg(name).unwrap_or_default());
+    let members = &mut state.cluster.shared().members;
+    if joins == "existing" && all.split(',').count() == members.len() {
+        let is_own = |it: &&mut EtcdMember| {
+            it.peer_urls.iter().any(|url| all.contains(&format!("{name}={url}")))
+        };
+        members.iter_mut().filter(is_own).for_each(|own| name.clone_into(&mut own.name));
+    }
+}
 
 /// Runs `etcd --version`; `None` if it is not installed.
 pub(super) fn version(state: &State, program: &str) -> Option<Output> {
@@ -52,7 +146,7 @@ pub(super) fn started(state: &mut State) {
     }
 }
 
-pub(super) fn change(state: &mut State, change: &MemberChange) -> Result<(), HostError> {
+fn change(state: &mut State, change: &MemberChange) -> Result<(), HostError> {
     let cluster = state.cluster.clone();
     let known = cluster.shared().members.clone();
     let find = |id: &u64| known.iter().position(|member| member.id == *id);

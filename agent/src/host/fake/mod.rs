@@ -5,7 +5,7 @@
 
 pub mod apt;
 pub mod cluster;
-mod etcd;
+pub mod etcd;
 pub mod haproxy;
 pub mod images;
 mod kernel;
@@ -23,12 +23,12 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_proto::diagnosis::PortState;
-use quorate_proto::{EtcdFacts, Machine, Secret, Sha256};
+use quorate_proto::{Machine, Secret, Sha256};
 
 use self::cluster::Cluster;
 use super::{
-    ApiAnswer, ApiRequest, Clock, Command, Commands, Cri, Dns, Etcd, Files, Host, HostError,
-    KubeApi, MemberChange, Output, Process, Tcp, TlsServer, Unit, Units, UnixLine,
+    ApiAnswer, ApiRequest, Clock, Command, Commands, Cri, Dns, Files, Host, HostError, KubeApi,
+    Output, Process, Tcp, TlsServer, Unit, Units, UnixLine,
 };
 use crate::kubeadm::manifest::{self, StaticPod};
 use crate::kubeadm::{CA_KEY, KUBELET_FLAGS, kubelet_flags};
@@ -231,7 +231,10 @@ impl State {
             "systemd-run" => Ok(restic::start(self, &args)),
             "systemd-analyze" | "mkdir" | "chown" | "cp" | "sync" => Ok(printed("")),
             program if program.ends_with("/etcdutl") => Ok(printed("")),
-            program if program.ends_with("/etcdctl") => Ok(restic::count(self, &args)),
+            program if program.ends_with("/etcdctl") => Ok(restic::etcdctl(self, &args)),
+            "df" if args.contains(&"--output=avail") => {
+                Ok(printed(format!("Avail\n{}\n", self.machine.disk_free_mib)))
+            }
             "tar" => etcd::unpack(self, &args),
             "mv" => {
                 let [.., from, to] = args[..] else { return Err(missing()) };
@@ -494,21 +497,6 @@ impl Cri for FakeHost {
 impl KubeApi for FakeHost {
     async fn api(&self, request: &ApiRequest) -> Result<ApiAnswer, HostError> {
         cluster::api(&mut self.state(), request)
-    }
-}
-
-#[async_trait]
-impl Etcd for FakeHost {
-    async fn etcd(&self, peers: &[String]) -> Result<EtcdFacts, HostError> {
-        cluster::etcd(&mut self.state(), peers)
-    }
-
-    async fn change_etcd(&self, _: &[String], change: &MemberChange) -> Result<(), HostError> {
-        etcd::change(&mut self.state(), change)
-    }
-
-    async fn save_etcd(&self, path: &str) -> Result<(), HostError> {
-        self.write(path, b"snapshot", 0o600).await
     }
 }
 

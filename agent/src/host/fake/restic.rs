@@ -5,10 +5,11 @@ use quorate_proto::goal::{BackupPlan, RestorePlan};
 use quorate_proto::{Backup, BackupRecord, Drill};
 use serde_json::json;
 
+use super::etcd::Database;
 use super::{State, failed, printed};
 use crate::backup::restore::prepared;
 use crate::backup::{PASSWORD, RECORD, SETTINGS, SNAPSHOT};
-use crate::host::{Command, HostError, Output};
+use crate::host::{Command, HostError, Output, Upkeep};
 use crate::kubeadm::CA_KEY;
 
 /// The repository.
@@ -27,6 +28,12 @@ pub struct Restic {
     pub etcd_failure: Option<String>,
     /// Whether the repository has a format that this restic does not read.
     pub is_newer: bool,
+    /// The uptime from which the exclusive lock of another node can be removed.
+    pub lock_stale_ms: Option<u64>,
+    /// The database of the temporary etcd.
+    pub copy: Database,
+    /// The same at its last snapshot.
+    pub saved: Option<Database>,
 }
 
 /// A snapshot of files.
@@ -91,6 +98,12 @@ pub(super) fn agent(state: &mut State, command: &Command) -> Result<Output, Host
 }
 
 pub(super) fn run(state: &mut State, args: &[&str]) -> Result<Output, HostError> {
+    if args == ["unlock"] {
+        state.restic.lock_stale_ms.take_if(|stale_ms| *stale_ms <= state.uptime_ms);
+    } else if state.restic.lock_stale_ms.is_some() && !args.contains(&"--no-lock") {
+        return Ok(failed(1, "repository is already locked exclusively by PID 7 on cp-3\n"));
+    }
+    let args = args.strip_prefix(&["--no-lock"]).unwrap_or(args);
     if args != ["init"] {
         match &state.restic.password {
             None => {
@@ -167,8 +180,26 @@ pub(super) fn start(state: &mut State, args: &[&str]) -> Output {
     failed(1, "")
 }
 
+/// Runs `etcdctl`.
+pub(super) fn etcdctl(state: &mut State, args: &[&str]) -> Output {
+    let copy = &mut state.restic.copy;
+    match args {
+        ["get", ..] => return count(state, args),
+        ["alarm", "list", ..] if copy.alarm => return printed("memberID:1 alarm:NOSPACE\n"),
+        ["endpoint", "status", ..] => {
+            return printed(format!("\"Revision\" : 4711\n\"DBSize\" : {}\n", copy.bytes()));
+        }
+        ["alarm", "disarm", ..] => copy.maintain(Upkeep::Disarm),
+        ["compaction", ..] => copy.maintain(Upkeep::Compact { revision: 4_711 }),
+        ["defrag", ..] => copy.maintain(Upkeep::Defragment),
+        ["snapshot", "save", ..] => state.restic.saved = Some(*copy),
+        _ => {}
+    }
+    printed("")
+}
+
 /// Runs `etcdctl get`, which only counts.
-pub(super) fn count(state: &State, args: &[&str]) -> Output {
+fn count(state: &State, args: &[&str]) -> Output {
     let [of_member, of_copy] = state.restic.keys;
     let keys = if args.contains(&"--rev") { of_member } else { of_copy };
     printed(format!(

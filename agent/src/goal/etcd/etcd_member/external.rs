@@ -111,6 +111,17 @@ pub(super) async fn start(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> 
     start_as(host, work, node, &start).await
 }
 
+/// Changes single keys in the configuration of a member, and leaves the others as they are.
+pub(in crate::goal::etcd) async fn set(host: &dyn Host, changes: &[(&str, String)]) -> Result<()> {
+    let found = manifest::yaml(&host.read(ETCD_CONFIG).await?.unwrap_or_default());
+    let Value::Object(mut keys) = found else {
+        return Err(HostError::Refused(format!("{ETCD_CONFIG} is damaged: run `quorate apply`")));
+    };
+    keys.extend(changes.iter().map(|(name, value)| ((*name).to_owned(), typed(name, value))));
+    let text = format!("{}{:#}\n", own_file::WRITTEN, Value::Object(keys));
+    own_file::put(host, ETCD_CONFIG, &text).await
+}
+
 /// Configures a member that has data.
 pub(super) async fn settle(host: &dyn Host, node: &KubeNode) -> Result<()> {
     own_file::put(host, ETCD_CONFIG, &text(node, &Start::never(node))).await
