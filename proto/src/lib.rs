@@ -11,6 +11,7 @@ pub mod compat;
 pub mod diagnosis;
 mod digest;
 pub mod drill;
+mod duration;
 mod etcd_database;
 mod event;
 mod facts;
@@ -20,6 +21,7 @@ pub mod goal;
 mod goal_id;
 mod id;
 pub mod image_names;
+pub mod log;
 pub mod metrics;
 pub mod openpgp;
 mod plain;
@@ -40,6 +42,7 @@ pub use backup::{
 pub use capability::Capability;
 pub use causes::{causes, in_one_line};
 pub use digest::{DigestError, Sha256, hex, unhex};
+pub use duration::{DurationError, parse_duration};
 pub use etcd_database::EtcdDatabase;
 pub use event::{Activity, ActivityKind, Event, Failure};
 pub use facts::{
