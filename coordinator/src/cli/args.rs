@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use quorate_proto::goal::Evictions;
+pub(super) use quorate_proto::parse_duration as duration;
 use quorate_trust::{IdentityError, OperatorName};
 
 /// The keys of the root CAs, for commands that change trust.
@@ -31,15 +32,15 @@ pub(super) struct EvictionArgs {
     delete_after_timeout: bool,
 }
 
-impl From<EvictionArgs> for Evictions {
-    fn from(args: EvictionArgs) -> Self {
-        let EvictionArgs { force, disable_eviction, drain_timeout, delete_after_timeout } = args;
+impl EvictionArgs {
+    pub(super) fn evictions(&self) -> Evictions {
+        let Self { force, disable_eviction, drain_timeout, delete_after_timeout } = *self;
         let timeout_s = if drain_timeout.is_zero() {
-            Self::NO_LIMIT_S
+            Evictions::NO_LIMIT_S
         } else {
-            drain_timeout.as_secs().clamp(1, Self::NO_LIMIT_S)
+            drain_timeout.as_secs().clamp(1, Evictions::NO_LIMIT_S)
         };
-        Self { force, disable_eviction, timeout_s, delete_after_timeout }
+        Evictions { force, disable_eviction, timeout_s, delete_after_timeout }
     }
 }
 
@@ -56,14 +57,6 @@ pub(super) fn operator_name(text: &str) -> Result<OperatorName, IdentityError> {
     text.try_into()
 }
 
-/// Parses a duration, such as `2h`.
-pub(super) fn duration(text: &str) -> Result<Duration, String> {
-    let parsed: jiff::SignedDuration =
-        text.parse().map_err(|error: jiff::Error| error.to_string())?;
-    let negative = |_error: jiff::Error| "a duration must be positive, such as 2h".to_owned();
-    parsed.try_into().map_err(negative)
-}
-
 #[cfg(test)]
 mod tests {
     use quorate_proto::Goal;
@@ -75,12 +68,13 @@ mod tests {
     #[test]
     fn step_waits_as_long_as_its_drain() {
         for (written, seconds) in [("10800s", 10_800), ("0s", Evictions::NO_LIMIT_S)] {
-            let evictions = Evictions::from(EvictionArgs {
+            let evictions = EvictionArgs {
                 force: false,
                 disable_eviction: false,
                 drain_timeout: duration(written).unwrap(),
                 delete_after_timeout: false,
-            });
+            }
+            .evictions();
             assert_eq!(evictions.added_to("drain"), format!("drain --drain-timeout {written}"));
             let drain =
                 Drain { node: "cp-1".parse().unwrap(), purpose: DrainPurpose::Request, evictions };

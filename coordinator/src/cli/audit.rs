@@ -12,8 +12,8 @@ use super::args::duration;
 use super::{CliError, ClusterArgs, Exit};
 use crate::driver::now_ms;
 use crate::fleet::FleetError;
-use crate::session::Session;
 use crate::ui::{self, audit_text};
+use crate::workflow::Session;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum AuditCommand {

@@ -8,10 +8,10 @@ use super::{CliError, ClusterArgs, Exit};
 use crate::driver::{now_ms, survey};
 use crate::plan::Observed;
 use crate::procedure::{BackUp, BackupDrill, Procedure};
-use crate::session::SessionError;
 use crate::status::BackupStatus;
 use crate::ui::plan_text::Detail;
 use crate::ui::{self, Output, backup_text};
+use crate::workflow::WorkflowError;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum BackupCommand {
@@ -121,7 +121,7 @@ impl DrillArgs {
         let session = self.cluster.open()?;
         let spec = &session.loaded.spec;
         let observed = survey(&session.fleet, spec, None).await.observed;
-        let drill = BackupDrill::of(spec, &observed).map_err(SessionError::from)?;
+        let drill = BackupDrill::of(spec, &observed).map_err(WorkflowError::from)?;
         let Self { dry_run, cluster } = self;
         let procedure = Procedure::BackupDrill(drill);
         let exit =

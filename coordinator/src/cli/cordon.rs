@@ -24,7 +24,7 @@ pub(super) struct DrainArgs {
 impl DrainArgs {
     /// Plans and runs the drain.
     pub(super) async fn run(&self) -> Result<Exit, CliError> {
-        let evictions = self.evictions.into();
+        let evictions = self.evictions.evictions();
         self.node
             .run(|node| Procedure::Drain(Drain { node, purpose: DrainPurpose::Request, evictions }))
             .await

@@ -6,10 +6,10 @@ use quorate_proto::causes;
 
 use crate::driver::{DriveError, LockError, LockHolder, now_ms};
 use crate::run::Outcome;
-use crate::session::SessionError;
 use crate::site::SiteError;
 use crate::store::StoreError;
 use crate::ui;
+use crate::workflow::{Problem, ProblemKind, WorkflowError};
 
 /// The result of a command. The exit codes are part of the interface.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -132,12 +132,18 @@ impl CliError {
     }
 }
 
-/// Errors of the state folder.
 impl From<SiteError> for CliError {
     fn from(error: SiteError) -> Self {
+        Self::from(&error)
+    }
+}
+
+/// Errors of the state folder.
+impl From<&SiteError> for CliError {
+    fn from(error: &SiteError) -> Self {
         let of_usage = matches!(error, SiteError::Ttl(_) | SiteError::OperatorLifetime(_));
-        let shown = Self::new(if of_usage { Exit::Usage } else { Exit::Failed }, &error);
-        if let SiteError::Store(store) = &error { shown.hint(store.advice()) } else { shown }
+        let shown = Self::new(if of_usage { Exit::Usage } else { Exit::Failed }, error);
+        if let SiteError::Store(store) = error { shown.hint(store.advice()) } else { shown }
     }
 }
 
@@ -148,31 +154,44 @@ impl From<StoreError> for CliError {
     }
 }
 
-/// Errors of a session.
-impl From<SessionError> for CliError {
-    fn from(error: SessionError) -> Self {
+impl From<WorkflowError> for CliError {
+    fn from(error: WorkflowError) -> Self {
+        Self::from(&error)
+    }
+}
+
+/// Errors of a workflow.
+impl From<&WorkflowError> for CliError {
+    fn from(error: &WorkflowError) -> Self {
         match error {
-            SessionError::Site(error) => error.into(),
-            SessionError::Role { ref name, least, .. } => {
-                Self::new(Exit::Failed, &error).hint(format!(
+            WorkflowError::Site(error) => error.into(),
+            WorkflowError::Role { name, least, .. } => {
+                Self::new(Exit::Failed, error).hint(format!(
                     "ask an administrator of the site to run `quorate operator issue {name} --role {least} \
                      --out FILE`"
                 ))
             }
-            SessionError::Lock(error) => error.into(),
-            SessionError::Blocked(ref reasons) => Self::new(Exit::Blocked, &error)
+            WorkflowError::Lock(error) => error.into(),
+            WorkflowError::Blocked(reasons) | WorkflowError::BlockedLater(reasons) => Self::new(Exit::Blocked, error)
                 .reasons(reasons.iter().cloned())
                 .hint("resolve the above, then run the same command again"),
-            SessionError::Drive(error) => error.into(),
+            WorkflowError::Drive(error) => error.into(),
+WorkflowError::Problem(problem) => problem.clone().into(),
         }
     }
 }
 
-/// Errors of the run lock.
 impl From<LockError> for CliError {
     fn from(error: LockError) -> Self {
-        let LockError::Held(holder) = &error else {
-            return Self::new(Exit::Failed, &error)
+        Self::from(&error)
+    }
+}
+
+/// Errors of the run lock.
+impl From<&LockError> for CliError {
+    fn from(error: &LockError) -> Self {
+        let LockError::Held(holder) = error else {
+            return Self::new(Exit::Failed, error)
                 .hint("check that you can read and write the state folder");
         };
         let began = holder.as_ref().map(|LockHolder { pid, run, since_ms }| {
@@ -190,17 +209,36 @@ impl From<LockError> for CliError {
     }
 }
 
-/// Errors of a run.
 impl From<DriveError> for CliError {
     fn from(error: DriveError) -> Self {
-        let first = match &error {
+        Self::from(&error)
+    }
+}
+
+/// Errors of a run.
+impl From<&DriveError> for CliError {
+    fn from(error: &DriveError) -> Self {
+        let first = match error {
             DriveError::Store(error) => error.advice(),
             DriveError::Random(_) => "check that /dev/urandom is readable",
         };
-        Self::new(Exit::Failed, &error).hint(first).hint(
+        Self::new(Exit::Failed, error).hint(first).hint(
             "then run the same command again: operations that are running on nodes continue, and the new \
              run follows them",
         )
+    }
+}
+
+impl From<Problem> for CliError {
+    fn from(Problem { kind, message, cause, hint }: Problem) -> Self {
+        let exit = match kind {
+            ProblemKind::Invalid => Exit::Usage,
+            ProblemKind::Spec => Exit::Spec,
+            ProblemKind::Blocked => Exit::Blocked,
+            ProblemKind::Failed => Exit::Failed,
+        };
+        let causes = [message].into_iter().chain(cause).collect();
+        Self { exit, causes, reasons: Vec::new(), hints: Vec::from_iter(hint) }
     }
 }
 
@@ -231,7 +269,7 @@ mod tests {
     #[test]
     fn blocked_plan_lists_each_reason() {
         let reasons = vec!["cp-1: this\nhint: fix it".to_owned(), "cp-2: that".to_owned()];
-        let error = CliError::from(SessionError::Blocked(reasons));
+        let error = CliError::from(WorkflowError::Blocked(reasons));
         assert_eq!(error.exit.code(), 4);
         assert_snapshot!(error.text());
     }

@@ -8,9 +8,9 @@ use super::{CliError, ClusterArgs, Exit};
 use crate::driver::survey;
 use crate::fetch::{Fetched, fetch};
 use crate::plan::Blocked;
-use crate::session::SessionError;
 use crate::spec::plural;
 use crate::ui::{self, backup_text};
+use crate::workflow::WorkflowError;
 
 /// Copy the repositories of the nodes to this machine, encrypted as they are
 ///
@@ -33,7 +33,7 @@ impl FetchArgs {
         session.require_role(Role::Admin)?;
         let spec = &session.loaded.spec;
         let backups =
-            spec.backups.as_ref().ok_or_else(|| SessionError::from(Blocked::NoBackups))?;
+            spec.backups.as_ref().ok_or_else(|| WorkflowError::from(Blocked::NoBackups))?;
         if backups.is_shared() {
             let message = "the backups are in a place outside of the nodes already";
             return Err(CliError::message(Exit::Usage, message)

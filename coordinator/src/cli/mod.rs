@@ -15,7 +15,6 @@ mod endpoint;
 mod error;
 mod fetch;
 mod init;
-mod join;
 mod kubeconfig;
 mod maintain;
 mod metrics;
@@ -27,7 +26,6 @@ mod procedure;
 mod remove;
 mod renew;
 mod replace;
-mod reset;
 mod restore;
 mod rotate;
 mod runs;
@@ -35,8 +33,8 @@ mod serve;
 mod spec;
 mod state;
 mod status;
+mod terminal;
 mod trust;
-mod until_uncordoned;
 mod upgrade;
 mod verify;
 
@@ -45,13 +43,13 @@ use std::time::SystemTime;
 
 use clap::{Parser, Subcommand};
 pub use error::{CliError, Exit};
-use quorate_proto::Version;
+pub(crate) use terminal::Terminal;
 
 use crate::fleet::TrustCalls;
-use crate::session::{Paths, Session};
 use crate::site::Site;
-use crate::spec::{self as specification, Loaded, Variant};
+use crate::spec::{Loaded, Variant};
 use crate::ui::{self, Output};
+use crate::workflow::{self, Paths, Problem, Session};
 
 /// Build and operate highly available Kubernetes clusters with kubeadm
 #[derive(Debug, Parser)]
@@ -173,13 +171,7 @@ struct ClusterArgs {
 impl ClusterArgs {
     /// Reads the specification and opens a session. Calls no node yet.
     fn open(&self) -> Result<Session, CliError> {
-        self.open_as(None)
-    }
-
-    /// Opens a session as if the specification had this version of Kubernetes.
-    fn open_as(&self, version: Option<Version>) -> Result<Session, CliError> {
-        let loaded = load_as(&self.file, version.map_or(Variant::AsWritten, Variant::Version))?;
-        Ok(Session::open(loaded, self.paths())?)
+        Ok(Session::open(load(&self.file)?, self.paths())?)
     }
 
     /// Opens the site.
@@ -188,7 +180,7 @@ impl ClusterArgs {
     /// If the command runs with credentials instead of the state folder.
     fn site(&self) -> Result<Site, CliError> {
         if self.credentials.is_some() {
-            return Err(needs_state_folder());
+            return Err(Problem::needs_state_folder().into());
         }
         Ok(Site::open(&self.state)?)
     }
@@ -217,19 +209,7 @@ fn load(file: &Path) -> Result<Loaded, CliError> {
 }
 
 fn load_as(file: &Path, variant: Variant) -> Result<Loaded, CliError> {
-    specification::load_as(file, variant).map_err(|problems| {
-        ui::print_error(&problems.render(ui::use_colours()));
-        CliError::message(
-            Exit::Spec,
-            format!("{} is invalid, no changes were made", file.display()),
-        )
-        .hint("fix the problems above, then run the same command again")
-    })
-}
-
-fn needs_state_folder() -> CliError {
-    CliError::message(Exit::Failed, "this command needs the site's state folder")
-        .hint("run it without --credentials on the machine that has the folder")
+    Ok(workflow::load(file, variant, &Terminal::new(Output::Plain))?)
 }
 
 #[cfg(test)]

@@ -1,14 +1,14 @@
-//! Shows the plan of a procedure, or runs it.
+//! Shows the plan of a procedure, and runs procedures and workflows.
 
 use tokio::time::Instant;
 
+use super::terminal::{Terminal, caller};
 use super::{CliError, ClusterArgs, Exit};
 use crate::plan::Plan;
 use crate::procedure::Procedure;
-use crate::session::{Notice, Session};
-use crate::spec::plural;
 use crate::ui::plan_text::{self, Detail};
-use crate::ui::{self, Output, trust_text};
+use crate::ui::{self, Output};
+use crate::workflow::{self, Caller, Session, Workflow};
 
 /// Runs a procedure or, with `dry_run`, only shows its plan.
 pub(super) async fn show_or_carry_out(
@@ -64,27 +64,27 @@ pub(super) async fn carry_out(
     began: Instant,
     timings: bool,
 ) -> Result<Exit, CliError> {
-    let notify = |notice: Notice<'_>| match notice {
-        Notice::NotPushed(generation, nodes) => {
-            ui::print_error(&trust_text::pushed(generation, nodes));
-        }
-        Notice::Renewed(nodes) => ui::print_error(&trust_text::renewed(nodes)),
-        Notice::NotWatched(failed) => {
-            if let Some(first) = failed.first() {
-                let (nodes, why) = (plural(failed.len(), "node"), first.why());
-                ui::print_error(&format!(
-                    "warning: {nodes} will not notice drift: {first}: {why}\n"
-                ));
-            }
-        }
-        Notice::Planned(spec, plan) => {
-            let has_news = !plan.is_complete() || !plan.warnings.is_empty();
-            if args.output != Output::Json && has_news {
-                ui::print(&plan_text::brief(spec, plan));
-            }
-        }
-    };
-    let view = args.output.view(timings);
-    let outcome = session.carry_out(procedure, began, view, &notify).await?;
-    Ok(Exit::of(&outcome))
+    let terminal = Terminal { output: args.output, timings };
+    let caller = Caller { began, ..caller(&terminal) };
+    Ok(Exit::of(&workflow::run_procedure(procedure, &session, caller).await?))
+}
+
+/// Carries out a request, and shows it in the selected format.
+pub(super) async fn run(
+    args: &ClusterArgs,
+    session: &Session,
+    request: &impl Workflow,
+    timings: bool,
+) -> Result<Exit, CliError> {
+    let terminal = Terminal { output: args.output, timings };
+    Ok(Exit::of(&workflow::run(request, session, caller(&terminal)).await?))
+}
+
+/// Returns what a request would do, for `--dry-run`.
+pub(super) async fn judge<W: Workflow>(
+    args: &ClusterArgs,
+    session: &Session,
+    request: &W,
+) -> Result<W::Course, CliError> {
+    Ok(workflow::judge(request, session, &Terminal::new(args.output)).await?)
 }

@@ -2,18 +2,14 @@
 
 use std::net::IpAddr;
 
-use quorate_proto::{Machine, NodeName};
-use tokio::time::Instant;
+use quorate_proto::NodeName;
 
 use super::args::{BackupArgs, EvictionArgs};
-use super::procedure::{carry_out, show};
-use super::reset::reset;
-use super::{CliError, ClusterArgs, Exit, needs_state_folder};
-use crate::plan::Blocked;
-use crate::procedure::{Procedure, Removal, Then};
-use crate::session::SessionError;
-use crate::store::{Store, StoreError};
+use super::procedure::{judge, run, show};
+use super::{CliError, ClusterArgs, Exit};
+use crate::procedure::Procedure;
 use crate::ui::plan_text::Detail;
+use crate::workflow::RemoveRequest;
 
 /// Remove a node from the cluster: its etcd member, its Node object and its system pods
 ///
@@ -48,54 +44,25 @@ pub(super) struct RemoveArgs {
 impl RemoveArgs {
     /// Plans and runs the removal.
     pub(super) async fn run(&self) -> Result<Exit, CliError> {
-        let began = Instant::now();
-        let session = self.cluster.open()?;
-        let node = self.name.clone();
-        if session.loaded.spec.node(&node).is_some() {
-            return Err(SessionError::from(Blocked::StillSpecified { node }).into());
+        let Self { cluster, .. } = self;
+        let (session, request) = (cluster.open()?, self.request());
+        if !self.dry_run {
+            return run(cluster, &session, &request, false).await;
         }
-        let Some(store) = &session.store else { return Err(needs_state_folder()) };
-        let removal = self.removal(store)?;
-        let addresses = removal.addresses.clone();
-        let procedure = Procedure::Remove(removal);
-        if self.dry_run {
-            return show(&self.cluster, &session, &procedure, &[], Detail::Full).await;
-        }
-        let exit = carry_out(&self.cluster, session, procedure, began, false).await?;
-        if !self.reset || exit != Exit::Success {
-            return Ok(exit);
-        }
-        reset(&self.cluster, &self.name, &addresses).await?.ok_or_else(|| {
-            let message =
-                format!("the agent of {} is unreachable, its machine was not reset", self.name);
-            CliError::message(Exit::Failed, message).hint(
-                "run the same command again when the machine has started, with --address if it has a new \
-                 address",
-            )
-        })
+        let procedure = Procedure::Remove(judge(cluster, &session, &request).await?);
+        show(cluster, &session, &procedure, &[], Detail::Full).await
     }
 
-    fn removal(&self, store: &Store) -> Result<Removal, StoreError> {
-        let addresses = match self.address {
-            Some(address) => vec![address],
-            None => enrolled_at(store, &self.name)?,
-        };
-        Ok(Removal {
+    fn request(&self) -> RemoveRequest {
+        RemoveRequest {
             node: self.name.clone(),
-            addresses,
-            alive: self.alive || self.reset,
-            evictions: self.evictions.into(),
+            address: self.address,
+            alive: self.alive,
+            reset: self.reset,
+            evictions: self.evictions.evictions(),
             backup: self.first.backup,
-            then: if self.reset { Then::Reset } else { Then::Nothing },
-        })
+        }
     }
-}
-
-/// Returns the addresses that a node reported when it enrolled.
-pub(super) fn enrolled_at(store: &Store, node: &NodeName) -> Result<Vec<IpAddr>, StoreError> {
-    let facts = store.enrolment_facts(node)?;
-    let machine = facts.and_then(|facts| serde_json::from_str::<Machine>(&facts).ok());
-    Ok(machine.map(|machine| machine.addresses).unwrap_or_default())
 }
 
 #[cfg(test)]
@@ -105,13 +72,14 @@ mod tests {
 
     use clap::Parser as _;
     use insta::assert_snapshot;
+    use quorate_proto::Machine;
     use quorate_trust::{KeyDigest, TokenId, VerifyKey};
 
     use super::*;
     use crate::cli::{Cli, SPEC, masked};
     use crate::site::Site;
     use crate::spec::Role;
-    use crate::store::{Approval, Claimant, StoredCertificate, TokenRecord, TokenState};
+    use crate::store::{Approval, Claimant, Store, StoredCertificate, TokenRecord, TokenState};
 
     fn site(folder: &Path) -> Vec<String> {
         let (file, state) = (folder.join("cluster.yaml"), folder.join("state"));
@@ -168,7 +136,7 @@ mod tests {
         enrol(&mut store, "cp-3", "10.0.0.13");
         let addresses = |words: &[&str]| {
             let line = Line::try_parse_from(words).unwrap();
-            let addresses = line.args.removal(&store).unwrap().addresses;
+            let addresses = line.args.request().removal(&store).unwrap().addresses;
             addresses.iter().map(ToString::to_string).collect::<Vec<_>>()
         };
         assert_eq!(addresses(&["remove", "cp-9"]), [""; 0], "it never enrolled");

@@ -1,16 +1,15 @@
 //! `quorate trust rotate`: replaces the root CAs.
 
 use std::collections::BTreeMap;
-use std::time::SystemTime;
 
 use quorate_proto::NodeName;
-use tokio::time::Instant;
 
 use super::args::RootKeysArgs;
-use super::{CliError, ClusterArgs, Exit, load};
-use crate::session::rotate;
-use crate::site::{Phase, Rotation};
+use super::procedure::run;
+use super::{CliError, ClusterArgs, Exit};
+use crate::site::Phase;
 use crate::ui::{self, Output};
+use crate::workflow::RotateRootsRequest;
 
 /// Replace both root CAs without downtime
 ///
@@ -36,24 +35,18 @@ pub(super) struct RotateArgs {
 impl RotateArgs {
     /// Returns the exit code for a blocked run while the rotation waits for nodes.
     pub(super) async fn run(&self) -> Result<Exit, CliError> {
-        let began = Instant::now();
         self.cluster.site()?;
-        let loaded = load(&self.cluster.file)?;
-        let without = self.without.iter().cloned().collect();
-        let rotation = Rotation {
-            state: &self.cluster.state,
-            spec: &loaded.spec,
-            root_keys: self.keys.root_keys.as_deref(),
-            without: &without,
+        let session = self.cluster.open()?;
+        let request = RotateRootsRequest {
+            root_keys: self.keys.root_keys.clone(),
+            without: self.without.iter().cloned().collect(),
             retire: self.retire,
         };
-        let output = self.cluster.output;
         if !self.dry_run {
-            let outcome = rotate(&rotation, &loaded, began, output.view(false)).await?;
-            return Ok(Exit::of(&outcome));
+            return run(&self.cluster, &session, &request, false).await;
         }
-        let (phase, late) = rotation.status(SystemTime::now()).await?;
-        if output == Output::Json {
+        let (phase, late) = request.status(&session).await?;
+        if self.cluster.output == Output::Json {
             ui::print(&ui::json::rotation(phase, &late));
         } else {
             ui::print(&format!("{}\nnext: {}\n", phase_text(phase), next(phase)));
@@ -97,6 +90,8 @@ fn names(late: &BTreeMap<NodeName, String>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::time::SystemTime;
+
     use clap::Parser as _;
     use quorate_proto::RunId;
 

@@ -12,15 +12,16 @@ use quorate_trust::{listen, serve_scrapes};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
-use super::join::Joins;
+use super::terminal::{Terminal, caller};
 use super::{CliError, Exit, load};
 use crate::driver::{RunLock, now_ms, past_runs, survey};
+use crate::metrics;
 use crate::plan::Observed;
 use crate::run::Fate;
-use crate::session::{Paths, Session, interrupts};
 use crate::site::{Clock, EnrolEvent, Site, SiteError, serve_enrolment};
 use crate::spec::Loaded;
-use crate::{metrics, ui};
+use crate::ui::{self, Output};
+use crate::workflow::{AutoJoin, Paths, Session};
 
 const ANYWHERE: SocketAddr = SocketAddr::new(IpAddr::V6(Ipv6Addr::UNSPECIFIED), ENROL_PORT);
 
@@ -74,17 +75,18 @@ impl ServeArgs {
         let notify = |line: &str| ui::print(&format!("{line}\n"));
         let file = self.file.as_deref().filter(|_| self.join);
         // An invalid file is reported before any machine has enrolled.
-        file.map(load).transpose()?;
+        let paths = Paths { state: self.state.clone(), credentials: None };
+        let session =
+            file.map(load).transpose()?.map(|loaded| Session::open(loaded, paths)).transpose()?;
         let (sender, enrolled) = unbounded_channel();
         let joins = async {
-            let Some(file) = file else { return Exit::Success };
-            let paths = Paths { state: self.state.clone(), credentials: None };
-            Joins { file, paths, interrupts: interrupts() }.run(enrolled).await
+            let Some((file, session)) = file.zip(session.as_ref()) else { return Ok(Vec::new()) };
+            let terminal = Terminal::new(Output::Plain);
+            AutoJoin { file, session, caller: caller(&terminal) }.run(enrolled).await
         };
-        let (served, exit) =
-            tokio::join!(self.serve(Arc::new(SystemTime::now), stop, notify, sender), joins);
-        served?;
-        Ok(exit)
+        let served = self.serve(Arc::new(SystemTime::now), stop, notify, sender).err_into();
+        let ((), abandoned) = tokio::try_join!(served, joins)?;
+        Ok(if abandoned.is_empty() { Exit::Success } else { Exit::Failed })
     }
 
     fn serve_metrics(&self, address: SocketAddr) -> Result<(), CliError> {

@@ -27,7 +27,7 @@ impl StatusArgs {
             holder: RunLock::holder(&self.cluster.state).unwrap_or_default(),
             recorded: store.runs().unwrap_or_default(),
         };
-        let runs = cluster.store.as_ref().map(recorded).unwrap_or_default();
+        let runs = cluster.store()?.as_ref().map(recorded).unwrap_or_default();
         let status = Status::of(&cluster.loaded.spec, &survey, &runs, now_ms());
         if self.cluster.output == Output::Json {
             ui::print(&ui::json::status(&status, cluster.loaded.spec.version));

@@ -1,22 +1,14 @@
 //! `quorate upgrade`: upgrades Kubernetes on a running cluster.
 
-use std::collections::{BTreeSet, HashMap};
-
-use quorate_proto::{NodeName, StepId, Version};
-use tokio::time::Instant;
+use quorate_proto::{NodeName, Version};
 
 use super::args::{BackupArgs, EvictionArgs};
-use super::procedure::{carry_out, print_plan};
+use super::procedure::{judge, print_plan, run};
 use super::{CliError, ClusterArgs, Exit, warn};
-use crate::driver::survey;
-use crate::procedure::{Procedure, Upgrade, UpgradedNodes};
-use crate::run::RunState;
-use crate::session::Session;
-use crate::spec::{NodeSpec, Role};
+use crate::procedure::Procedure;
 use crate::ui::plan_text::{self, Detail};
 use crate::ui::{self, Output};
-
-const COMMAND: &str = "quorate upgrade";
+use crate::workflow::{Session, UpgradeRequest};
 
 /// Upgrade Kubernetes on a running cluster to the version in the specification
 ///
@@ -65,113 +57,35 @@ impl UpgradeArgs {
     pub(super) async fn run(&self) -> Result<Exit, CliError> {
         let session = self.cluster.open()?;
         warn(&session.loaded);
-        if let Some(node) = self.canary.as_ref().or(self.pause_after.as_ref())
-            && !session.loaded.spec.node(node).is_some_and(is_upgraded)
-        {
-            let message = format!("the specification has no node of Kubernetes or etcd {node}");
-            return Err(
-                CliError::message(Exit::Usage, message).hint("`quorate status` lists the nodes")
-            );
-        }
-        let last = session.loaded.spec.version;
-        self.check_stops(last)?;
-        for version in self.pending_stops(&session).await {
-            let exit = Box::pin(self.upgrade(self.cluster.open_as(Some(version))?, last)).await?;
-            if exit != Exit::Success || self.dry_run {
-                return Ok(exit);
-            }
-        }
-        Box::pin(self.upgrade(session, last)).await
-    }
-
-    /// Checks that each version is of a later minor version than the one before.
-    fn check_stops(&self, last: Version) -> Result<(), CliError> {
-        let versions: Vec<Version> = self.via.iter().copied().chain([last]).collect();
-        let unordered = versions.array_windows().find(|[former, next]| former.minor >= next.minor);
-        let Some([former, next]) = unordered else { return Ok(()) };
-        let message = format!("--via {former} is not on the way to {next}, no changes were made");
-        Err(CliError::message(Exit::Usage, message).hint(
-            "write the last version into spec.kubernetes.version, and one of each minor version \
-             between into --via",
-        ))
-    }
-
-    /// Returns the versions of --via that a component still has to reach.
-    async fn pending_stops(&self, session: &Session) -> Vec<Version> {
-        if self.via.is_empty() {
-            return Vec::new();
-        }
-        let observed = survey(&session.fleet, &session.loaded.spec, None).await.observed;
-        let nodes = || observed.all_facts().map(|facts| &facts.kubernetes);
-        let newest = nodes().filter_map(|it| it.in_force.version).max();
-        let kubelets = nodes().filter(|it| it.kubelet_conf).filter_map(|it| it.kubelet_version);
-        let oldest = nodes().filter_map(|it| it.in_force.version).chain(kubelets).min();
-        let is_pending = |stop: &&Version| {
-            oldest.is_some_and(|oldest| oldest < **stop)
-                && newest.is_some_and(|newest| newest.minor <= stop.minor)
-        };
-        self.via.iter().filter(is_pending).copied().collect()
-    }
-
-    async fn upgrade(&self, mut session: Session, last: Version) -> Result<Exit, CliError> {
-        let canary = self.canary.clone().map(UpgradedNodes::Canary);
-        let until = self.pause_after.clone().map(UpgradedNodes::Until);
-        let mut upgrade = Upgrade {
+        let request = UpgradeRequest {
             via: self.via.clone(),
-            evictions: self.evictions.into(),
-            nodes: canary.or(until).unwrap_or(UpgradedNodes::All),
+            file: self.cluster.file.clone(),
+            canary: self.canary.clone(),
+            pause_after: self.pause_after.clone(),
+            allow_removed_apis: self.allow_removed_apis,
+            skip_after_timeout: self.skip_after_timeout,
+            evictions: self.evictions.evictions(),
             backup: self.first.backup,
-            skipped: self.skip_after_timeout.then(BTreeSet::new),
-            apis: (!self.allow_removed_apis).then_some(last),
-            ..Upgrade::of(&session.loaded.spec)
         };
-        if self.dry_run {
-            return self.show(&session, &Procedure::Upgrade(upgrade)).await;
+        if !self.dry_run {
+            return run(&self.cluster, &session, &request, self.timings).await;
         }
-        let loaded = session.loaded.clone();
-        let exit = loop {
-            let procedure = Procedure::Upgrade(upgrade.clone());
-            let exit =
-                carry_out(&self.cluster, session, procedure, Instant::now(), self.timings).await?;
-            session = Session::open(loaded.clone(), self.cluster.paths())?;
-            if exit != Exit::Failed || !upgrade.skip(&failed_steps(&session)?) {
-                break exit;
-            }
-        };
-        let skipped = Vec::from_iter(upgrade.skipped.iter().flatten().map(NodeName::as_str));
-        if exit != Exit::Success || skipped.is_empty() {
-            return Ok(exit);
+        // The plans for later versions depend on the result of the first.
+        match judge(&self.cluster, &session, &request).await?.into_iter().next() {
+            Some((session, upgrade)) => self.show(&session, &Procedure::Upgrade(upgrade)).await,
+            None => Ok(Exit::Success),
         }
-        let message = format!("the pods of {} did not move in time", skipped.join(", "));
-        Err(CliError::message(Exit::Failed, message).hint(
-            "`quorate upgrade --dry-run` names the PodDisruptionBudgets: change them, then run the \
-             same command again",
-        ))
     }
 
     /// Shows the plan, how long its restarts took before, and what etcd tolerates meanwhile.
     async fn show(&self, session: &Session, procedure: &Procedure) -> Result<Exit, CliError> {
         let assessed = session.assess(procedure).await?;
         if self.cluster.output != Output::Json {
-            let runs = session.recent_runs(COMMAND, usize::MAX)?;
-            // Newer runs overwrite older ones.
-            let ended = runs.into_iter().rev().flat_map(|run| run.state.ended);
-            let took_ms: HashMap<StepId, u64> = ended.map(|it| (it.step, it.took_ms)).collect();
+            let took_ms = UpgradeRequest::former_durations(session)?;
             ui::print(&plan_text::outlook(&assessed.plan, &assessed.observed, &took_ms));
         }
         let defaults = &session.loaded.defaults;
         print_plan(&self.cluster, session, procedure, &assessed.plan, defaults, Detail::Grouped);
         Ok(Exit::Success)
     }
-}
-
-/// Returns the steps that failed in the upgrade that has just ended.
-fn failed_steps(session: &Session) -> Result<Vec<StepId>, CliError> {
-    let newest = session.recent_runs(COMMAND, 1)?.pop();
-    let RunState { failed, .. } = newest.map(|run| run.state).unwrap_or_default();
-    Ok(failed.into_iter().map(|failed| failed.step).collect())
-}
-
-fn is_upgraded(node: &NodeSpec) -> bool {
-    node.main_role() != Role::LoadBalancer
 }

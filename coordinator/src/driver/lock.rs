@@ -1,7 +1,8 @@
 //! Allows one run at a time in a state folder. Runs of other folders are ordered by their terms.
 
 use std::fs::{File, OpenOptions, TryLockError};
-use std::io::{self, Read as _, Seek as _, Write as _};
+use std::io::{self, Read as _};
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -15,7 +16,8 @@ const LOOK: Duration = Duration::from_millis(5);
 /// The lock, released when this is dropped or the process ends.
 #[derive(Debug)]
 pub struct RunLock {
-    _file: File,
+    file: File,
+    path: PathBuf,
 }
 
 /// The run that holds the lock.
@@ -55,10 +57,19 @@ impl RunLock {
         if !try_exclusive(&file).map_err(io)? {
             return Err(LockError::Held(named(&mut file).map_err(io)?));
         }
-        let text = serde_json::to_string(holder).unwrap_or_default();
-        file.set_len(0).and_then(|()| file.rewind()).map_err(io)?;
-        file.write_all(text.as_bytes()).map_err(io)?;
-        Ok(Self { _file: file })
+        let lock = Self { file, path };
+        lock.pass_to(holder)?;
+        Ok(lock)
+    }
+
+    /// Names another holder, without releasing the lock.
+    pub fn pass_to(&self, holder: &LockHolder) -> Result<(), LockError> {
+        let text = serde_json::to_vec(holder).unwrap_or_default();
+        // In this order a reader never finds the file empty.
+        let written = self.file.write_all_at(&text, 0);
+        let written =
+            written.and_then(|()| self.file.set_len(text.len().try_into().unwrap_or(u64::MAX)));
+        written.map_err(|source| LockError::Io { path: self.path.clone(), source })
     }
 
     /// Returns the holder of the lock; `None` if there is none, or it has not written its details

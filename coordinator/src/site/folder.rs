@@ -12,7 +12,7 @@ use serde::de::IgnoredAny;
 use super::SiteError;
 
 /// Creates the folder, or checks that only its owner can access it.
-pub(super) fn make_private(folder: &Path) -> Result<(), SiteError> {
+pub(crate) fn make_private(folder: &Path) -> Result<(), SiteError> {
     let made = DirBuilder::new().recursive(true).mode(0o700).create(folder);
     made.map_err(failed("create", folder))?;
     let mode = folder.metadata().map_err(failed("access", folder))?.mode();
@@ -43,7 +43,7 @@ pub(super) fn lock(folder: &Path) -> Result<File, SiteError> {
 }
 
 /// Replaces a file in the state folder.
-pub(super) fn write_private(path: &Path, content: &str) -> Result<(), SiteError> {
+pub(crate) fn write_private(path: &Path, content: &str) -> Result<(), SiteError> {
     replace_private(path, content).map_err(failed("write", path))
 }
 
@@ -72,7 +72,7 @@ pub(super) fn remove(path: &Path) -> Result<(), SiteError> {
 }
 
 /// Reads a file, and checks that only its owner can access it; `None` if it does not exist.
-pub(super) fn read(path: &Path) -> Result<Option<Secret>, SiteError> {
+pub(crate) fn read(path: &Path) -> Result<Option<Secret>, SiteError> {
     let mut file = match File::open(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         other => other.map_err(failed("open", path))?,
@@ -85,7 +85,7 @@ pub(super) fn read(path: &Path) -> Result<Option<Secret>, SiteError> {
     Ok(Some(Secret::new(content)))
 }
 
-pub(super) fn failed(attempt: &'static str, path: &Path) -> impl FnOnce(io::Error) -> SiteError {
+pub(crate) fn failed(attempt: &'static str, path: &Path) -> impl FnOnce(io::Error) -> SiteError {
     move |source| SiteError::Io { attempt, path: path.to_owned(), source }
 }
 

@@ -6,7 +6,7 @@ mod backup;
 mod claim;
 mod copy;
 mod enrolment;
-mod folder;
+pub(crate) mod folder;
 mod keys;
 mod operator;
 mod recovery;

@@ -46,6 +46,11 @@ pub enum Output {
 }
 
 impl Output {
+    /// Prints a result for people: to standard error if standard output is for JSON.
+    pub fn print_text(self, text: &str) {
+        if self == Self::Json { print_error(text) } else { print(text) }
+    }
+
     /// Returns the view. Without a terminal, `live` is `plain`.
     pub fn view(self, timings: bool) -> Box<dyn View> {
         let terminal = io::stdout().is_terminal();

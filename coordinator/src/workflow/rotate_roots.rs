@@ -1,28 +1,100 @@
 //! Rotates the root CAs as a run: it takes the lock of the state folder, and is stored and shown
 //! like any other.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::time::SystemTime;
 
+use async_trait::async_trait;
+use quorate_proto::{NodeName, RunId};
+use quorate_trust::Role;
+use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
+use tracing::{Instrument as _, info_span};
 
-use super::{SessionError, lock};
+use super::flow::INTERRUPTED;
+use super::{Flow, Observer, Session, Workflow, WorkflowError};
 use crate::driver::{DriveError, Record, now_ms};
 use crate::procedure::Title;
-use crate::run::{Outcome, RunEvent, RunStarted, View};
-use crate::site::{Rotated, Rotation, SiteError};
-use crate::spec::Loaded;
-use crate::store::{Store, StoredRun};
+use crate::run::{Outcome, RunEvent, RunStarted};
+use crate::site::{Phase, Rotated, Rotation, SiteError};
+use crate::store::StoredRun;
+
+/// A request to replace both root CAs. The site and the nodes have all its progress.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RotateRootsRequest {
+    /// The folder with the keys of the roots, if they are not in the state folder, which is not to
+    /// reveal it.
+    #[serde(skip)]
+    pub root_keys: Option<PathBuf>,
+    /// Nodes that are skipped, and must be enrolled again.
+    pub without: BTreeSet<NodeName>,
+    /// Whether to remove the old roots.
+    pub retire: bool,
+}
+
+impl RotateRootsRequest {
+    /// Returns the phase, and the nodes that it waits for. Changes nothing.
+    pub async fn status(
+        &self,
+        session: &Session,
+    ) -> Result<(Phase, BTreeMap<NodeName, String>), WorkflowError> {
+        session.site()?;
+        Ok(self.rotation(session).status(SystemTime::now()).await?)
+    }
+
+    fn rotation<'a>(&'a self, session: &'a Session) -> Rotation<'a> {
+        Rotation {
+            state: &session.paths.state,
+            spec: &session.loaded.spec,
+            root_keys: self.root_keys.as_deref(),
+            without: &self.without,
+            retire: self.retire,
+        }
+    }
+}
+
+#[async_trait]
+impl Workflow for RotateRootsRequest {
+    const KIND: &str = "rotate-roots";
+    type Progress = ();
+    type Course = ();
+
+    fn least_role(&self) -> Role {
+        Role::Admin
+    }
+
+    fn continues(&self, _: &Self) -> bool {
+        true
+    }
+
+    /// Unreachable nodes are no obstacle: each phase is safe to stay in until they are back.
+    async fn judge(
+        &self,
+        session: &Session,
+        _: &mut (),
+        _: &dyn Observer,
+    ) -> Result<(), WorkflowError> {
+        session.site().map(drop)
+    }
+
+    async fn run(&self, _: (), flow: &mut Flow<'_, ()>) -> Result<Outcome, WorkflowError> {
+        let (run, began) = flow.next_run()?;
+        flow.record_run()?;
+        let span = info_span!("run", %run);
+        rotate(&self.rotation(flow.session), flow, run, began).instrument(span).await
+    }
+}
 
 /// Continues the rotation as far as the state of the nodes allows.
-pub(crate) async fn rotate(
+async fn rotate(
     rotation: &Rotation<'_>,
-    loaded: &Loaded,
+    flow: &Flow<'_, ()>,
+    run: RunId,
     began: Instant,
-    view: Box<dyn View>,
-) -> Result<Outcome, SessionError> {
-    let mut store = Store::open(rotation.state).map_err(SiteError::Store)?;
-    // Active runs use credentials of the old roots.
-    let (run, _lock) = lock(rotation.state)?;
+) -> Result<Outcome, WorkflowError> {
+    let Session { loaded, paths, .. } = flow.session;
+    let mut store = paths.history()?;
     // No node is claimed; the term only orders the run among the others.
     let term = store.newest_term().map_err(SiteError::Store)?.saturating_add(1);
     let started_ms = now_ms();
@@ -35,7 +107,7 @@ pub(crate) async fn rotate(
         outcome: None,
     };
     store.begin_run(&stored).map_err(DriveError::Store)?;
-    let mut record = Record::new(run.clone(), began, &mut store, view);
+    let mut record = Record::new(run.clone(), began, &mut store, flow.caller.observer.view());
     record.push(RunEvent::Started(RunStarted {
         run,
         term,
@@ -48,11 +120,13 @@ pub(crate) async fn rotate(
         record.push(RunEvent::Note { node, text });
         record.flush().map_err(SiteError::Store)
     };
-    let rotated = rotation.run(SystemTime::now(), &mut report).await;
-    let rotated = rotated.inspect_err(|_| record.close())?;
+    let rotated =
+        flow.caller.unless_interrupted(rotation.run(SystemTime::now(), &mut report)).await;
+    let rotated = rotated.transpose().inspect_err(|_| record.close())?;
     let outcome = match rotated {
-        Rotated::Complete | Rotated::ReadyToRetire => Outcome::Satisfied,
-        Rotated::Waiting(_, late) => Outcome::Blocked {
+        None => INTERRUPTED,
+        Some(Rotated::Complete | Rotated::ReadyToRetire) => Outcome::Satisfied,
+        Some(Rotated::Waiting(_, late)) => Outcome::Blocked {
             reasons: late.into_iter().map(|(node, why)| format!("{node}: {why}")).collect(),
         },
     };
@@ -62,18 +136,16 @@ pub(crate) async fn rotate(
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
     use std::net::{Ipv4Addr, TcpListener};
     use std::path::Path;
 
-    use quorate_proto::NodeName;
-
     use super::*;
-    use crate::cli::SPEC;
+    use crate::cli::{SPEC, Terminal};
     use crate::site::Site;
     use crate::spec;
-    use crate::store::StoredEvent;
+    use crate::store::{Store, StoredEvent};
     use crate::ui::Output;
+    use crate::workflow::{self, Caller, Paths};
 
     fn note(node: Option<&NodeName>, begin: &str, event: &RunEvent) -> bool {
         matches!(event, RunEvent::Note { node: at, text }
@@ -92,15 +164,11 @@ mod tests {
         let cp_1 = node.name.clone();
         let (all, without) = (BTreeSet::new(), BTreeSet::from([cp_1.clone()]));
         let run = async |without| {
-            let rotation = Rotation {
-                state: &state,
-                spec: &loaded.spec,
-                root_keys: None,
-                without,
-                retire: false,
-            };
-            let view = Output::Plain.view(false);
-            let outcome = rotate(&rotation, &loaded, Instant::now(), view).await.unwrap();
+            let request = RotateRootsRequest { without, ..RotateRootsRequest::default() };
+            let paths = Paths { state: state.clone(), credentials: None };
+            let session = Session::open(loaded.clone(), paths).unwrap();
+            let terminal = Terminal::new(Output::Plain);
+            let outcome = workflow::run(&request, &session, Caller::new(&terminal)).await.unwrap();
             let store = Store::open(&state).unwrap();
             let stored = store.newest_run().unwrap().unwrap();
             assert_eq!(stored.outcome.as_ref(), Some(&outcome));
@@ -109,7 +177,7 @@ mod tests {
             (stored.term, outcome, events.collect::<Vec<_>>())
         };
 
-        let (term, outcome, events) = run(&all).await;
+        let (term, outcome, events) = run(all).await;
         let Outcome::Blocked { reasons } = outcome else { panic!("{outcome:?}") };
         assert!(term == 1 && reasons[0].starts_with("cp-1: "), "{reasons:?}");
         let [began, made, waits, RunEvent::Finished { .. }] = &events[..] else {
@@ -120,7 +188,7 @@ mod tests {
         assert!(note(None, "created new roots", made), "{made:?}");
         assert!(note(Some(&cp_1), "waiting: ", waits), "{waits:?}");
 
-        let (term, outcome, events) = run(&without).await;
+        let (term, outcome, events) = run(without).await;
         assert_eq!((term, outcome), (2, Outcome::Satisfied));
         let [_, used, overlaps, RunEvent::Finished { .. }] = &events[..] else {
             panic!("{events:?}")

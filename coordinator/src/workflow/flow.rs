@@ -1,0 +1,244 @@
+//! An active workflow: holds the locks of the state folder, and carries out one run after the other.
+
+use std::time::Duration;
+
+use quorate_proto::{RunId, StepId};
+use serde::Serialize;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+use tracing::{Instrument as _, info_span};
+use uuid::Uuid;
+
+use super::{Journal, Notice, Observer, Session, Workflow, WorkflowError, journal};
+use crate::driver::{LockError, LockHolder, Request, RunLock, apply, now_ms, watch_for_drift};
+use crate::procedure::Procedure;
+use crate::run::{Outcome, RunState, View};
+use crate::site::folder;
+use crate::store::StoredEvent;
+
+/// The pause between attempts to take back a lent lock.
+const RETAKE: Duration = Duration::from_secs(1);
+
+/// The program that has started a workflow.
+#[derive(Clone)]
+pub struct Caller<'a> {
+    pub observer: &'a dyn Observer,
+    /// Counts requests to stop, such as Ctrl-C. After the first no operation starts; after the
+    /// second the running ones are not awaited.
+    pub interrupts: watch::Receiver<u32>,
+    /// The times of the first run count from here.
+    pub began: Instant,
+}
+
+impl<'a> Caller<'a> {
+    /// Returns a caller that begins now, and never interrupts.
+    pub fn new(observer: &'a dyn Observer) -> Self {
+        Self { observer, interrupts: watch::channel(0).1, began: Instant::now() }
+    }
+
+    /// Returns whether the workflow has to stop.
+    pub fn has_interrupted(&self) -> bool {
+        *self.interrupts.borrow() > 0
+    }
+
+    /// Awaits work that may be dropped at any moment; `None` after an interruption.
+    pub async fn unless_interrupted<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        let mut interrupts = self.interrupts.clone();
+        let interrupted = async { interrupts.wait_for(|count| *count > 0).await.is_ok() };
+        tokio::select! {
+            biased;
+            true = interrupted => None,
+            result = work => Some(result),
+        }
+    }
+}
+
+/// The means of a workflow to change its cluster. The locks are released when it is dropped.
+pub struct Flow<'a, P> {
+    pub session: &'a Session,
+    pub caller: Caller<'a>,
+    /// Stored before each run, and by [`Self::save`].
+    pub progress: P,
+    /// The requests of this kind, and the lock that excludes other workflows. `None` for a single
+    /// run.
+    journal: Option<(Journal, RunLock)>,
+    /// Excludes other runs. `None` while it is lent.
+    lock: Option<RunLock>,
+    /// The newest run or, before the first one starts, that one.
+    holder: LockHolder,
+    has_run: bool,
+}
+
+impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
+    pub(super) fn new(session: &'a Session, caller: Caller<'a>) -> Result<Self, WorkflowError> {
+        // On a machine with credentials only, this creates the folder.
+        session.paths.history()?;
+        let holder = new_holder();
+        let lock = Some(RunLock::take(&session.paths.state, &holder)?);
+        let progress = P::default();
+        Ok(Self { session, caller, progress, journal: None, lock, holder, has_run: false })
+    }
+
+    pub(super) fn of_request<W: Workflow<Progress = P>>(
+        request: &W,
+        session: &'a Session,
+        caller: Caller<'a>,
+    ) -> Result<Self, WorkflowError> {
+        let flow = Self::new(session, caller)?;
+        let requests = session.paths.state.join(journal::FOLDER);
+        folder::make_private(&requests)?;
+        let lock = RunLock::take(&requests, &flow.holder)?;
+        let mut journal = Journal::read(&session.paths.state, W::KIND)?;
+        let progress = journal.begin(request, &session.loaded)?;
+        Ok(Self { progress, journal: Some((journal, lock)), ..flow })
+    }
+
+    /// Reports an event to the caller.
+    pub fn notify(&self, notice: Notice<'_>) {
+        self.caller.observer.notify(notice);
+    }
+
+    /// Runs a procedure with the specification of the workflow.
+    pub async fn run(&mut self, procedure: Procedure) -> Result<Outcome, WorkflowError> {
+        self.run_in(self.session, procedure).await
+    }
+
+    /// Runs a procedure with a specification that is derived from that of the workflow.
+    pub async fn run_in(
+        &mut self,
+        session: &Session,
+        procedure: Procedure,
+    ) -> Result<Outcome, WorkflowError> {
+        let observer = self.caller.observer;
+        self.run_shown(session, procedure, || observer.view()).await
+    }
+
+    /// Runs a procedure in another view than that of the caller.
+    pub(super) async fn run_shown(
+        &mut self,
+        session: &Session,
+        procedure: Procedure,
+        view: impl FnOnce() -> Box<dyn View> + Send,
+    ) -> Result<Outcome, WorkflowError> {
+        session.require_role(procedure.least_role())?;
+        // The former runs may have taken longer than credentials are valid.
+        let reopened = self.has_run.then(|| session.reopened()).transpose()?;
+        let session = reopened.as_ref().unwrap_or(session);
+        let (run, began) = self.next_run()?;
+        let span = info_span!("run", %run);
+        let request = Request {
+            fleet: session.fleet.clone(),
+            spec: session.loaded.spec.clone(),
+            procedure,
+            spec_sha256: session.loaded.sha256.to_string(),
+            run,
+            began,
+            backup_password: session.backup_password()?,
+            interrupts: self.caller.interrupts.clone(),
+        };
+        Box::pin(self.carry_out(session, &request, view)).instrument(span).await
+    }
+
+    async fn carry_out(
+        &mut self,
+        session: &Session,
+        request: &Request,
+        view: impl FnOnce() -> Box<dyn View> + Send,
+    ) -> Result<Outcome, WorkflowError> {
+        let Request { fleet, spec, procedure, .. } = request;
+        let assessed = self.caller.unless_interrupted(async {
+            session.update_trust(self.caller.observer).await?;
+            session.assess(procedure).await
+        });
+        let first = match assessed.await {
+            None => return Ok(self.interrupted()),
+            Some(Err(WorkflowError::Blocked(reasons))) if self.has_run => {
+                return Err(WorkflowError::BlockedLater(reasons));
+            }
+            Some(first) => first?,
+        };
+        self.notify(Notice::Planned(spec, &first.plan));
+        self.record_run()?;
+        let outcome = apply(request, first, &mut session.paths.history()?, view()).await?;
+        if outcome == Outcome::Satisfied && procedure.applies_specification() {
+            self.notify(Notice::NotWatched(&watch_for_drift(fleet, spec).await));
+        }
+        Ok(outcome)
+    }
+
+    /// Returns the id and the start of the next run, and writes that id into the locks.
+    pub(super) fn next_run(&mut self) -> Result<(RunId, Instant), WorkflowError> {
+        if !self.has_run {
+            return Ok((self.holder.run.clone(), self.caller.began));
+        }
+        self.holder = new_holder();
+        for lock in self.lock.iter().chain(self.journal.iter().map(|(_, lock)| lock)) {
+            lock.pass_to(&self.holder)?;
+        }
+        Ok((self.holder.run.clone(), Instant::now()))
+    }
+
+    /// Stores the request, before that run changes anything.
+    pub(super) fn record_run(&mut self) -> Result<(), WorkflowError> {
+        self.has_run = true;
+        let Some((journal, _)) = &mut self.journal else { return Ok(()) };
+        Ok(journal.record(&self.progress, Some(&self.holder.run))?)
+    }
+
+    /// Stores the progress.
+    pub fn save(&mut self) -> Result<(), WorkflowError> {
+        let Some((journal, _)) = &mut self.journal else { return Ok(()) };
+        Ok(journal.record(&self.progress, None)?)
+    }
+
+    /// Stores that no later request continues this one.
+    pub(super) fn complete(&mut self) -> Result<(), WorkflowError> {
+        let Some((journal, _)) = &mut self.journal else { return Ok(()) };
+        Ok(journal.complete()?)
+    }
+
+    /// Returns the steps that failed in the run that has just ended.
+    pub fn failed_steps(&self) -> Result<Vec<StepId>, WorkflowError> {
+        let events = self.session.paths.history()?.milestones(&self.holder.run)?;
+        let mut state = RunState::default();
+        events.iter().filter_map(StoredEvent::read).for_each(|event| state.fold(&event));
+        Ok(state.failed.into_iter().map(|failed| failed.step).collect())
+    }
+
+    /// Waits for the work of a person; `None` after an interruption.
+    ///
+    /// Meanwhile single runs can start, because the person may need them and certificates have to
+    /// be renewed. Other workflows cannot.
+    pub async fn wait_for_person<T>(
+        &mut self,
+        work: impl Future<Output = Result<T, WorkflowError>>,
+    ) -> Result<Option<T>, WorkflowError> {
+        self.lock = None;
+        let waited = self.caller.unless_interrupted(async {
+            let result = work.await?;
+            loop {
+                match RunLock::take(&self.session.paths.state, &self.holder) {
+                    Err(LockError::Held(_)) => sleep(RETAKE).await,
+                    taken => return Ok::<_, WorkflowError>((result, taken?)),
+                }
+            }
+        });
+        let (result, lock) = waited.await.transpose()?.unzip();
+        self.lock = lock;
+        Ok(result)
+    }
+
+    /// Reports an interruption outside a run, and returns its outcome.
+    pub fn interrupted(&self) -> Outcome {
+        self.notify(Notice::Note("interrupted; the same command continues"));
+        INTERRUPTED
+    }
+}
+
+/// The outcome of an interruption outside a run.
+pub(super) const INTERRUPTED: Outcome = Outcome::Interrupted { pending: 0, running: Vec::new() };
+
+fn new_holder() -> LockHolder {
+    let run = RunId(Uuid::now_v7().to_string());
+    LockHolder { pid: std::process::id(), run, since_ms: now_ms() }
+}

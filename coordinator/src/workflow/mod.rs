@@ -1,0 +1,129 @@
+//! Workflows: the commands that consist of several runs, as a library.
+//!
+//! A request is plain data that implements [`Workflow`]. [`judge`] decides what it would do, and
+//! changes nothing. [`run`] takes the lock of the state folder, judges the request, stores it, and
+//! carries out its runs with the specification of one [`Session`]. After an interruption the same
+//! request continues. Nothing here prints or handles signals: a [`Caller`] does.
+
+mod auto_join;
+mod drill;
+mod error;
+mod flow;
+mod hand_over;
+mod journal;
+mod maintain;
+mod notice;
+mod remove;
+mod replace;
+mod roles;
+mod rotate_roots;
+mod selection;
+mod session;
+mod upgrade;
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+pub use auto_join::AutoJoin;
+pub use drill::{DrillCourse, DrillRequest};
+pub use error::{Problem, ProblemKind, WorkflowError};
+pub use flow::{Caller, Flow};
+pub use hand_over::{HandOverProgress, HandOverRequest};
+pub use journal::{Journal, StoredRequest};
+pub use maintain::{MaintainProgress, MaintainRequest};
+pub use notice::{Notice, Observer};
+use quorate_trust::Role;
+pub use remove::RemoveRequest;
+pub use replace::{ReplaceCourse, ReplaceProgress, ReplaceRequest};
+pub use rotate_roots::RotateRootsRequest;
+pub use selection::Selection;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+pub(crate) use session::load;
+pub use session::{Paths, Session};
+use tracing::{Instrument as _, info_span};
+pub use upgrade::UpgradeRequest;
+
+use crate::procedure::Procedure;
+use crate::run::Outcome;
+
+/// A request for several runs.
+#[async_trait]
+pub trait Workflow: Serialize + DeserializeOwned + Sync {
+    /// The name under which such requests are stored.
+    const KIND: &str;
+    /// What the nodes cannot report after an interruption. It is stored with the request.
+    type Progress: Default + Serialize + DeserializeOwned + Send + Sync;
+    /// What [`Self::judge`] has decided.
+    type Course: Send;
+
+    /// The least role of an operator who may start all its runs.
+    fn least_role(&self) -> Role;
+
+    /// Returns whether this request takes over the progress of an unfinished one.
+    fn continues(&self, former: &Self) -> bool;
+
+    /// How long after its last run an unfinished request is continued.
+    fn continued_within(&self) -> Duration {
+        Duration::from_hours(24)
+    }
+
+    /// Decides the course, and rejects the request if a later run is known to be blocked. Changes
+    /// nothing.
+    async fn judge(
+        &self,
+        session: &Session,
+        progress: &mut Self::Progress,
+        observer: &dyn Observer,
+    ) -> Result<Self::Course, WorkflowError>;
+
+    /// Carries out the runs. The request is complete if the result is [`Outcome::Satisfied`].
+    async fn run(
+        &self,
+        course: Self::Course,
+        flow: &mut Flow<'_, Self::Progress>,
+    ) -> Result<Outcome, WorkflowError>;
+}
+
+/// Returns what a request would do, without a lock or a change.
+pub async fn judge<W: Workflow>(
+    request: &W,
+    session: &Session,
+    observer: &dyn Observer,
+) -> Result<W::Course, WorkflowError> {
+    let mut journal = Journal::read(&session.paths.state, W::KIND)?;
+    let mut progress = journal.begin(request, &session.loaded)?;
+    request.judge(session, &mut progress, observer).await
+}
+
+/// Carries out a request, or continues it.
+pub async fn run<W: Workflow>(
+    request: &W,
+    session: &Session,
+    caller: Caller<'_>,
+) -> Result<Outcome, WorkflowError> {
+    session.require_role(request.least_role())?;
+    let mut flow = Flow::of_request(request, session, caller.clone())?;
+    let whole = async {
+        let judged = request.judge(session, &mut flow.progress, caller.observer);
+        let Some(course) = caller.unless_interrupted(judged).await else {
+            return Ok(flow.interrupted());
+        };
+        let outcome = request.run(course?, &mut flow).await?;
+        if outcome == Outcome::Satisfied {
+            flow.complete()?;
+        }
+        Ok(outcome)
+    };
+    whole.instrument(info_span!("workflow", kind = %W::KIND)).await
+}
+
+/// Carries out a single run. No request is stored: the nodes report all its progress.
+pub async fn run_procedure(
+    procedure: Procedure,
+    session: &Session,
+    caller: Caller<'_>,
+) -> Result<Outcome, WorkflowError> {
+    session.require_role(procedure.least_role())?;
+    Flow::<()>::new(session, caller)?.run(procedure).await
+}

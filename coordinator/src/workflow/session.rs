@@ -1,0 +1,207 @@
+//! An open cluster: its specification, its state folder, and the calls to its nodes.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use arc_swap::ArcSwap;
+use futures_util::future::join_all;
+use quorate_proto::{NodeName, Secret, ServedCertificate};
+use quorate_trust::{Leaf, Role};
+
+use super::{Notice, Observer, Problem, ProblemKind, WorkflowError, roles};
+use crate::driver::{Assessment, assess, past_runs, survey};
+use crate::fleet::{Channels, Fleet, FleetError, GrpcFleet, Pushed, TrustCalls};
+use crate::plan::{Observed, fitness_warnings};
+use crate::procedure::Procedure;
+use crate::run::PastRun;
+use crate::site::{
+    OperatorCredentials, RenewalMode, Renewed, Site, SiteError, due, own_history, renew_all,
+};
+use crate::spec::{self, Loaded, NodeSpec, Variant};
+use crate::status::AGENT;
+use crate::store::Store;
+
+/// The state folder, and the credentials that replace those of the site.
+#[derive(Debug, Clone)]
+pub struct Paths {
+    pub state: PathBuf,
+    pub credentials: Option<PathBuf>,
+}
+
+/// An open cluster. It reads and plans; only a [`Flow`](super::Flow) changes the cluster.
+pub struct Session {
+    pub loaded: Loaded,
+    pub fleet: Arc<dyn Fleet>,
+    pub(super) paths: Paths,
+    operator: OperatorCredentials,
+    /// `None` on a machine with credentials only.
+    site: Option<Arc<Site>>,
+    /// `None` with the fleet of a caller.
+    trust: Option<TrustCalls>,
+}
+
+impl Paths {
+    /// Returns the credentials of the operator, and the site if this machine has it.
+    fn open(&self) -> Result<(OperatorCredentials, Option<Arc<Site>>), SiteError> {
+        let now = SystemTime::now();
+        if let Some(path) = &self.credentials {
+            return Ok((OperatorCredentials::read(path, now)?, None));
+        }
+        let site = Site::open(&self.state)?;
+        Ok((site.run_credentials(now)?, Some(Arc::new(site))))
+    }
+
+    /// Opens the store for runs: of the site or, with credentials, of this machine.
+    pub(crate) fn history(&self) -> Result<Store, SiteError> {
+        if self.credentials.is_none() {
+            return Store::open(&self.state).map_err(SiteError::Store);
+        }
+        own_history(&self.state)
+    }
+
+    /// Opens the store for digests of audit logs. A machine with credentials gets one with its
+    /// first run only.
+    pub(crate) fn anchors(&self) -> Result<Option<Store>, SiteError> {
+        if self.credentials.is_some() && !Store::exists(&self.state) {
+            return Ok(None);
+        }
+        self.history().map(Some)
+    }
+}
+
+impl Session {
+    /// Opens the state folder, and creates the channels without connecting them.
+    pub fn open(loaded: Loaded, paths: Paths) -> Result<Self, SiteError> {
+        let (operator, site) = paths.open()?;
+        let known = site.as_deref().map(Site::known_keys).transpose()?.unwrap_or_default();
+        let credentials = Arc::new(ArcSwap::from_pointee(operator.credentials.clone()));
+        let channels = Channels::new(&loaded.spec, &operator.identity.site, &credentials, &known);
+        let channels = channels.map_err(SiteError::Trust)?;
+        let fleet = Arc::new(GrpcFleet::over(channels.clone(), paths.anchors()?));
+        Ok(Self { loaded, fleet, paths, operator, site, trust: Some(TrustCalls::over(channels)) })
+    }
+
+    /// Opens the state folder, and calls nodes through this fleet. Its runs neither send the trust
+    /// bundle nor renew the certificates of agents.
+    pub fn over(loaded: Loaded, paths: Paths, fleet: Arc<dyn Fleet>) -> Result<Self, SiteError> {
+        let (operator, site) = paths.open()?;
+        Ok(Self { loaded, fleet, paths, operator, site, trust: None })
+    }
+
+    /// Opens the same cluster with another specification, such as one without a removed node.
+    pub fn with(&self, loaded: Loaded) -> Result<Self, SiteError> {
+        match self.trust {
+            Some(_) => Self::open(loaded, self.paths.clone()),
+            None => Self::over(loaded, self.paths.clone(), Arc::clone(&self.fleet)),
+        }
+    }
+
+    /// Opens it again with new credentials. Those of a session expire within a day.
+    pub fn reopened(&self) -> Result<Self, SiteError> {
+        self.with(self.loaded.clone())
+    }
+
+    /// Returns the site.
+    ///
+    /// # Errors
+    /// On a machine with credentials only.
+    pub fn site(&self) -> Result<&Site, WorkflowError> {
+        self.site.as_deref().ok_or_else(|| Problem::needs_state_folder().into())
+    }
+
+    /// Opens the store of the site; `None` on a machine with credentials only.
+    pub(crate) fn store(&self) -> Result<Option<Store>, SiteError> {
+        self.site.as_deref().map(Site::store).transpose()
+    }
+
+    pub(super) fn backup_password(&self) -> Result<Option<Secret>, SiteError> {
+        self.site.as_deref().map(Site::backup_password).transpose()
+    }
+
+    /// Requests the facts of all nodes.
+    pub async fn observe(&self) -> Observed {
+        survey(&self.fleet, &self.loaded.spec, None).await.observed
+    }
+
+    /// Returns the runs of this state folder, newest first.
+    pub(super) fn past_runs(&self) -> Result<Vec<PastRun>, WorkflowError> {
+        let Some(store) = self.paths.anchors()? else { return Ok(Vec::new()) };
+        Ok(past_runs(&store, None)?.collect::<Result<_, _>>()?)
+    }
+
+    /// Returns the certificates with which the servers of each node answer. That of its agent is
+    /// known only with the state folder.
+    pub(crate) async fn served(&self) -> Vec<(NodeName, Vec<ServedCertificate>)> {
+        let of_agent = async |node| {
+            let status = self.site.as_ref().and(self.trust.as_ref())?.status(node).await.ok()?;
+            let expires_s = Leaf::read(&status.certificate.into()).ok()?.not_after;
+            Some(ServedCertificate { server: AGENT.to_owned(), expires_s })
+        };
+        let of_nodes = self.loaded.spec.nodes.iter().map(async |NodeSpec { name, .. }| {
+            let (others, agent) = tokio::join!(self.fleet.served(name), of_agent(name));
+            (name.clone(), others.into_iter().flatten().chain(agent).collect())
+        });
+        join_all(of_nodes).await
+    }
+
+    /// Checks the operator's role before any node is contacted.
+    pub fn require_role(&self, least: Role) -> Result<(), WorkflowError> {
+        let OperatorCredentials { name, role, .. } = &self.operator;
+        if *role >= least {
+            return Ok(());
+        }
+        Err(WorkflowError::Role { name: name.clone(), role: *role, least })
+    }
+
+    /// Checks all nodes without a claim, and plans the pending steps of a procedure.
+    pub async fn assess(&self, procedure: &Procedure) -> Result<Assessment, WorkflowError> {
+        let Self { loaded, fleet, .. } = self;
+        // Without the store of the site it is unknown how nodes were enrolled.
+        let spent = self.store()?.as_ref().map(Store::spent_tokens).transpose()?;
+        let against = roles::enrolled_with_lesser_role(&loaded.spec, &spent.unwrap_or_default());
+        if !against.is_empty() {
+            return Err(WorkflowError::Blocked(against));
+        }
+        let mut found =
+            assess(fleet, &loaded.spec, procedure).await.map_err(WorkflowError::Blocked)?;
+        // They would distract from a repair.
+        if matches!(procedure, Procedure::BringUp | Procedure::Upgrade(_)) {
+            found.plan.warnings.extend(fitness_warnings(&loaded.spec, &found.observed));
+        }
+        Ok(found)
+    }
+
+    /// Sends the newest trust bundle to reachable nodes, and renews certificates that are past a
+    /// third of their lifetime. The run continues if that fails.
+    pub(super) async fn update_trust(&self, observer: &dyn Observer) -> Result<(), SiteError> {
+        let (Some(site), Some(calls)) = (&self.site, &self.trust) else { return Ok(()) };
+        let (bundle, signed) = site.bundle()?;
+        let statuses = calls.statuses().await;
+        let due = due(site, &statuses, SystemTime::now())?;
+        let mut pushed = calls.push(statuses, bundle.generation, &signed.to_json()).await;
+        pushed.retain(|(_, answer)| {
+            matches!(answer, Ok(Pushed::Newer(_)) | Err(FleetError::Refused { .. }))
+        });
+        observer.notify(Notice::NotPushed(bundle.generation, &pushed));
+        let mut renewed =
+            renew_all(site, calls, due, RenewalMode::WhenDue, SystemTime::now()).await;
+        renewed.retain(|(_, answer)| !matches!(answer, Ok(Renewed::NotDue(_))));
+        observer.notify(Notice::Renewed(&renewed));
+        Ok(())
+    }
+}
+
+/// Reads a specification, and reports its errors.
+pub(crate) fn load(
+    file: &Path,
+    variant: Variant,
+    observer: &dyn Observer,
+) -> Result<Loaded, Problem> {
+    spec::load_as(file, variant).map_err(|problems| {
+        observer.notify(Notice::InvalidSpec(&problems));
+        let invalid = Problem::failed(format!("{} is invalid", file.display())).unchanged();
+        Problem { kind: ProblemKind::Spec, ..invalid }
+            .hint("fix the problems above, then run the same command again")
+    })
+}
