@@ -175,6 +175,10 @@ impl PackageManager for Apt {
         let mut args =
             vec!["--no-install-recommends", "--allow-change-held-packages", "install", "--"];
         args.extend(names.iter().map(String::as_str));
+        if missing.iter().any(|it| matches!(&*it.name, "kubeadm" | "kubectl")) {
+            // The goal has decided whether these may go back.
+            args.insert(0, "--allow-downgrades");
+        }
         let pins_runtime = missing.iter().any(|it| is_runtime(&it.name) && it.version.is_some());
         if pins_runtime && replaces_only_runtime(host, &args).await? {
             args.splice(..0, ALLOW_REMOVAL);

@@ -112,7 +112,10 @@ async fn refuse_downgrades(
         // With its epoch, every version would be newer than one without.
         let epoch = state.version.split_once(':').filter(|_| !wanted.contains(':'));
         let found = epoch.map_or(state.version.as_str(), |(_, version)| version);
-        if !package.accepts(&state.version) && manager.is_newer(host, found, wanted).await? {
+        if !package.accepts(&state.version)
+            && manager.is_newer(host, found, wanted).await?
+            && !takes_back_upgrade(manager, host, package).await?
+        {
             return Err(HostError::Refused(format!(
                 "{} {} is installed and newer than the requested {wanted}, and quorate does not \
                  downgrade packages: request the installed version, or downgrade the package \
@@ -122,6 +125,21 @@ async fn refuse_downgrades(
         }
     }
     Ok(())
+}
+
+/// Returns whether kubeadm or kubectl goes back to a version that the kubelet has not passed. They
+/// are the first that an upgrade installs, and have no state.
+async fn takes_back_upgrade(
+    manager: &dyn PackageManager,
+    host: &dyn Host,
+    package: &Package,
+) -> Result<bool> {
+    let ("kubeadm" | "kubectl", Some(wanted)) = (&*package.name, &package.version) else {
+        return Ok(false);
+    };
+    let states = manager.states(host, &[Package::pinned("kubelet", wanted)]).await?;
+    let Some(State { version, .. }) = states.get("kubelet") else { return Ok(false) };
+    Ok(package.accepts(version) || !manager.is_newer(host, version, wanted).await?)
 }
 
 /// Installs packages. The package lists are fetched at the first installation, for an unknown

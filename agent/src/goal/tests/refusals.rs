@@ -39,6 +39,17 @@ async fn newer_package_is_not_downgraded() {
 }
 
 #[tokio::test]
+async fn kubeadm_goes_back_as_far_as_the_kubelet() {
+    let host = FakeHost::with_packages(&["kubeadm", "kubelet"]);
+    host.state().apt.offered.get_mut("kubeadm").unwrap().push("1.36.0-1.1".to_owned());
+    for version in ["1.36.0", "1.35.4"] {
+        apply(&package("kubeadm", version), &host).await.unwrap();
+        assert_eq!(host.state().apt.installed("kubeadm"), Some(format!("{version}-1.1*")));
+    }
+    refusal(apply(&package("kubeadm", "1.35.3"), &host).await.unwrap_err());
+}
+
+#[tokio::test]
 async fn conflicting_package_is_not_installed() {
     let host = FakeHost::with_packages(&["containerd"]);
     host.state().apt.conflicts.insert("kubelet".to_owned(), "containerd".to_owned());

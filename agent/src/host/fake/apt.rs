@@ -227,6 +227,10 @@ fn get(state: &mut State, args: &[&str], operands: &[&str]) -> Result<Output, Ho
         let Some(version) = known.iter().find(matching).cloned() else {
             return Ok(failed(100, format!("E: Unable to locate package {operand}\n")));
         };
+        let is_older = state.apt.installed.get(name).is_some_and(|it| it.version > version);
+        if is_older && !args.contains(&"--allow-downgrades") {
+            return Ok(failed(100, "E: Packages were downgraded without --allow-downgrades.\n"));
+        }
         state.change(format!("unpacking {name} {version}"))?;
         let installed = Installed { version, configured: false, held: false };
         state.apt.installed.insert(name.to_owned(), installed);
