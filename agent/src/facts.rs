@@ -7,7 +7,7 @@ pub(crate) mod mounts;
 
 use std::time::Duration;
 
-use quorate_proto::goal::HookPoint;
+use quorate_proto::goal::{HookPoint, kubelet_managers};
 use quorate_proto::{EtcdFacts, EtcdPki, InForce, KubernetesFacts, NodeFacts, NodeName, Version};
 use serde_json::Value;
 
@@ -45,7 +45,6 @@ pub async fn kubernetes(host: &dyn Host) -> Result<KubernetesFacts> {
         kubelet_conf: host.read(KUBELET_CONF).await?.is_some(),
         static_pods: static_pods(host).await?,
         etcd_data,
-        etcd_commit: None,
         kubelet_version: kubelet_version(host).await,
         in_force: in_force(host, etcd_data, &kubelet).await?,
         etcd_pki: etcd_pki(host).await?,
@@ -59,6 +58,7 @@ pub async fn kubernetes(host: &dyn Host) -> Result<KubernetesFacts> {
         hooks: host.list(HookPoint::FOLDER).await?,
         restricted_folders: mounts::restricted(host).await?,
         containerd_version: containerd_version(host).await,
+        ..KubernetesFacts::default()
     })
 }
 
@@ -85,7 +85,8 @@ async fn in_force(host: &dyn Host, etcd_data: bool, kubelet: &Value) -> Result<I
     let api_server = manifest::read(host, "kube-apiserver").await?.unwrap_or_default();
     let manager = manifest::read(host, "kube-controller-manager").await?.unwrap_or_default();
     let owned = |value: Option<&str>| value.map(str::to_owned);
-    let flags = host.read(KUBELET_FLAGS).await?.unwrap_or_default();
+    let flags = kubelet_flags(&host.read(KUBELET_FLAGS).await?.unwrap_or_default());
+    let flag = |name: &str| flags.get(name).map(String::as_str);
     let pem = host.read(KUBELET_PEM).await?.unwrap_or_default();
     let endpoint = endpoint(host).await?;
     let hosts = host.text(hosts_file::PATH).await?.unwrap_or_default();
@@ -107,7 +108,8 @@ async fn in_force(host: &dyn Host, etcd_data: bool, kubelet: &Value) -> Result<I
         cgroup_driver: owned(kubelet.get("cgroupDriver").and_then(Value::as_str)),
         balances: !balancers_in_use(host).await?.is_empty(),
         virtual_ip: owned(keepalived::virtual_ip(&failover)),
-        node_ip: kubelet_flags(&flags).remove("node-ip"),
+        node_ip: owned(flag("node-ip")),
+        kubelet_managers: kubelet.as_object().map(|it| kubelet_managers(it, flag)),
         kubelet_node: pki::common_name(&pem)
             .and_then(|name| Some(name.strip_prefix("system:node:")?.to_owned())),
     })

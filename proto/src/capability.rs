@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::Goal;
-use crate::goal::{HostGoal, Kind};
+use crate::goal::{ClusterGoal, HostGoal, Kind};
 
 /// An ability that an agent reports in its facts. An agent rejects goals that need one it lacks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,6 +27,10 @@ impl Capability {
     /// Also compares the data of a restore with the quota.
     pub const RESUME: Self = Self::new("resume", "0.2.0", "a restore with the former settings");
     pub const SURVEY: Self = Self::new("survey", "0.2.0", "the survey of `quorate doctor`");
+    pub const DRAIN_OPTIONS: Self =
+        Self::new("drain-options", "0.2.0", "--pod-selector and --grace-period");
+    pub const NODE_REGISTRATION: Self =
+        Self::new("node-registration", "0.2.0", "the registration of a deleted Node");
 
     const ALL: &[Self] = &[
         Self::PACKAGE_SEARCH,
@@ -35,6 +39,8 @@ impl Capability {
         Self::ETCD_SPACE,
         Self::RESUME,
         Self::SURVEY,
+        Self::DRAIN_OPTIONS,
+        Self::NODE_REGISTRATION,
     ];
 
     const fn new(name: &'static str, since: &'static str, used_by: &'static str) -> Self {
@@ -59,6 +65,10 @@ impl Capability {
             (Kind::Packages, _) if pins_containerd() => Some(Self::CONTAINERD_VERSION),
             (_, Goal::Host(HostGoal::PackageSource(it))) if it.upstream.is_some() => {
                 Some(Self::UPSTREAM)
+            }
+            (Kind::NodeRegistered, _) => Some(Self::NODE_REGISTRATION),
+            (_, Goal::Cluster(ClusterGoal::NodeDrained(it))) if !it.pods.is_default() => {
+                Some(Self::DRAIN_OPTIONS)
             }
             _ => None,
         }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use crate::audit::AuditHead;
 use crate::backup::{BackupRecord, RestoreRecord, Servers};
@@ -139,6 +139,10 @@ pub struct KubernetesFacts {
     /// The version that the installed containerd prints, such as `1.6.20~ds1`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub containerd_version: Option<String>,
+    /// Workloads of others in kube-system that are known to lack ready pods, such as `DaemonSet
+    /// logs: 4 of 5 ready`. They are a warning, and decide no run.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub troubled_workloads: Vec<String>,
 }
 
 impl KubernetesFacts {
@@ -234,6 +238,9 @@ pub struct InForce {
     pub node_ip: Option<String>,
     /// The node name in the kubelet's client certificate.
     pub kubelet_node: Option<String>,
+    /// See [`crate::goal::kubelet_managers`]. Agents of 0.1.0 do not report them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub kubelet_managers: Option<Map<String, Value>>,
 }
 
 /// The settings with which kubeadm manages a cluster, from ConfigMaps in kube-system.

@@ -76,8 +76,12 @@ mod tests {
             }
             .evictions();
             assert_eq!(evictions.added_to("drain"), format!("drain --drain-timeout {written}"));
-            let drain =
-                Drain { node: "cp-1".parse().unwrap(), purpose: DrainPurpose::Request, evictions };
+            let drain = Drain {
+                node: "cp-1".parse().unwrap(),
+                purpose: DrainPurpose::Request,
+                evictions,
+                pods: Default::default(),
+            };
             let step =
                 Step::new(&drain.node.clone(), Goal::Cluster(ClusterGoal::NodeDrained(drain)));
             assert_eq!(step.deadline_s, seconds);

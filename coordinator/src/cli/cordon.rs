@@ -26,7 +26,14 @@ impl DrainArgs {
     pub(super) async fn run(&self) -> Result<Exit, CliError> {
         let evictions = self.evictions.evictions();
         self.node
-            .run(|node| Procedure::Drain(Drain { node, purpose: DrainPurpose::Request, evictions }))
+            .run(|node| {
+                Procedure::Drain(Drain {
+                    node,
+                    purpose: DrainPurpose::Request,
+                    evictions,
+                    pods: Default::default(),
+                })
+            })
             .await
     }
 }

@@ -75,6 +75,7 @@ impl HandOver {
             node: self.node.clone(),
             purpose: DrainPurpose::Maintenance,
             evictions: self.evictions,
+            pods: Default::default(),
         };
         let drain = Goal::Cluster(ClusterGoal::NodeDrained(drain));
         builder.add(&state.primary(spec)?.name, drain, &[]);

@@ -80,6 +80,7 @@ impl Steps for Maintenance {
                         node: name.clone(),
                         purpose: DrainPurpose::Change,
                         evictions: self.evictions,
+                        pods: Default::default(),
                     };
                     let drain = Goal::Cluster(ClusterGoal::NodeDrained(drain));
                     drained.push(builder.add(primary, drain, &balancers));

@@ -90,8 +90,12 @@ impl Steps for Removal {
             observed.require_cluster_nodes()?;
         }
         if *alive && observed.is_ready(node) {
-            let drain =
-                Drain { node: node.clone(), purpose: DrainPurpose::Request, evictions: *evictions };
+            let drain = Drain {
+                node: node.clone(),
+                purpose: DrainPurpose::Request,
+                evictions: *evictions,
+                pods: Default::default(),
+            };
             let drain = Goal::Cluster(ClusterGoal::NodeDrained(drain));
             before.push(builder.add(&primary.name, drain, &before));
         }

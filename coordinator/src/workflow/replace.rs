@@ -85,8 +85,12 @@ impl Workflow for ReplaceRequest {
         let joins_first = old_serves && !(progress.removing && join.has_joined(both, &observed));
         if joins_first && observed.is_ready(old) {
             // A pod that cannot be evicted would stop the removal.
-            let drain =
-                Drain { node: old.clone(), purpose: DrainPurpose::Request, evictions: *evictions };
+            let drain = Drain {
+                node: old.clone(),
+                purpose: DrainPurpose::Request,
+                evictions: *evictions,
+                pods: Default::default(),
+            };
             session.assess(&Procedure::Drain(drain)).await?;
         } else if !joins_first {
             // An edit that `quorate apply` rejects would stop the join.

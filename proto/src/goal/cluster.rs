@@ -120,6 +120,25 @@ pub struct Drain {
     pub purpose: DrainPurpose,
     #[serde(default)]
     pub evictions: Evictions,
+    #[serde(default, skip_serializing_if = "DrainedPods::is_default")]
+    pub pods: DrainedPods,
+}
+
+/// Which pods a drain evicts, and how long they may take to end.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct DrainedPods {
+    /// A label selector, as in `kubectl drain --pod-selector`.
+    pub selector: Option<String>,
+    /// Replaces the grace period of each pod.
+    pub grace_period_s: Option<u32>,
+}
+
+impl DrainedPods {
+    /// Returns whether all pods are evicted, each with its own grace period.
+    pub fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 /// Why a node is drained, and thereby who uncordons it. An annotation of the Node object records

@@ -41,6 +41,8 @@ pub enum KubeadmGoal {
     KubeletClientUsed,
     /// ca.crt has the certificates of this stage of the replacement.
     TrustedAuthorities,
+    /// A node that has joined has a Node object, and its pods have addresses from that subnet.
+    NodeRegistered,
 }
 
 /// The data of a node for kubeadm.
@@ -218,7 +220,40 @@ pub fn encryption_keys(path: &str) -> Option<Vec<u16>> {
     keys.split('-').map(|key| key.parse().ok()).collect()
 }
 
+/// Returns the settings that a kubelet records in cpu_manager_state and memory_manager_state, from
+/// its configuration and its arguments. It does not start if they differ from these files.
+pub fn kubelet_managers<'a>(
+    configuration: &Map<String, Value>,
+    argument: impl Fn(&str) -> Option<&'a str>,
+) -> Map<String, Value> {
+    let reserved = [("kubeReserved", "kube-reserved"), ("systemReserved", "system-reserved")];
+    let cpu = [
+        ("cpuManagerPolicy", "cpu-manager-policy"),
+        ("cpuManagerPolicyOptions", "cpu-manager-policy-options"),
+        ("reservedSystemCPUs", "reserved-cpus"),
+    ];
+    let memory =
+        [("memoryManagerPolicy", "memory-manager-policy"), ("reservedMemory", "reserved-memory")];
+    let setting = |(field, flag): &(&str, &str)| {
+        let value = argument(flag).map(Value::from).or_else(|| configuration.get(*field).cloned());
+        // kubeadm omits empty values.
+        let is_set = |value: &Value| !["\"\"", "{}", "[]", "null"].contains(&&*value.to_string());
+        Some(((*field).to_owned(), value.filter(is_set)?))
+    };
+    let is_static = |manager: &&[(&str, &str)]| {
+        let policy = manager.first().and_then(setting);
+        policy.is_some_and(|(_, policy)| policy == "static" || policy == "Static")
+    };
+    let managers = [&cpu[..], &memory].into_iter().filter(is_static);
+    managers.flat_map(|manager| manager.iter().chain(&reserved)).filter_map(setting).collect()
+}
+
 impl Cluster {
+    /// Returns the settings whose change needs a drain: see [`kubelet_managers`].
+    pub fn kubelet_managers(&self) -> Map<String, Value> {
+        kubelet_managers(&self.kubelet, |flag| self.extra_args.kubelet.get(flag))
+    }
+
     /// Returns the full image name of a component of Kubernetes.
     pub fn image(&self, component: &str) -> String {
         let repository = self.image_repository.as_deref().unwrap_or(REGISTRY);

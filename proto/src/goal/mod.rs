@@ -17,8 +17,8 @@ pub use balancer::{
     Backend, BalancerGoal, BalancerProgram, HealthCheck, LoadBalancer, Selinux, VirtualIp,
 };
 pub use cluster::{
-    ClusterGoal, Drain, DrainPurpose, Evictions, Kubelet, Manifest, NodeLabels, NodeRemoval, Offer,
-    PodNetwork, Scheduling, Taint, TaintEffect, TaintError,
+    ClusterGoal, Drain, DrainPurpose, DrainedPods, Evictions, Kubelet, Manifest, NodeLabels,
+    NodeRemoval, Offer, PodNetwork, Scheduling, Taint, TaintEffect, TaintError,
 };
 pub use etcd::{
     BackupPlan, BackupRequest, Backups, Defragmentation, ETCD_CLIENT, ETCD_SERVER, EtcdGoal,
@@ -31,7 +31,7 @@ pub use host::{
 };
 pub use kubeadm::{
     CaRotation, CaStage, Cluster, Endpoint, Entry, ExternalEtcd, ExtraArgs, KubeNode, KubeadmGoal,
-    Peer, REGISTRY, SIGNING_CA, encryption_keys, encryption_path, node_ip,
+    Peer, REGISTRY, SIGNING_CA, encryption_keys, encryption_path, kubelet_managers, node_ip,
 };
 pub use runtime::{Archive, Containerd, ContainerdVersion, Images, Registry, Release, RuntimeGoal};
 pub use subnets::{Subnets, SubnetsError};

@@ -358,6 +358,10 @@ table! {
             => text("requesting the kubelet certificate", "the kubelet has its certificate")
                 .by_hand("openssl x509 -noout -text -in /var/lib/kubelet/pki/kubelet-client-current.pem")
                 .within_s(360).with(Material::Token).interrupts(Interruption::Kubelet);
+        NodeRegistered "node-registered"
+            => text("registering the node again", "the node is registered")
+                .by_hand("kubectl --kubeconfig /etc/kubernetes/kubelet.conf get node NODE")
+                .within_s(360).interrupts(Interruption::Kubelet);
         ControlPlaneMarked "control-plane-marked"
             => text("labelling the control plane node", "the control plane node is labelled")
                 .by_hand("kubectl describe node NODE");

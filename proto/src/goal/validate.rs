@@ -13,8 +13,16 @@ pub const NODES: usize = 5000;
 /// end of that, and the serving certificate of its kubelet.
 const GOALS: usize = 3 * NODES + 1024;
 /// Fields with settings. Their values can be any single line.
-const SETTINGS: [&str; 7] =
-    ["annotations", "extra_args", "kube_proxy", "kubelet", "labels", "schedule", "values"];
+const SETTINGS: [&str; 8] = [
+    "annotations",
+    "extra_args",
+    "kube_proxy",
+    "kubelet",
+    "labels",
+    "schedule",
+    "selector",
+    "values",
+];
 /// Fields with several lines: a manifest for kubectl, the key of a repository, whose lines are
 /// indented in apt's file, certificates, and files of API servers. All other texts are names,
 /// addresses and URLs.

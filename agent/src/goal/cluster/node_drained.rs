@@ -49,7 +49,7 @@ pub(super) async fn check(host: &dyn Host, drain: &Drain) -> Result<Finding> {
 }
 
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, drain: &Drain) -> Result<()> {
-    let Drain { node, purpose, evictions } = drain;
+    let Drain { node, purpose, evictions, .. } = drain;
     let Some(object) = read::node(host, node).await? else {
         return Ok(());
     };

@@ -49,6 +49,7 @@ pub(in crate::goal) fn ordered() -> Vec<Goal> {
     goals.push(fault::goal("1"));
     goals.push(reboot::goal());
     goals.push(reset::goal());
+    goals.push(Goal::Kubeadm(KubeadmGoal::NodeRegistered, sample::node(Entry::Init)));
     goals.push(readiness::pod_network());
     goals.push(upgrade::apis_of("v1.36.4"));
     goals

@@ -17,6 +17,7 @@ mod kubelet_started;
 mod marked;
 mod next_authority;
 mod next_authority_sealed;
+mod node_registered;
 pub(in crate::goal) mod pods;
 mod static_pods;
 pub(in crate::goal) mod successors;
@@ -41,4 +42,5 @@ modules!((KubeadmGoal, &KubeNode) {
     (KubeadmGoal::ControllersReady, node) => controllers_ready(node),
     (KubeadmGoal::KubeletClientUsed, node) => kubelet_client_used(node),
     (KubeadmGoal::TrustedAuthorities, node) => trusted_authorities(node),
+    (KubeadmGoal::NodeRegistered, node) => node_registered(node),
 });

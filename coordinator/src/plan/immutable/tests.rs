@@ -28,6 +28,7 @@ fn spec(text: &str) -> ClusterSpec {
 fn running() -> Observed {
     let owned = |text: &str| Some(text.to_owned());
     let control_plane = InForce {
+        kubelet_managers: None,
         name: owned("lab"),
         version: "v1.34.4".parse().ok(),
         endpoint: owned("10.0.0.10:6443"),

@@ -88,7 +88,12 @@ impl<'a> ClusterSteps<'a> {
         // The kubelet of a node that is not Ready may never end its pods.
         let is_running = observed.has_joined(name) && !observed.is_not_ready(name);
         let drain = ((changes_kubelet || changes_runtime) && is_running).then(|| {
-            let drain = Drain { node: name.clone(), purpose: DrainPurpose::Change, evictions };
+            let drain = Drain {
+                node: name.clone(),
+                purpose: DrainPurpose::Change,
+                evictions,
+                pods: Default::default(),
+            };
             self.on_primary(ClusterGoal::NodeDrained(drain), &steps)
         });
         steps.extend(drain.clone());

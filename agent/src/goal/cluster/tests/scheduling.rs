@@ -20,6 +20,7 @@ fn drained(evictions: Evictions) -> Goal {
         node: sample::name("cp-1"),
         purpose: DrainPurpose::Change,
         evictions,
+        pods: Default::default(),
     }))
 }
 
@@ -149,6 +150,7 @@ async fn node_in_maintenance_waits_for_a_person() {
         node: sample::name("cp-1"),
         purpose: DrainPurpose::Maintenance,
         evictions: Evictions::default(),
+        pods: Default::default(),
     };
     let drained = Goal::Cluster(ClusterGoal::NodeDrained(drain));
     // An upgrade may drain it meanwhile, and let it return.
