@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use quorate_proto::diagnosis::RestrictedFolder;
 use quorate_proto::{NodeName, Version};
 
-use super::{Observed, Warning};
+use super::{NodeList, Observed, Warning};
 use crate::spec::{ClusterSpec, NodeSpec, Role};
 
 /// The first recommended release of each branch of containerd, by the minor version of Kubernetes.
@@ -60,7 +60,8 @@ pub(crate) fn containerd_releases<'a>(
     observed: &Observed,
 ) -> Vec<(&'a NodeName, [u16; 3])> {
     // Agents of 0.1.0 do not report it, but kubelets do.
-    let reported = observed.cluster_nodes().iter().filter_map(|node| {
+    let nodes = observed.node_list();
+    let reported = nodes.iter().flat_map(NodeList::iter).filter_map(|node| {
         Some((node.name.as_str(), node.runtime.as_ref()?.strip_prefix("containerd://")?))
     });
     let reported: BTreeMap<&str, &str> = reported.collect();

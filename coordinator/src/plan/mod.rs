@@ -1,19 +1,23 @@
 //! Plans: which steps of a procedure are pending, and what blocks them. Pure: values in, values
 //! out.
 //!
-//! `builder` collects the steps of a procedure; `pending` keeps those that are pending; `quorum`
-//! projects memberships of etcd.
+//! `builder` collects the steps of a procedure; `pending` keeps those that are pending; `rolling`
+//! orders interruptions; `quorum` projects memberships of etcd; `lint` judges the result.
 
+mod absence;
 mod blocked;
 mod builder;
 mod ca_rotation;
 mod cluster_state;
+mod edges;
 mod encryption;
 mod fitness;
 pub(crate) mod hooks;
 mod immutable;
+pub mod lint;
 mod machines;
 mod membership;
+mod node_list;
 mod pending;
 mod quorum;
 mod result;
@@ -23,10 +27,13 @@ pub(crate) mod skew;
 mod slots;
 mod unchecked;
 mod versions;
+mod warnings;
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 
+pub(crate) use absence::absence;
+pub use absence::{Absence, REJECTED};
 pub use blocked::{Blocked, MemberAt};
 pub(crate) use builder::StepsBuilder;
 pub(crate) use cluster_state::ClusterState;
@@ -37,6 +44,7 @@ pub(crate) use immutable::{ENDPOINT, VERSION, VERSIONS, check as check_immutable
 use machines::runs_external_etcd;
 pub(crate) use machines::{check as check_machines, runs_control_plane};
 pub(crate) use membership::{check_joins, view as etcd_view, votes};
+pub use node_list::{NodeList, Unlisted};
 pub use pending::pending;
 use quorate_proto::goal::{ClusterGoal, DrainPurpose, EtcdGoal, Lifetime, Material};
 use quorate_proto::{
@@ -215,15 +223,9 @@ impl Observed {
         self.cluster_nodes().iter().any(|known| known.name == node.as_str() && known.ready)
     }
 
-    /// Whether an API server reports the node as not Ready.
-    pub(crate) fn is_not_ready(&self, node: &NodeName) -> bool {
-        self.cluster_nodes().iter().any(|known| known.name == node.as_str() && !known.ready)
-    }
-
-    /// Returns the nodes of the cluster that are not in the specification.
+    /// Returns the nodes of the cluster that are known not to be in the specification.
     pub fn unspecified(&self) -> impl Iterator<Item = &NodeFacts> {
-        let named = |node: &&NodeFacts| self.nodes.keys().any(|name| name.as_str() == node.name);
-        self.cluster_nodes().iter().filter(move |node| !named(node))
+        self.node_list().into_iter().flat_map(|nodes| nodes.unspecified())
     }
 
     /// Returns the most complete list of members that a member of etcd reported: one with a leader,
@@ -233,15 +235,6 @@ impl Observed {
         let answers = self.nodes.keys().filter_map(reported);
         answers.max_by_key(|(_, facts)| (facts.leader.is_some(), facts.members.len()))
     }
-}
-
-/// How the reason in [`Observed::nodes`] begins if the node answers, but cannot work: its disk may
-/// be full.
-pub const REJECTED: &str = "it rejected the call";
-
-/// Returns the word for a node that has no facts for this reason.
-pub(crate) fn absence(why: &str) -> &'static str {
-    if why.starts_with(REJECTED) { "out of order" } else { "unreachable" }
 }
 
 /// The answer of a reachable node.

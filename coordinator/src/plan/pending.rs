@@ -1,17 +1,17 @@
 //! Determines which steps are pending, from the checks of all nodes.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use quorate_proto::goal::{ClusterGoal, Lifetime, Material};
-use quorate_proto::{Finding, Goal, NodeFacts, NodeName, StepId, UnderWay};
+use quorate_proto::{Finding, Goal, NodeName, StepId, UnderWay};
 
 use super::membership::{self, MembershipPlan};
-use super::quorum::Count;
-use super::result::{BlockedStep, PendingStep, Plan, TakenSlot, Tolerance, Warning};
-use super::slots::{full_groups, taken_slots};
+use super::result::{BlockedStep, PendingStep, Plan, Tolerance};
+use super::slots::taken_slots;
+use super::warnings::warnings;
 use super::{
-    Blocked, ConcurrencyGroup, DesiredSteps, Findings, Observed, Scope, Step, hooks, rolling,
-    scope, unchecked,
+    Blocked, ConcurrencyGroup, DesiredSteps, Findings, Observed, Scope, Step, edges, hooks,
+    rolling, scope, unchecked,
 };
 
 /// Plans the pending steps.
@@ -24,8 +24,8 @@ pub fn pending(
     observed: &Observed,
 ) -> Result<Plan, Blocked> {
     check_refusals(desired, findings)?;
+    let findings = &*unchecked::with_facts(desired, findings, observed);
     check_clients(desired, findings)?;
-    let findings = &*unchecked::as_outdated(desired, findings, observed);
     let restricted;
     let findings = if desired.scope == Scope::default() {
         findings
@@ -34,7 +34,7 @@ pub fn pending(
         &restricted
     };
     let under_way = under_way(observed);
-    let before = edges(desired);
+    let before = edges::positions(desired.steps.iter());
     let decisions = decide(desired, &before, findings, observed);
     check_determined(desired, &before, &decisions, &under_way)?;
 
@@ -66,18 +66,20 @@ pub fn pending(
                 if !observed.has_joined(&step.id.node) && !matches!(step.goal, Goal::Balancer(_)) {
                     // Nothing of Kubernetes runs there yet that the step could interrupt.
                     step.restarts = None;
+                } else if rolling::interrupts(&step, finding, observed) {
+                    step.restarts = step.goal.traits().interrupts.map(|what| what.to_string());
                 }
                 plan.steps.push(PendingStep { step, finding: finding.clone() });
             }
         }
     }
-    rolling::check(&plan, desired, observed)?;
+    rolling::check(&mut plan, desired, observed)?;
     rolling::wait_for_running(&mut plan, observed);
     rolling::keep_needed(&mut plan, observed);
     connect(&mut plan.steps, &membership);
     rolling::order(&mut plan.steps, observed, desired);
     hooks::around_drains(&mut plan.steps, observed);
-    sort(&mut plan.steps);
+    edges::complete(&mut plan, desired, &before);
     Ok(plan)
 }
 
@@ -92,14 +94,6 @@ impl Decision {
     fn is_pending(&self) -> bool {
         matches!(self, Self::Pending(_))
     }
-}
-
-/// Returns for each step the positions of the steps that it depends on.
-fn edges(desired: &DesiredSteps) -> Vec<Vec<usize>> {
-    let places: HashMap<&StepId, usize> =
-        desired.steps.iter().enumerate().map(|(at, step)| (&step.id, at)).collect();
-    let before = |step: &Step| step.after.iter().filter_map(|id| places.get(id).copied()).collect();
-    desired.steps.iter().map(before).collect()
 }
 
 fn decide(
@@ -153,15 +147,16 @@ fn decide_transient(desired: &DesiredSteps, decisions: &mut [Decision]) {
         |decisions: &[Decision], at: usize| decisions.get(at).is_some_and(Decision::is_pending);
     // `rolling` decides about backends.
     let is_for_others = |step: &Step| step.goal.is_of_one_run() && rolling::backend(step).is_none();
-    for (at, offer) in steps().filter(|(_, step)| is_for_others(step)) {
+    let needed_by = |is_it: fn(&Decision) -> bool| -> HashSet<&StepId> {
+        let lasting = desired.steps.iter().zip(&*decisions).filter(|(step, _)| !step.transient);
+        lasting.filter(|(_, decision)| is_it(decision)).flat_map(|(step, _)| &step.after).collect()
+    };
+    let of_pending = needed_by(Decision::is_pending);
+    let of_blocked = needed_by(|decision| matches!(decision, Decision::Blocked(_)));
+    for (at, step) in steps().filter(|(_, step)| is_for_others(step)) {
         // A blocked step is shown only together with the blocked steps that need it.
-        let may_run = is_pending(decisions, at);
-        let needs = |other: usize| match decisions.get(other) {
-            Some(Decision::Blocked(_)) => !may_run,
-            other => other.is_some_and(Decision::is_pending),
-        };
-        let is_needed = steps()
-            .any(|(other, step)| !step.transient && step.after.contains(&offer.id) && needs(other));
+        let is_needed = of_pending.contains(&step.id)
+            || (!is_pending(decisions, at) && of_blocked.contains(&step.id));
         if let Some(decision) = decisions.get_mut(at).filter(|_| !is_needed) {
             *decision = Decision::Satisfied;
         }
@@ -236,15 +231,15 @@ fn check_determined(
             decisions.get(at).is_some_and(Decision::is_pending)
                 && desired.steps.get(at).is_some_and(|step| !step.goal.is_precaution())
         };
-        let hope = before.iter().any(|at| awaits.get(*at) == Some(&true) || changes(*at))
+        let may_change = before.iter().any(|at| awaits.get(*at) == Some(&true) || changes(*at))
             || under_way.contains_key(&step.id.node);
         if let Decision::Pending(Finding::Unknown { why }) = decision
-            && !hope
+            && !may_change
             && !step.transient
         {
             return Err(Blocked::Undetermined { step: step.id.clone(), why: why.clone() });
         }
-        awaits.push(hope);
+        awaits.push(may_change);
     }
     Ok(())
 }
@@ -253,37 +248,6 @@ fn under_way(observed: &Observed) -> BTreeMap<NodeName, UnderWay> {
     let nodes = observed.nodes.keys();
     let busy = |node: &NodeName| Some((node.clone(), observed.facts(node)?.under_way.clone()?));
     nodes.filter_map(busy).collect()
-}
-
-fn warnings(
-    taken_slots: &[TakenSlot],
-    pending: &[&Step],
-    observed: &Observed,
-    under_way: &BTreeMap<NodeName, UnderWay>,
-) -> Vec<Warning> {
-    let unreachable = observed
-        .unreachable()
-        .map(|(node, why)| Warning::Unreachable { node: node.clone(), why: why.to_owned() });
-    let full = full_groups(taken_slots, pending);
-    let busy = under_way.iter().map(|(node, operation)| Warning::UnderWay {
-        node: node.clone(),
-        goal: operation.goal.clone(),
-    });
-    let removed = pending.iter().find_map(|step| step.removes());
-    let stays = |node: &&NodeFacts| removed.is_none_or(|it| it.as_str() != node.name);
-    let unspecified = observed
-        .unspecified()
-        .filter(stays)
-        .map(|node| Warning::Unspecified { node: node.name.clone(), ready: node.ready });
-    let voters = observed.etcd().map(|(_, facts)| Count::of(facts));
-    let voters = voters.filter(|count| count.unhealthy > 0 && count.tolerance() == 0);
-    let voters = voters.map(|Count { voters, unhealthy, .. }| Warning::NoTolerance {
-        voters,
-        healthy: voters.saturating_sub(unhealthy),
-    });
-    let drained = observed.unreachable().filter(|(node, _)| observed.is_drained(node));
-    let drained = drained.map(|(node, _)| Warning::StaysDrained { node: node.clone() });
-    unreachable.chain(drained).chain(voters).chain(full).chain(busy).chain(unspecified).collect()
 }
 
 /// Reduces dependencies to steps of the plan, and sets what depends on the other pending steps.
@@ -303,20 +267,4 @@ fn connect(steps: &mut [PendingStep], membership: &MembershipPlan) {
             step.after.extend(membership.first.iter().cloned());
         }
     }
-}
-
-/// Sorts the steps topologically, keeping their order where possible.
-fn sort(steps: &mut Vec<PendingStep>) {
-    let mut rest: VecDeque<PendingStep> = std::mem::take(steps).into();
-    let mut placed: BTreeSet<StepId> = BTreeSet::new();
-    let is_ready = |pending: &PendingStep, placed: &BTreeSet<StepId>| {
-        pending.step.after.iter().all(|id| placed.contains(id))
-    };
-    while let Some(at) = rest.iter().position(|pending| is_ready(pending, &placed)) {
-        let Some(next) = rest.remove(at) else { break };
-        placed.insert(next.step.id.clone());
-        steps.push(next);
-    }
-    // Steps in a cycle remain: the engine reports them as not started.
-    steps.extend(rest);
 }

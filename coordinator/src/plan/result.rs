@@ -125,6 +125,21 @@ pub enum Warning {
     },
     #[error("{}: {folder}", some_of(nodes))]
     RestrictedFolder { nodes: Vec<NodeName>, folder: RestrictedFolder },
+    #[error(
+        "{} nodes are in the cluster but not in cluster.yaml, and quorate does not change them: {}",
+        nodes.len(), first_few(nodes, 3)
+    )]
+    ManyUnspecified { nodes: Vec<String> },
+    #[error(
+        "workloads of others in kube-system are not ready, and quorate does not wait for them: {}",
+        first_few(workloads, 5)
+    )]
+    TroubledWorkloads { workloads: Vec<String> },
+    #[error(
+        "no API server has listed the nodes: drains, and the changes that need them, are planned when \
+         one does"
+    )]
+    DrainsPostponed,
 }
 
 fn some_of(nodes: &[NodeName]) -> String {

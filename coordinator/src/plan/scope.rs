@@ -6,7 +6,9 @@ use std::collections::{BTreeSet, HashSet};
 use quorate_proto::{Finding, Goal, NodeName, StepId};
 use serde::{Deserialize, Serialize};
 
-use super::{Blocked, DesiredSteps, Findings, Observed, runs_control_plane, runs_external_etcd};
+use super::{
+    Blocked, DesiredSteps, Findings, Observed, rolling, runs_control_plane, runs_external_etcd,
+};
 
 /// The nodes that a run may interrupt. By default these are all.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,7 +68,7 @@ pub(super) fn restrict(
         // What only waits still shows whether the changed nodes serve.
         let may_wait = step.clears() || step.goal.traits().awaited;
         let is_after = !may_wait && step.after.iter().any(|id| later.contains(id));
-        let disrupts = finding.is_in_use() && observed.has_joined(&step.id.node);
+        let disrupts = rolling::interrupts(step, finding, observed);
         // Add-ons restart on all nodes.
         let is_everywhere =
             disrupts && matches!(step.goal, Goal::Cluster(_)) && scope.last.is_some();

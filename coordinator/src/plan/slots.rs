@@ -7,7 +7,7 @@ use quorate_proto::{NodeName, UnderWay};
 use super::cluster_state::has_etcd_data;
 use super::membership::votes;
 use super::result::{SlotHolder, TakenSlot, Warning};
-use super::{ConcurrencyGroup, DesiredSteps, Observed, Step};
+use super::{ConcurrencyGroup, DesiredSteps, NodeList, Observed, Step, Unlisted};
 
 /// Returns the slots that unreachable nodes and running operations take. An unreachable node takes
 /// one in every group in which it has a step, unless another node shows that its join is complete,
@@ -19,11 +19,12 @@ pub(super) fn taken_slots(
 ) -> Vec<TakenSlot> {
     // Before a member of etcd has data, no run can have started a join.
     let initialised = observed.all_facts().any(has_etcd_data);
+    let nodes = observed.node_list();
     let mut taken: Vec<TakenSlot> = Vec::new();
     for step in desired.steps.iter().filter(|step| step.group != ConcurrencyGroup::Unlimited) {
         let node = &step.id.node;
         let by = if observed.why_unreachable(node).is_some() {
-            if !initialised || is_over(step, observed) {
+            if !initialised || is_over(step, observed, &nodes) {
                 continue;
             }
             SlotHolder::UnreachableNode
@@ -40,7 +41,7 @@ pub(super) fn taken_slots(
     taken
 }
 
-fn is_over(step: &Step, observed: &Observed) -> bool {
+fn is_over(step: &Step, observed: &Observed, nodes: &Result<NodeList<'_>, Unlisted>) -> bool {
     let node = &step.id.node;
     match step.group {
         // A change of a load balancer takes a second, and a busy disk only delays etcd.
@@ -48,7 +49,7 @@ fn is_over(step: &Step, observed: &Observed) -> bool {
         | ConcurrencyGroup::LoadBalancers
         | ConcurrencyGroup::EtcdDisks => true,
         ConcurrencyGroup::Membership => votes(node, observed),
-        ConcurrencyGroup::WorkerJoins { .. } => observed.is_ready(node),
+        ConcurrencyGroup::WorkerJoins { .. } => nodes.as_ref().is_ok_and(|all| all.is_ready(node)),
     }
 }
 

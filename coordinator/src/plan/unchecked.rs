@@ -1,39 +1,75 @@
-//! Running components whose check has no result until their node has its packages.
-//!
-//! Checks ask the installed kubeadm what it would write, and that of v1.30 cannot read the
-//! configuration of v1.31. Without a known difference, the steps would not be ordered as
-//! disruptions, and would restart all API servers together.
+//! Completes findings with what the facts show, where a check has no result or an agent of 0.1.0
+//! does not report an interruption.
 
 use std::borrow::Cow;
 
-use quorate_proto::goal::Kind;
-use quorate_proto::{Drift, Finding, StepId};
+use quorate_proto::goal::{CaStage, Kind, KubeadmGoal};
+use quorate_proto::{Drift, Finding, Goal, StepId};
 
-use super::{DesiredSteps, Findings, Observed, Step};
+use super::{DesiredSteps, Findings, NodeList, Observed, Step};
 
-/// The goals that compare a component with what kubeadm would write.
+/// The goals that compare a component with what the installed kubeadm would write. That of v1.30
+/// cannot read the configuration of v1.31.
 const RENDERED: [Kind; 4] =
     [Kind::KubeletStarted, Kind::StaticPods, Kind::EtcdMember, Kind::Addons];
 
-/// Returns the findings in which such components count as outdated.
-pub(super) fn as_outdated<'a>(
+/// Returns the findings with which the plan is made.
+pub(super) fn with_facts<'a>(
     desired: &DesiredSteps,
     findings: &'a Findings,
     observed: &Observed,
 ) -> Cow<'a, Findings> {
-    let is_unchecked = |step: &&Step| {
-        let node = &step.id.node;
-        RENDERED.contains(&step.goal.kind())
-            && matches!(findings.get(&step.id), Some(Finding::Unknown { .. }))
-            && observed.has_joined(node)
+    let nodes = observed.node_list();
+    let mut completed = Cow::Borrowed(findings);
+    for step in desired.steps.iter().filter(|step| observed.has_joined(&step.id.node)) {
+        let finding = match (findings.get(&step.id), &nodes) {
+            (Some(Finding::Unknown { .. }), Ok(nodes)) => {
+                outdated(step, findings).or_else(|| seen_by_others(step, findings, nodes))
+            }
             // While the API is down, as in a restore, add-ons are unknown for that reason.
-            && (step.goal.kind() != Kind::Addons || !observed.cluster_nodes().is_empty())
-            && matches!(findings.get(&StepId::new(node, Kind::Packages)), Some(Finding::Drifted(_)))
-    };
-    let mut assumed = Cow::Borrowed(findings);
-    for step in desired.steps.iter().filter(is_unchecked) {
-        let drift = Drift::new("settings", "unknown until kubeadm is installed", "as specified");
-        assumed.to_mut().insert(step.id.clone(), Finding::Drifted(vec![drift.in_use()]));
+            (Some(Finding::Unknown { .. }), Err(_)) if step.goal.kind() != Kind::Addons => {
+                outdated(step, findings)
+            }
+            (Some(found @ Finding::Drifted(drifts)), _) if !found.is_in_use() => {
+                let in_use = || drifts.iter().cloned().map(Drift::in_use).collect();
+                moves_kubelet(step, observed).then(|| Finding::Drifted(in_use()))
+            }
+            _ => None,
+        };
+        if let Some(finding) = finding {
+            completed.to_mut().insert(step.id.clone(), finding);
+        }
     }
-    assumed
+    completed
+}
+
+/// A component that cannot be checked until its node has its packages counts as outdated.
+fn outdated(step: &Step, findings: &Findings) -> Option<Finding> {
+    let packages = findings.get(&StepId::new(&step.id.node, Kind::Packages));
+    let drift = Drift::new("settings", "unknown until kubeadm is installed", "as specified");
+    (RENDERED.contains(&step.goal.kind()) && matches!(packages, Some(Finding::Drifted(_))))
+        .then(|| Finding::Drifted(vec![drift.in_use()]))
+}
+
+/// Decides a step whose node does not reach the API, although an API server has listed the nodes.
+fn seen_by_others(step: &Step, findings: &Findings, nodes: &NodeList<'_>) -> Option<Finding> {
+    let node = &step.id.node;
+    if step.goal.kind() == Kind::NodeRegistered {
+        let missing = || Drift::new(format!("Node {node}"), "missing", "registered").in_use();
+        return Some(Finding::from_drifts(nodes.get(node).is_none().then(missing)));
+    }
+    // An API server that is down forgets all requests when it restarts.
+    let serving = findings.get(&StepId::new(node, Kind::ApiServerReady));
+    (step.goal.kind() == Kind::RemovedApisUnused && matches!(serving, Some(Finding::Drifted(_))))
+        .then_some(Finding::Satisfied)
+}
+
+/// Returns whether a step gives a kubelet that has a certificate another authority or endpoint.
+fn moves_kubelet(step: &Step, observed: &Observed) -> bool {
+    let Goal::Kubeadm(KubeadmGoal::KubeletCertificate, on) = &step.goal else { return false };
+    let Some(facts) = observed.facts(&step.id.node) else { return false };
+    let (used, cluster) = (&facts.kubernetes.in_force, &on.cluster);
+    let rotates = cluster.ca_rotation.as_ref().is_some_and(|it| it.stage != CaStage::Complete);
+    let moves = used.endpoint.as_ref().is_some_and(|it| *it != cluster.endpoint.to_string());
+    used.kubelet_node.is_some() && (rotates || moves)
 }

@@ -72,13 +72,17 @@ fn check_nodes(spec: &ClusterSpec, observed: &Observed, is_under_way: bool) -> R
             return Err(Blocked::NotBack { node: node.name.clone(), why: why.to_owned() });
         }
     }
-    observed.require_cluster_nodes()?;
+    let nodes = observed.node_list()?;
     let locked_out = |node: &str, why| Err(Blocked::LockedOut { node: node.to_owned(), why });
-    if let Some(node) = observed.unspecified().next() {
-        return locked_out(&node.name, "is not in cluster.yaml");
+    if let Some(node) = nodes.unspecified().first() {
+        return locked_out(
+            &node.name,
+            "is not in cluster.yaml (scale the groups of an autoscaler to zero, and give them the new \
+             authority afterwards)",
+        );
     }
     // Later a kubelet may be restarting.
-    let down = observed.cluster_nodes().iter().find(|node| !node.ready && !is_under_way);
+    let down = nodes.iter().find(|node| !node.ready && !is_under_way);
     down.map_or(Ok(()), |node| locked_out(&node.name, "is not Ready"))
 }
 

@@ -128,6 +128,11 @@ impl Steps for FaultDrill {
         let Some(node) = spec.node(&name).filter(|_| why.is_none()) else {
             return Err(Blocked::NotBack { node: name, why: why.unwrap_or_default().to_owned() });
         };
+        if fault == Fault::Reboot && boot_id.is_empty() {
+            // Any boot would count as the one after the fault.
+            let why = "it did not answer when the drill began".to_owned();
+            return Err(Blocked::NotBack { node: name, why });
+        }
         // The claim of this run would end that of another coordinator.
         let mut others = observed.all_facts().filter(|facts| facts.node != name);
         if let Some((node, it)) = others.find_map(|it| Some((&it.node, it.under_way.as_ref()?))) {

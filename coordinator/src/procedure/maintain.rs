@@ -59,6 +59,9 @@ impl Steps for Maintenance {
         let primary = &state.primary(spec)?.name;
         let mut builder = StepsBuilder::new(spec, &state);
         let balancers = self.reboot_balancers(&mut builder, spec);
+        let nodes = observed.node_list();
+        let is_not_ready =
+            |node| nodes.as_ref().is_ok_and(|all| all.get(node).is_some_and(|it| !it.ready));
         let mut all_returned = Vec::new();
         for node in &spec.nodes {
             let name = &node.name;
@@ -74,7 +77,7 @@ impl Steps for Maintenance {
                 let boot = observed.facts(name).map(|facts| &facts.machine.boot_id);
                 let mut drained = balancers.clone();
                 // The kubelet of a node that is not Ready may never end its pods.
-                let runs_pods = node.has_kubelet() && !observed.is_not_ready(name);
+                let runs_pods = node.has_kubelet() && !is_not_ready(name);
                 if boot == Some(boot_id) && runs_pods {
                     let drain = Drain {
                         node: name.clone(),

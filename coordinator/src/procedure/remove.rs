@@ -86,10 +86,7 @@ impl Steps for Removal {
         if self.backup {
             before = back_up::before(Occasion::Removal, &mut builder, spec, observed, &[]);
         }
-        if *alive {
-            observed.require_cluster_nodes()?;
-        }
-        if *alive && observed.is_ready(node) {
+        if *alive && observed.node_list()?.is_ready(node) {
             let drain = Drain {
                 node: node.clone(),
                 purpose: DrainPurpose::Request,

@@ -34,11 +34,11 @@ impl Replacement {
             // Every member counts as unhealthy then.
             return Err(Blocked::NoLeader);
         }
-        observed.require_cluster_nodes()?;
+        let nodes = observed.node_list()?;
         let serves = if spec.has_member(old) {
             votes(old, observed)
         } else {
-            answers(observed, old) || observed.is_ready(old)
+            answers(observed, old) || nodes.is_ready(old)
         };
         let node = spec.node(new);
         let joins = |member: &&EtcdMember| {
@@ -58,7 +58,7 @@ impl Replacement {
         let is_plane =
             spec.node(new).is_some_and(|node| node.roles.contains(&SpecRole::ControlPlane));
         let has_kubelet = spec.node(new).is_some_and(NodeSpec::has_kubelet);
-        (!has_kubelet || observed.is_ready(new))
+        (!has_kubelet || observed.node_list().is_ok_and(|nodes| nodes.is_ready(new)))
             && (!is_plane || answers(observed, new))
             && (!spec.has_member(new) || votes(new, observed))
     }

@@ -167,10 +167,8 @@ fn check_clients(spec: &ClusterSpec, observed: &Observed, apis: Version) -> Vec<
     if versions.map(|version| version.minor).max() == Some(spec.version.minor) {
         return Vec::new();
     }
-    // An API server that does not answer forgets all requests when it restarts. If none has
-    // listed the nodes, the list may only be too long, and all are asked.
-    let is_unknown = observed.cluster_nodes().is_empty();
-    let serving = planes.into_iter().filter(|(_, facts)| is_unknown || facts.nodes.is_some());
+    // One that has not listed the nodes may only be slow.
+    let serving = planes.into_iter().filter(|(_, it)| it.kubernetes.in_force.version.is_some());
     let goal = Goal::Cluster(ClusterGoal::RemovedApisUnused(apis));
     serving.map(|(node, _)| Step::new(node, goal.clone())).collect()
 }

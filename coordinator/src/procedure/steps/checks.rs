@@ -47,10 +47,10 @@ impl ClusterSteps<'_> {
         network: &[StepId],
     ) -> Vec<StepId> {
         let is_reachable = |node: &NodeName| self.observed.why_unreachable(node).is_none();
+        let is_ready = |node: &NodeName| self.nodes.as_ref().is_ok_and(|all| all.is_ready(node));
         let joins = planes.all.iter().map(|plane| &plane.joined).chain(workers);
-        let (expected, left_out): (Vec<_>, Vec<_>) = joins
-            .cloned()
-            .partition(|join| is_reachable(&join.node) || self.observed.is_ready(&join.node));
+        let (expected, left_out): (Vec<_>, Vec<_>) =
+            joins.cloned().partition(|join| is_reachable(&join.node) || is_ready(&join.node));
         let joins = expected.iter().filter(|join| is_reachable(&join.node));
         let after: Vec<StepId> = network.iter().chain(joins).cloned().collect();
         let nodes = expected.into_iter().map(|join| join.node).collect();

@@ -82,11 +82,12 @@ impl<'a> ClusterSteps<'a> {
         }
         // A drain runs only for a pending change, but its check may block any plan that lists it.
         let changes_runtime = runtime.as_ref().is_some_and(|goal| {
-            let object = observed.cluster_nodes().iter().find(|it| it.name == name.as_str());
-            !object.and_then(|it| it.runtime.as_ref()).is_some_and(|it| goal.is_reported_as(it))
+            let reported = self.nodes.as_ref().map(|all| all.get(name)?.runtime.as_ref());
+            !reported.is_ok_and(|it| it.is_some_and(|it| goal.is_reported_as(it)))
         });
         // The kubelet of a node that is not Ready may never end its pods.
-        let is_running = observed.has_joined(name) && !observed.is_not_ready(name);
+        let is_down = self.nodes.as_ref().is_ok_and(|all| !all.is_ready(name));
+        let is_running = observed.has_joined(name) && !is_down;
         let drain = ((changes_kubelet || changes_runtime) && is_running).then(|| {
             let drain = Drain {
                 node: name.clone(),
@@ -126,7 +127,9 @@ impl<'a> ClusterSteps<'a> {
     fn end_drain(&mut self, drained: Drained<'_>) -> Result<(), Blocked> {
         let Drained { node, drain, runtime, .. } = drained;
         let name = &node.name;
-        let is_drained = drain.is_some() || self.observed.is_drained(name);
+        // No plan is complete without the list, so a later round has it.
+        let object = self.nodes.as_ref().map(|all| all.get(name));
+        let is_drained = drain.is_some() || object.is_ok_and(|it| it.is_some_and(|it| it.drained));
         if is_drained && self.observed.why_unreachable(name).is_none() {
             let kubelet = StepId::new(name, Kind::KubeletStarted);
             let after: Vec<StepId> = drain.into_iter().chain(runtime).chain([kubelet]).collect();

@@ -25,8 +25,8 @@ pub(super) use self::control_plane::{Chain, ControlPlanes};
 use self::prepare::{Prepared, prepare};
 use super::{back_up, restore};
 use crate::plan::{
-    Blocked, ClusterState, DesiredSteps, Observed, StepsBuilder, check_etcd, check_immutable,
-    check_machines, check_versions, older_kubelets,
+    Blocked, ClusterState, DesiredSteps, NodeList, Observed, StepsBuilder, Unlisted, check_etcd,
+    check_immutable, check_machines, check_versions, older_kubelets,
 };
 use crate::spec::{ClusterSpec, NodeSpec};
 
@@ -38,6 +38,7 @@ pub(crate) struct ClusterSteps<'a> {
     /// The control plane that runs cluster-wide steps.
     pub(crate) primary: &'a NodeSpec,
     pub(crate) builder: StepsBuilder,
+    nodes: Result<NodeList<'a>, Unlisted>,
     prepared: BTreeMap<&'a NodeName, Prepared>,
     /// Nodes whose kubelet has another minor version than the specification.
     older_kubelets: BTreeSet<NodeName>,
@@ -75,6 +76,7 @@ impl<'a> ClusterSteps<'a> {
             primary: state.primary(spec)?,
             builder: StepsBuilder::new(spec, &state),
             state,
+            nodes: observed.node_list(),
             prepared: BTreeMap::new(),
             older_kubelets: older_kubelets(spec, observed),
         })

@@ -1,0 +1,333 @@
+//! Adds the edges that let one disruption follow the other.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
+
+use quorate_proto::goal::{Interruption, Kind};
+use quorate_proto::{Goal, NodeFacts, NodeName, StepId};
+
+use super::{
+    awaits_api, backend, interrupted_node, is_disruptive, is_down, stops_api_server,
+    stops_only_controllers,
+};
+use crate::plan::edges::{ancestors, positions};
+use crate::plan::machines::{runs_control_plane, runs_external_etcd};
+use crate::plan::{DesiredSteps, Observed, PendingStep, Step};
+
+/// Orders the disruptive steps by dependencies: first the conditions, then one control plane after
+/// the other, then workers zone by zone, as many simultaneously as the specification allows.
+pub(crate) fn order(steps: &mut [PendingStep], observed: &Observed, desired: &DesiredSteps) {
+    let mut disruptions = disruptions(steps, observed);
+    if disruptions.is_empty() {
+        return;
+    }
+    let mut graph = Graph { before: positions(steps.iter().map(|it| &it.step)), steps };
+    let mut conditions: Vec<usize> = (0..graph.steps.len()).collect();
+    conditions.retain(|at| graph.is(*at, |it| is_condition(it, observed)));
+    let mut serving = conditions.clone();
+    serving
+        .retain(|at| graph.is(*at, |it| matches!(it.step.goal, Goal::Etcd(_) | Goal::Kubeadm(..))));
+    for disruption in &disruptions {
+        disruption.stop_between_drain_and_up(&mut graph);
+        disruption.serve_afterwards(&mut graph, &serving);
+    }
+    let mut disrupting = disruptions.iter().flat_map(|it| &it.steps);
+    if disrupting.all(|at| graph.is(*at, |it| stops_only_controllers(&it.step))) {
+        conditions.clear();
+    }
+    let mut unmet = conditions.clone();
+    unmet.retain(|at| graph.is(*at, |it| !it.finding.is_satisfied()));
+    let awaited = ancestors(&graph.before, &unmet);
+    // Nodes that are not serving come first, then those of an external etcd. Of these, as of
+    // control planes, the leader comes last: its change loses writes that are on their way to it.
+    disruptions.sort_by_cached_key(|disruption| {
+        let waits = disruption.steps.iter().any(|at| awaited.contains(at));
+        let serves = !waits && !disruption.is_down(graph.steps);
+        let is_plane = !disruption.worker;
+        let stops_leader = serves && is_plane && disruption.stops_leader(graph.steps, observed);
+        let is_member = observed.facts(&disruption.node).is_some_and(runs_external_etcd);
+        let zone = desired.zones.get(&disruption.node);
+        (disruption.phase, serves, !is_member, disruption.worker, stops_leader, zone)
+    });
+    let mut disruptions = after_their_dependencies(disruptions, &graph);
+
+    let (owners, mut first) = (owners(&disruptions), Vec::new());
+    for condition in conditions {
+        let awaited = ancestors(&graph.before, &[condition]);
+        let last = awaited.iter().filter_map(|at| owners.get(at)).max();
+        let last = last.and_then(|at| disruptions.get_mut(*at));
+        last.map_or(&mut first, |it| &mut it.conditions).push(condition);
+    }
+    chain(&mut graph, disruptions, first, observed, desired);
+}
+
+/// Returns the position of the disruption to which each disruptive step belongs.
+fn owners(disruptions: &[Disruption]) -> HashMap<usize, usize> {
+    let all = disruptions.iter().enumerate();
+    all.flat_map(|(place, it)| it.steps.iter().map(move |at| (*at, place))).collect()
+}
+
+/// Moves a disruption before the first one that needs it: the other order would be a cycle.
+fn after_their_dependencies(disruptions: Vec<Disruption>, graph: &Graph<'_>) -> Vec<Disruption> {
+    let owners = owners(&disruptions);
+    let mut open: Vec<(usize, bool)> = (0..disruptions.len()).rev().map(|at| (at, false)).collect();
+    let mut rest: BTreeMap<usize, Disruption> = (0..).zip(disruptions).collect();
+    let (mut seen, mut ordered) = (HashSet::new(), Vec::new());
+    while let Some((place, has_dependencies)) = open.pop() {
+        if has_dependencies {
+            ordered.extend(rest.remove(&place));
+        } else if let Some(disruption) = rest.get(&place).filter(|_| seen.insert(place)) {
+            let needed = ancestors(&graph.before, &disruption.steps);
+            let needed: BTreeSet<&usize> = needed.iter().filter_map(|at| owners.get(at)).collect();
+            open.push((place, true));
+            open.extend(needed.into_iter().rev().map(|other| (*other, false)));
+        }
+    }
+    ordered
+}
+
+/// Returns how many workers may be interrupted simultaneously. Those that are down for another
+/// reason count, and without the Node objects any number may be.
+fn width(disruptions: &[Disruption], observed: &Observed, desired: &DesiredSteps) -> usize {
+    let Ok(nodes) = observed.node_list() else { return 1 };
+    let disrupted: HashSet<&str> = disruptions.iter().map(|it| it.node.as_str()).collect();
+    let is_down = |node: &&NodeFacts| {
+        (!node.ready || node.in_maintenance()) && !disrupted.contains(node.name.as_str())
+    };
+    desired.max_unavailable.saturating_sub(nodes.iter().filter(is_down).count()).max(1)
+}
+
+/// Lets the first disruption wait for `before`, and each other one for its predecessor.
+fn chain(
+    graph: &mut Graph<'_>,
+    disruptions: Vec<Disruption>,
+    mut before: Vec<usize>,
+    observed: &Observed,
+    desired: &DesiredSteps,
+) {
+    let workers = width(&disruptions, observed, desired);
+    // Workers that may be interrupted simultaneously.
+    let mut together: VecDeque<Vec<usize>> = VecDeque::new();
+    let mut former_zone = None;
+    for disruption in disruptions {
+        // Nodes that are only load balancers are interrupted one at a time.
+        let facts = observed.facts(&disruption.node);
+        // Whatever rejects the request of one kubelet rejects those of all.
+        let is_alone =
+            disruption.steps.iter().any(|at| graph.is(*at, |it| changes_identity(&it.step)));
+        let is_worker =
+            disruption.worker && !is_alone && facts.is_some_and(|it| it.kubernetes.kubelet_conf);
+        let zone = desired.zones.get(&disruption.node);
+        let is_other_zone = std::mem::replace(&mut former_zone, zone) != zone;
+        let ends_zone = !together.is_empty() && (is_other_zone || !is_worker);
+        let former = if ends_zone {
+            together.drain(..).flatten().collect()
+        } else if is_worker && together.len() < workers {
+            before.clone()
+        } else if is_worker {
+            together.pop_front().unwrap_or_default()
+        } else {
+            std::mem::take(&mut before)
+        };
+        if ends_zone {
+            // Other workers of this zone only follow its first step. If each listed the former
+            // zone, the plan of a large cluster would be huge.
+            before = disruption.steps.first().copied().into_iter().collect();
+        }
+        for at in disruption.backend_drains.iter().chain(&disruption.steps) {
+            graph.add_edges(*at, &former);
+        }
+        let last: Vec<usize> = disruption.steps.into_iter().chain(disruption.conditions).collect();
+        if is_worker {
+            together.push_back(last);
+        } else {
+            before = last;
+        }
+    }
+}
+
+/// The disruptive steps of one node, or the steps that remove or drain it.
+struct Disruption {
+    node: NodeName,
+    phase: Phase,
+    worker: bool,
+    /// Steps that drain its backend at each load balancer.
+    backend_drains: Vec<usize>,
+    steps: Vec<usize>,
+    ups: Vec<usize>,
+    /// The steps that follow it, and must be satisfied before the next disruption.
+    conditions: Vec<usize>,
+}
+
+impl Disruption {
+    fn stop_between_drain_and_up(&self, graph: &mut Graph<'_>) {
+        // Other steps, such as restarting containerd on a node that is also a load balancer, may
+        // come before the drain.
+        let stops = |at: &usize| graph.is(*at, |pending| stops_api_server(&pending.step));
+        let (stopping, others): (Vec<usize>, Vec<usize>) =
+            self.steps.iter().copied().partition(stops);
+        for at in &stopping {
+            graph.add_edges(*at, &self.backend_drains);
+        }
+        for at in &self.ups {
+            graph.add_edges(*at, &self.backend_drains);
+            graph.add_edges(*at, &stopping);
+        }
+        // Add-ons need a working control plane, and before its restart they would prolong the time
+        // in which its backend is drained.
+        let needed = ancestors(&graph.before, &stopping);
+        for at in others.into_iter().filter(|at| !needed.contains(at)) {
+            if graph.is(at, |it| matches!(it.step.goal, Goal::Cluster(_))) {
+                graph.add_edges(at, &stopping);
+            }
+        }
+    }
+
+    /// Returns whether a component to change does not serve.
+    fn is_down(&self, steps: &[PendingStep]) -> bool {
+        let changes = self.steps.iter().filter_map(|at| steps.get(*at));
+        let mut changes = changes.filter(|pending| pending.step.drained_node().is_none());
+        changes.any(|pending| is_down(&pending.finding))
+    }
+
+    fn stops_leader(&self, steps: &[PendingStep], observed: &Observed) -> bool {
+        let stops_etcd = |at: &usize| {
+            let stopped = steps.get(*at).and_then(|pending| pending.step.goal.interrupts());
+            matches!(stopped, Some(Interruption::Etcd | Interruption::Machine))
+        };
+        let is_leader = observed.etcd().is_some_and(|(_, facts)| {
+            let leader = facts.members.iter().find(|member| Some(member.id) == facts.leader);
+            leader.is_some_and(|leader| leader.name == self.node.as_str())
+        });
+        is_leader && self.steps.iter().any(stops_etcd)
+    }
+
+    /// The change may be needed to make the control plane serve again, so that is not awaited
+    /// before it.
+    fn serve_afterwards(&self, graph: &mut Graph<'_>, serving: &[usize]) {
+        for condition in serving {
+            if graph.is(*condition, |it| it.step.id.node == self.node) {
+                let mut first = self.steps.clone();
+                first.retain(|at| {
+                    graph.is(*at, |it| !awaits_api(&it.step, &it.finding))
+                        && !ancestors(&graph.before, &[*at]).contains(condition)
+                });
+                graph.add_edges(*condition, &first);
+            }
+        }
+    }
+}
+
+/// When a disruption has its turn. A node can have one in each phase.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Phase {
+    First,
+    AfterApiServers,
+    /// Add-ons restart their pods only on nodes whose kubelets reach the API.
+    AfterKubelets,
+}
+
+/// Returns whether a step needs working API servers, or changes a component that may not be newer
+/// than they are.
+fn follows_api_servers(PendingStep { step, finding }: &PendingStep) -> bool {
+    let is_of_other = |before: &StepId| {
+        before.goal.kind() == Some(Kind::StaticPods) && before.node != step.id.node
+    };
+    let kinds = [
+        Kind::NodeDrained,
+        Kind::ContainerdVersion,
+        Kind::KubeletCertificate,
+        Kind::NodeRegistered,
+    ];
+    kinds.contains(&step.goal.kind())
+        || awaits_api(step, finding)
+        || step.after.iter().any(is_of_other)
+}
+
+fn changes_identity(step: &Step) -> bool {
+    step.goal.kind() == Kind::KubeletCertificate
+}
+
+/// Returns the disruptions by node, in the order of the plan.
+fn disruptions(steps: &[PendingStep], observed: &Observed) -> Vec<Disruption> {
+    let rolls_identities =
+        steps.iter().any(|it| changes_identity(&it.step) && is_disruptive(it, observed));
+    // A node whose change has failed in an earlier run has its turn before the others.
+    let registered = rolls_identities.then(|| observed.node_list());
+    let has_failed = |step: &Step| {
+        let nodes = registered.as_ref().filter(|_| changes_identity(step));
+        nodes.is_some_and(|it| it.as_ref().map_or(true, |it| it.get(&step.id.node).is_some()))
+    };
+    let mut disruptions: Vec<Disruption> = Vec::new();
+    let mut places: BTreeMap<(&NodeName, Phase), usize> = BTreeMap::new();
+    let mut phases: HashMap<&StepId, Phase> = HashMap::new();
+    for (at, pending @ PendingStep { step, .. }) in steps.iter().enumerate() {
+        let node = step.removes().or_else(|| interrupted_node(pending, observed));
+        let node = node.or_else(|| has_failed(step).then_some(&step.id.node));
+        let is_addon = matches!(step.goal.kind(), Kind::Addons | Kind::Network);
+        let own = match node {
+            Some(_) if is_addon && rolls_identities => Phase::AfterKubelets,
+            Some(_) if follows_api_servers(pending) => Phase::AfterApiServers,
+            _ => Phase::First,
+        };
+        let phase = step.after.iter().filter_map(|id| phases.get(id).copied()).fold(own, Ord::max);
+        phases.insert(&step.id, phase);
+        let Some(node) = node else { continue };
+        let place = *places.entry((node, phase)).or_insert(disruptions.len());
+        if place == disruptions.len() {
+            let worker = !observed.facts(node).is_some_and(runs_control_plane);
+            let (backend_drains, ups) = (Vec::new(), Vec::new());
+            disruptions.push(Disruption {
+                node: node.clone(),
+                phase,
+                worker,
+                backend_drains,
+                steps: Vec::new(),
+                ups,
+                conditions: Vec::new(),
+            });
+        }
+        disruptions.get_mut(place).into_iter().for_each(|disruption| disruption.steps.push(at));
+    }
+    for (at, pending) in steps.iter().enumerate() {
+        let Some(node) = backend(&pending.step) else { continue };
+        let stops = |at: &usize| steps.get(*at).is_some_and(|it| stops_api_server(&it.step));
+        let is_it = |it: &&mut Disruption| it.node == *node && it.steps.iter().any(stops);
+        let Some(disruption) = disruptions.iter_mut().find(is_it) else { continue };
+        if pending.step.transient {
+            disruption.backend_drains.push(at);
+        } else {
+            disruption.ups.push(at);
+        }
+    }
+    disruptions
+}
+
+/// Returns whether a step must be satisfied before the next disruption.
+fn is_condition(pending: &PendingStep, observed: &Observed) -> bool {
+    pending.step.goal.traits().before_disruptions && !is_disruptive(pending, observed)
+}
+
+/// The steps of a plan, each with the positions of those that it depends on.
+struct Graph<'a> {
+    steps: &'a mut [PendingStep],
+    before: Vec<Vec<usize>>,
+}
+
+impl Graph<'_> {
+    fn is(&self, at: usize, test: impl FnOnce(&PendingStep) -> bool) -> bool {
+        self.steps.get(at).is_some_and(test)
+    }
+
+    /// Adds dependencies to a step.
+    fn add_edges(&mut self, at: usize, needed: &[usize]) {
+        let Some(before) = self.before.get_mut(at) else { return };
+        let mut known: HashSet<usize> = before.iter().copied().collect();
+        for other in needed.iter().copied().filter(|it| known.insert(*it)) {
+            before.push(other);
+            let id = self.steps.get(other).map(|pending| pending.step.id.clone());
+            if let Some(pending) = self.steps.get_mut(at) {
+                pending.step.after.extend(id);
+            }
+        }
+    }
+}
