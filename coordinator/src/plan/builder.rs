@@ -1,15 +1,16 @@
 //! Builds the list of steps of a procedure.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use quorate_proto::goal::{
     ApiServerFiles, CaRotation, CaStage, Cluster, Entry, ExternalEtcd, ExtraArgs, KubeNode,
     Lifetime, Material, Peer, SIGNING_CA, encryption_path,
 };
-use quorate_proto::{Goal, NodeName, StepId};
+use quorate_proto::{Facts, Goal, NodeName, StepId};
 
 use super::cluster_state::ClusterState;
-use super::{ConcurrencyGroup, DesiredSteps, Scope, Step};
+use super::{ConcurrencyGroup, DesiredSteps, Scope, Step, Warning};
 use crate::spec::{self, ClusterSpec, NodeSpec, Role};
 
 /// Collects steps, each behind those that it depends on.
@@ -19,6 +20,8 @@ pub(crate) struct StepsBuilder {
     steps: Vec<Step>,
     /// Steps with the lowest priority.
     last: Vec<Step>,
+    warnings: Vec<Warning>,
+    unspecified: Vec<IpAddr>,
     max_unavailable: usize,
     zones: BTreeMap<NodeName, String>,
 }
@@ -30,6 +33,8 @@ impl StepsBuilder {
             cluster: cluster(spec, state),
             steps: Vec::new(),
             last: Vec::new(),
+            warnings: Vec::new(),
+            unspecified: state.unspecified.clone(),
             max_unavailable: spec.max_unavailable,
             zones: spec.with_role(Role::Worker).filter_map(zone).collect(),
         }
@@ -93,6 +98,24 @@ impl StepsBuilder {
         self.last.push(Step { after: after.to_vec(), ..Step::new(node, goal) });
     }
 
+    /// Adds warnings to the plan.
+    pub(crate) fn warn(&mut self, warnings: impl IntoIterator<Item = Warning>) {
+        self.warnings.extend(warnings);
+    }
+
+    /// Returns the known addresses of nodes that are not in the specification.
+    pub(crate) fn unspecified_addresses(&self) -> &[IpAddr] {
+        &self.unspecified
+    }
+
+    /// Returns whether the kubelet of a joined node has checkpointed other settings than the
+    /// specified ones. `skew` blocks the change for an agent that does not report them.
+    pub(crate) fn changes_managers(&self, facts: &Facts) -> bool {
+        let used = facts.kubernetes.in_force.kubelet_managers.as_ref();
+        facts.kubernetes.kubelet_conf
+            && used.is_some_and(|it| *it != self.cluster.kubelet_managers())
+    }
+
     /// Returns the steps so far that use join material.
     pub(crate) fn using_material(&self) -> Vec<StepId> {
         let is_for_joins = |step: &&Step| step.goal.material() != Material::RegistryCredentials;
@@ -101,9 +124,9 @@ impl StepsBuilder {
     }
 
     pub(crate) fn finish(self) -> DesiredSteps {
-        let Self { mut steps, last, max_unavailable, zones, .. } = self;
+        let Self { mut steps, last, warnings, max_unavailable, zones, .. } = self;
         steps.extend(last);
-        DesiredSteps { steps, max_unavailable, zones, scope: Scope::default() }
+        DesiredSteps { steps, max_unavailable, zones, scope: Scope::default(), warnings }
     }
 }
 

@@ -3,6 +3,8 @@
 //!
 //! It is derived from the facts of the nodes alone, so every run comes to the same result.
 
+use std::net::IpAddr;
+
 use quorate_proto::goal::{CaRotation, Entry};
 use quorate_proto::{Facts, NodeName, RestoreStage, Sha256};
 
@@ -30,6 +32,9 @@ pub(crate) struct ClusterState {
     pub encryption: Encryption,
     /// The replacement of the certificate authority, also a complete one.
     pub ca_rotation: Option<CaRotation>,
+    /// The known addresses of nodes that are not in the specification. Firewalls keep their rules,
+    /// so none is lost while the nodes are unlisted.
+    pub unspecified: Vec<IpAddr>,
 }
 
 /// The authority that signs the certificates for an external etcd.
@@ -113,7 +118,17 @@ impl ClusterState {
         let etcd_authority = etcd_authority(spec, observed);
         let encryption = Encryption::of(spec, observed);
         let ca_rotation = ca_rotation(spec, observed);
-        Ok(Self { initialised, init_node, primary, ca, etcd_authority, encryption, ca_rotation })
+        let unspecified = observed.unspecified().filter_map(|node| node.address).collect();
+        Ok(Self {
+            initialised,
+            init_node,
+            primary,
+            ca,
+            etcd_authority,
+            encryption,
+            ca_rotation,
+            unspecified,
+        })
     }
 
     /// Derives the state of a cluster that a procedure needs to exist.

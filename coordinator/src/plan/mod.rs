@@ -25,6 +25,7 @@ mod rolling;
 mod scope;
 pub(crate) mod skew;
 mod slots;
+pub(crate) mod static_pods;
 mod unchecked;
 mod versions;
 mod warnings;
@@ -291,6 +292,9 @@ pub struct DesiredSteps {
     pub zones: BTreeMap<NodeName, String>,
     #[serde(default)]
     pub scope: Scope,
+    /// What the procedure leaves undone.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<Warning>,
 }
 
 impl DesiredSteps {

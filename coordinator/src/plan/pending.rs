@@ -11,7 +11,7 @@ use super::slots::taken_slots;
 use super::warnings::warnings;
 use super::{
     Blocked, ConcurrencyGroup, DesiredSteps, Findings, Observed, Scope, Step, edges, hooks,
-    rolling, scope, unchecked,
+    rolling, scope, skew, unchecked,
 };
 
 /// Plans the pending steps.
@@ -24,6 +24,7 @@ pub fn pending(
     observed: &Observed,
 ) -> Result<Plan, Blocked> {
     check_refusals(desired, findings)?;
+    skew::check_managers(&desired.steps, findings, observed)?;
     let findings = &*unchecked::with_facts(desired, findings, observed);
     check_clients(desired, findings)?;
     let restricted;
@@ -55,6 +56,7 @@ pub fn pending(
         under_way,
         ..Plan::default()
     };
+    plan.warnings.extend_from_slice(&desired.warnings);
     for (step, decision) in steps {
         match decision {
             Decision::Satisfied => plan.satisfied.push(step.id.clone()),
@@ -185,7 +187,15 @@ fn decide_transient(desired: &DesiredSteps, decisions: &mut [Decision]) {
 /// Blocks the plan if a check was refused, before any node is changed.
 fn check_refusals(desired: &DesiredSteps, findings: &Findings) -> Result<(), Blocked> {
     let mut refused: Vec<(NodeName, String)> = Vec::new();
-    for step in &desired.steps {
+    let is_open = |step: &&Step| {
+        !step.transient && !findings.get(&step.id).is_some_and(Finding::is_satisfied)
+    };
+    let needed: HashSet<&StepId> =
+        desired.steps.iter().filter(is_open).flat_map(|step| &step.after).collect();
+    // A drain for a change runs only while that change is pending.
+    let may_run =
+        |it: &&Step| it.drained_node().is_none() || !it.transient || needed.contains(&it.id);
+    for step in desired.steps.iter().filter(may_run) {
         for why in findings.get(&step.id).into_iter().flat_map(Finding::refusals) {
             let reason = (step.id.node.clone(), why.to_owned());
             // Several goals of a node may report the same reason.

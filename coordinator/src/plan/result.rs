@@ -140,6 +140,24 @@ pub enum Warning {
          one does"
     )]
     DrainsPostponed,
+    #[error(
+        "{on} has the static pod {pod}, which quorate does not create on {}\nhint: if it is needed \
+         there, copy /etc/kubernetes/manifests/{pod}.yaml",
+        some_of(nodes)
+    )]
+    StaticPodMissing { pod: String, on: NodeName, nodes: Vec<NodeName> },
+    #[error(
+        "nodes that are not in cluster.yaml keep the former endpoint: {}\nhint: keep it working until \
+         they are replaced, and give an autoscaler the new one",
+        first_few(nodes, 3)
+    )]
+    KeepFormerEndpoint { nodes: Vec<String> },
+    #[error(
+        "the serving certificate of the kubelet is not checked on {}: {why}\nhint: run the same \
+         command again when that is settled",
+        some_of(nodes)
+    )]
+    KubeletsNotRenewed { nodes: Vec<NodeName>, why: String },
 }
 
 fn some_of(nodes: &[NodeName]) -> String {

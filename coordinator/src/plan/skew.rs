@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_proto::Capability;
+use quorate_proto::goal::KubeadmGoal;
+use quorate_proto::{Capability, Finding, Goal};
 
-use super::{Blocked, Observed, Step};
+use super::{Blocked, Findings, Observed, Step};
 use crate::spec::first_few;
 
 /// Requires that each reachable agent has the capabilities for its steps.
@@ -31,4 +32,38 @@ pub(crate) fn check(steps: &[Step], observed: &Observed) -> Result<(), Blocked> 
     });
     let reasons = Vec::from_iter(reasons);
     if reasons.is_empty() { Ok(()) } else { Err(Blocked::AgentsTooOld(reasons)) }
+}
+
+/// Blocks a change of the settings that a kubelet checkpoints, such as `cpuManagerPolicy`, if its
+/// agent does not report them. That agent leaves the state files, and the kubelet would not start.
+pub(super) fn check_managers(
+    steps: &[Step],
+    findings: &Findings,
+    observed: &Observed,
+) -> Result<(), Blocked> {
+    let is_blocked = |step: &&Step| {
+        let Goal::Kubeadm(KubeadmGoal::KubeletStarted, on) = &step.goal else { return false };
+        let Some(Finding::Drifted(drifts)) = findings.get(&step.id) else { return false };
+        let used = observed.facts(&step.id.node).map(|facts| &facts.kubernetes.in_force);
+        // Such an agent shows the change only as the name of a field or flag.
+        let is_checkpointed = |what: &str| {
+            let name = what.replace('-', "").to_lowercase();
+            let is_reserved =
+                name.split([' ', '.']).next().is_some_and(|it| it.contains("reserved"));
+            name.contains("cpumanagerpolicy")
+                || name.contains("memorymanagerpolicy")
+                || (is_reserved && !on.cluster.kubelet_managers().is_empty())
+        };
+        used.is_some_and(|it| it.kubelet_managers.is_none())
+            && drifts.iter().any(|drift| drift.in_use && is_checkpointed(&drift.what))
+    };
+    let nodes = Vec::from_iter(steps.iter().filter(is_blocked).map(|it| it.id.node.to_string()));
+    if nodes.is_empty() {
+        return Ok(());
+    }
+    Err(Blocked::AgentsTooOld(vec![format!(
+        "a change of the kubelet's CPU or memory manager needs agent 0.2.0 on {}\nhint: upgrade the \
+         package quorate-agent there, then run the same command again",
+        first_few(&nodes, 8)
+    )]))
 }

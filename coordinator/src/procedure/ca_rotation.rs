@@ -47,7 +47,9 @@ impl Steps for AuthorityRotation {
         let facts = planes().filter_map(|node| observed.facts(&node.name));
         let found: Vec<_> = facts.map(|facts| &facts.kubernetes.ca_rotation).collect();
         let is_under_way = found.iter().any(|rotation| rotation.next.is_some());
-        if !is_under_way && found.iter().any(|rotation| rotation.created_s >= self.before_s) {
+        // An unreachable control plane may be the last one with the files of the replacement.
+        let is_over = !is_under_way && found.len() == planes().count();
+        if is_over && found.iter().any(|rotation| rotation.created_s >= self.before_s) {
             return Ok(DesiredSteps::default());
         }
         check_nodes(spec, observed, is_under_way)?;

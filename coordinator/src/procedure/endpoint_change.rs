@@ -9,7 +9,7 @@ use quorate_proto::{Goal, Role, StepId};
 
 use super::steps::{Chain, ClusterSteps, ControlPlanes};
 use super::{Steps, Title, encryption};
-use crate::plan::{Blocked, ClusterState, DesiredSteps, ENDPOINT, Observed};
+use crate::plan::{Blocked, ClusterState, DesiredSteps, ENDPOINT, Observed, Warning};
 use crate::spec::{ClusterSpec, NodeSpec, Role as NodeRole};
 
 /// The change to the endpoint in the specification.
@@ -44,6 +44,8 @@ impl Steps for EndpointChange {
         }
 
         let mut steps = ClusterSteps::checked(spec, observed, &[ENDPOINT])?;
+        let nodes = Vec::from_iter(observed.unspecified().map(|node| node.name.clone()));
+        steps.builder.warn((!nodes.is_empty()).then_some(Warning::KeepFormerEndpoint { nodes }));
         steps.prepare_machines(&spec.nodes);
         let balancers = steps.configure_load_balancers();
         let etcd = steps.start_external_etcd(&[]);

@@ -9,6 +9,7 @@ mod ca_rotation;
 mod certificate_renewal;
 mod cordon;
 mod drain;
+mod drained_pods;
 mod encryption;
 mod endpoint_change;
 mod etcd_certificate;
@@ -30,6 +31,7 @@ pub use back_up::BackUp;
 pub use backup_drill::BackupDrill;
 pub use ca_rotation::AuthorityRotation;
 pub use certificate_renewal::Renewal;
+pub use drained_pods::WithDrainedPods;
 pub use fault_drill::{FaultDrill, Intolerable};
 pub use hand_over::HandOver;
 pub use join::Join;
@@ -93,6 +95,8 @@ pub enum Procedure {
     HandOver(HandOver),
     /// Injects a fault, and waits until its node has recovered.
     Fault(FaultDrill),
+    /// Another procedure, whose drains have options for pods.
+    WithDrainedPods(WithDrainedPods),
 }
 
 /// The parts that differ between procedures.
@@ -142,6 +146,7 @@ impl Procedure {
             Self::Maintain(maintenance) => maintenance,
             Self::HandOver(hand_over) => hand_over,
             Self::Fault(drill) => drill,
+            Self::WithDrainedPods(other) => other,
         }
     }
 
@@ -157,11 +162,11 @@ impl Procedure {
 
     /// Returns whether all nodes match the specification after a complete run.
     pub fn applies_specification(&self) -> bool {
-        if let Self::Upgrade(Upgrade { nodes, skipped, .. }) = self {
+        if let Self::Upgrade(Upgrade { nodes, skipped, .. }) = self.plain() {
             return *nodes == UpgradedNodes::All && skipped.iter().flatten().next().is_none();
         }
         matches!(
-            self,
+            self.plain(),
             Self::BringUp | Self::ChangeEndpoint | Self::Replace(_) | Self::RotateAuthority(_)
         )
     }

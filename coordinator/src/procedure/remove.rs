@@ -8,12 +8,12 @@ use std::net::IpAddr;
 use quorate_proto::goal::{
     BalancerGoal, ClusterGoal, Drain, DrainPurpose, EtcdGoal, Evictions, MemberRemoval, NodeRemoval,
 };
-use quorate_proto::{EtcdFacts, EtcdMember, Goal, NodeName, Occasion, Role};
+use quorate_proto::{EtcdFacts, EtcdMember, Facts, Goal, NodeName, Occasion, Role};
 
 use super::{NO_BACKUP, Steps, Title, back_up};
 use crate::plan::{
     Blocked, ClusterState, ConcurrencyGroup, DesiredSteps, MemberAt, Observed, StepsBuilder,
-    etcd_view,
+    etcd_view, static_pods,
 };
 use crate::spec::{ClusterSpec, NodeSpec, Role as NodeRole};
 
@@ -81,6 +81,8 @@ impl Steps for Removal {
         let state = ClusterState::of(spec, observed)?;
         let primary = state.primary(spec)?;
         let mut builder = StepsBuilder::new(spec, &state);
+
+        builder.warn(static_pods::missing(spec, observed, |_| true));
 
         let mut before = Vec::new();
         if self.backup {
@@ -150,6 +152,16 @@ impl Removal {
         }
         let (node, endpoint) = (self.node.clone(), spec.endpoint.to_string());
         Err(Blocked::EndpointThere { node, endpoint })
+    }
+
+    /// Rejects the removal of a control plane that has the last copy of an administrator's static
+    /// pod. `leaving` are its facts, which a look at the specified nodes lacks.
+    pub fn keep_static_pods(
+        leaving: &Facts,
+        spec: &ClusterSpec,
+        observed: &Observed,
+    ) -> Result<(), Blocked> {
+        static_pods::check_kept(leaving, spec, observed)
     }
 
     /// Rejects the removal of a running node that may have the only key of an external etcd's

@@ -7,7 +7,7 @@ use quorate_proto::{EtcdMember, NodeName, Role};
 
 use super::bring_up::BringUp;
 use super::{Steps, Title};
-use crate::plan::{Blocked, ClusterState, DesiredSteps, Observed, etcd_view, votes};
+use crate::plan::{Blocked, ClusterState, DesiredSteps, Observed, etcd_view, static_pods, votes};
 use crate::spec::{ClusterSpec, NodeSpec, Role as SpecRole};
 
 /// The join of a replacement.
@@ -26,7 +26,7 @@ impl Replacement {
     /// serves.
     ///
     /// # Errors
-    /// If that is unknown, or etcd accepts neither change.
+    /// If that is unknown, etcd accepts neither change, or a static pod would be lost.
     pub fn joins_first(&self, spec: &ClusterSpec, observed: &Observed) -> Result<bool, Blocked> {
         let Self { old, new, .. } = self;
         let etcd = etcd_view(observed).ok_or(Blocked::EtcdUnreachable)?;
@@ -40,6 +40,9 @@ impl Replacement {
         } else {
             answers(observed, old) || nodes.is_ready(old)
         };
+        if let Some(leaving) = observed.facts(old) {
+            static_pods::check_kept(leaving, spec, observed)?;
+        }
         let node = spec.node(new);
         let joins = |member: &&EtcdMember| {
             member.is_joining() && node.is_some_and(|node| member.is_of(new, node.address))

@@ -149,7 +149,9 @@ impl<'a> ClusterSteps<'a> {
         let mut chain = self.chain(plane.node, token);
         chain.before = [after, std::slice::from_ref(&plane.serving)].concat();
         chain.phase(&mut self.builder, KubeadmGoal::KubeletCertificate, &[]);
-        let joined = chain.phase(&mut self.builder, KubeadmGoal::ControlPlaneMarked, &[]);
+        let registered = self.register(plane.node, &chain.before);
+        let joined =
+            chain.phase(&mut self.builder, KubeadmGoal::ControlPlaneMarked, registered.as_slice());
         chain.phase(&mut self.builder, KubeadmGoal::AdminKubeconfig, &[]);
         ControlPlane { joined, ..plane }
     }

@@ -1,5 +1,5 @@
-//! The changes for which a node is drained: another minor version of its kubelet, and another
-//! version of containerd. One drain serves both.
+//! The changes for which a node is drained: another minor version of its kubelet, settings that
+//! the kubelet checkpoints, and another version of containerd. One drain serves all.
 
 use quorate_proto::goal::{
     ClusterGoal, Containerd, ContainerdVersion, Drain, DrainPurpose, Entry, Evictions, Kind,
@@ -55,6 +55,7 @@ impl<'a> ClusterSteps<'a> {
     /// Returns whether the kubelet of a node changes in a way that its pods do not survive.
     pub(super) fn restarts_kubelet_drained(&self, node: &NodeName) -> bool {
         self.older_kubelets.contains(node)
+            || self.observed.facts(node).is_some_and(|facts| self.builder.changes_managers(facts))
     }
 
     /// Returns the steps after which no API server has an older minor version.
@@ -79,8 +80,10 @@ impl<'a> ClusterSteps<'a> {
             let serving = planes.all.iter().map(|plane| plane.serving.clone());
             let working = planes.members().into_iter().chain(serving);
             steps.extend(working.filter(|it| !upgraded.contains(it)));
+        } else if steps.is_empty() {
+            steps.extend(planes.all.first().map(|primary| primary.serving.clone()));
         }
-        // A drain runs only for a pending change, but its check may block any plan that lists it.
+        // A drain runs only for a pending change, but each plan that lists it reads all its pods.
         let changes_runtime = runtime.as_ref().is_some_and(|goal| {
             let reported = self.nodes.as_ref().map(|all| all.get(name)?.runtime.as_ref());
             !reported.is_ok_and(|it| it.is_some_and(|it| goal.is_reported_as(it)))

@@ -1,17 +1,37 @@
-//! The kubelets whose serving certificates quorate approves.
+//! The Node objects of kubelets, and their serving certificates.
 
-use quorate_proto::goal::{ClusterGoal, Kind, Kubelet};
-use quorate_proto::{Goal, StepId};
+use quorate_proto::goal::{ClusterGoal, Entry, Kind, KubeadmGoal, Kubelet};
+use quorate_proto::{Capability, Goal, StepId};
 use serde_json::Value;
 
 use super::ClusterSteps;
 use crate::plan::Blocked;
-use crate::spec::{ClusterSpec, NodeSpec};
+use crate::spec::{ClusterSpec, NodeSpec, Role};
 
 /// The port at which API servers connect to kubelets by default.
 const PORT: u16 = 10250;
 
 impl ClusterSteps<'_> {
+    /// Registers a node again if its Node object is gone, after its kubelet runs and an API server
+    /// serves. Returns `None` for a node that is still joining, or whose agent cannot do that.
+    pub(crate) fn register(&mut self, node: &NodeSpec, after: &[StepId]) -> Option<StepId> {
+        self.can_register(node).then(|| {
+            let is_plane = node.roles.contains(&Role::ControlPlane);
+            let on =
+                if is_plane { self.kube(node) } else { self.builder.kube(node, Entry::Worker) };
+            self.builder.add(&node.name, Goal::Kubeadm(KubeadmGoal::NodeRegistered, on), after)
+        })
+    }
+
+    fn can_register(&self, node: &NodeSpec) -> bool {
+        self.observed.facts(&node.name).is_some_and(|facts| {
+            let held = &facts.kubernetes;
+            held.kubelet_conf
+                && held.in_force.kubelet_node.is_some()
+                && facts.supports(Capability::NODE_REGISTRATION)
+        })
+    }
+
     /// Approves the serving certificates of kubelets, each when its kubelet runs with the new
     /// configuration: until then `kubectl logs` fails on its node.
     pub(crate) fn certify_kubelets(&mut self) -> Result<(), Blocked> {
@@ -30,12 +50,16 @@ impl ClusterSteps<'_> {
         {
             // The primary control plane may be draining the next worker.
             let by = &self.state.ends_drain_of(node, self.spec, self.observed)?.name;
-            let after = [
+            let mut after = vec![
                 config.clone(),
                 StepId::new(by, Kind::ApiServerReady),
                 StepId::new(&node.name, Kind::KubeletStarted),
                 StepId::new(&node.name, Kind::KubeletCertificate),
             ];
+            // The request has the addresses of the Node object.
+            after.extend(
+                self.can_register(node).then(|| StepId::new(&node.name, Kind::NodeRegistered)),
+            );
             let serving = Goal::Cluster(ClusterGoal::KubeletServing(kubelet));
             self.builder.add(by, serving, &after);
         }

@@ -26,7 +26,7 @@ use self::prepare::{Prepared, prepare};
 use super::{back_up, restore};
 use crate::plan::{
     Blocked, ClusterState, DesiredSteps, NodeList, Observed, StepsBuilder, Unlisted, check_etcd,
-    check_immutable, check_machines, check_versions, older_kubelets,
+    check_immutable, check_machines, check_versions, older_kubelets, static_pods,
 };
 use crate::spec::{ClusterSpec, NodeSpec};
 
@@ -70,11 +70,13 @@ impl<'a> ClusterSteps<'a> {
         observed: &'a Observed,
         state: ClusterState,
     ) -> Result<Self, Blocked> {
+        let mut builder = StepsBuilder::new(spec, &state);
+        builder.warn(static_pods::missing(spec, observed, |it| !it.kubernetes.kubelet_conf));
         Ok(Self {
             spec,
             observed,
             primary: state.primary(spec)?,
-            builder: StepsBuilder::new(spec, &state),
+            builder,
             state,
             nodes: observed.node_list(),
             prepared: BTreeMap::new(),

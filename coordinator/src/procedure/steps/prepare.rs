@@ -124,14 +124,17 @@ fn inspection(spec: &ClusterSpec, node: &NodeSpec) -> Goal {
 }
 
 /// Nodes accept everything from each other and from pods, because the ports between them depend on
-/// the network plugin.
+/// the network plugin. That includes the nodes of an autoscaler.
 pub(crate) fn firewall(
     builder: &mut StepsBuilder,
     spec: &ClusterSpec,
     node: &NodeSpec,
 ) -> Option<StepId> {
     let pods = spec.network.pod_subnet.iter().map(|subnet| subnet.to_string());
-    let nodes = spec.nodes.iter().flat_map(NodeSpec::addresses).map(|address| address.to_string());
+    let nodes = spec.nodes.iter().flat_map(NodeSpec::addresses);
+    let nodes = nodes
+        .chain(builder.unspecified_addresses().iter().copied())
+        .map(|address| address.to_string());
     // Clients use the endpoint: the load balancers, if there are any.
     let is_balanced = spec.with_role(Role::LoadBalancer).next().is_some();
     let ports = node.roles.iter().filter_map(|role| match role {

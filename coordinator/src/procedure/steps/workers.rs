@@ -23,7 +23,11 @@ impl ClusterSteps<'_> {
     ) -> StepId {
         let token = std::slice::from_ref(&planes.bootstrap.token);
         let start = [&self.preparation(&node.name), token, start].concat();
-        join(&mut self.builder, self.spec, self.observed, node, &start, [later, token].concat())
+        let later = [later, token].concat();
+        let joined = join(&mut self.builder, self.spec, self.observed, node, &start, later);
+        let serving = planes.all.first().map(|primary| primary.serving.clone());
+        let after = Vec::from_iter(serving.into_iter().chain([joined.clone()]));
+        self.register(node, &after).unwrap_or(joined)
     }
 }
 
