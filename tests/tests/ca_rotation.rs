@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate::plan::{Blocked, ClockOffset, Observation, Observed, Plan, pending};
+use quorate::plan::{Blocked, ClockOffset, Observation, Observed, Plan};
 use quorate::procedure::{AuthorityRotation, Procedure};
 use quorate::spec::{ClusterSpec, Role};
 use quorate_agent::facts;
@@ -23,7 +23,7 @@ use quorate_proto::goal::{ClusterGoal, EtcdGoal, Kind};
 use quorate_proto::{
     Facts, Finding, Goal, JoinMaterial, Machine, NodeFacts, NodeName, Secret, StepId, Term,
 };
-use quorate_tests::sim::{name, sample};
+use quorate_tests::sim::{name, pending, sample};
 use rustls::RootCertStore;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier as _;

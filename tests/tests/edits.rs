@@ -4,12 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate::engine::{Dispatch, Engine, Input};
-use quorate::plan::{Blocked, Findings, Observed, Plan, Warning, pending};
+use quorate::plan::{Blocked, Findings, Observed, Plan, Warning};
 use quorate::procedure::Procedure;
 use quorate::spec::Role;
 use quorate_proto::goal::Kind;
 use quorate_proto::{Drift, Finding, NodeFacts, NodeName, OperationId, StepId, Term, UnderWay};
-use quorate_tests::sim::{Random, SimCluster, name};
+use quorate_tests::sim::{Random, SimCluster, name, pending};
 
 use crate::plan::{each_view, facts_mut, member_mut, running_cluster};
 

@@ -164,7 +164,8 @@ fn no_control_plane_reboots_while_another_is_down() {
         let is_reboot = step.goal.kind() == Kind::Rebooted;
         (step.id.clone(), if is_reboot { former_boot() } else { Finding::Satisfied })
     });
-    let blocked = quorate::plan::pending(&desired, &findings.collect(), &observed).unwrap_err();
+    let blocked =
+        quorate_tests::sim::pending(&desired, &findings.collect(), &observed).unwrap_err();
     let (node, missing) = (name("cp-2"), "cp-3".to_owned());
     assert_eq!(blocked, Blocked::Disruption { node, missing });
 }

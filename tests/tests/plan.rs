@@ -1,12 +1,16 @@
 //! Tests of desired steps and plans, with different specifications.
 
+mod edges;
+mod kubelets;
+mod neighbours;
 mod packages;
+mod unknown;
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use quorate::plan::{
-    Blocked, ClockOffset, ConcurrencyGroup, DesiredSteps, Observation, Observed, Plan, pending,
+    Blocked, ClockOffset, ConcurrencyGroup, DesiredSteps, Observation, Observed, Plan,
 };
 use quorate::procedure::Procedure;
 use quorate::spec::{ClusterSpec, LoadBalancer, NodeSpec, Role, VirtualIp};
@@ -16,7 +20,8 @@ use quorate_proto::{
     StepId,
 };
 use quorate_tests::sim::{
-    End, Log, Random, Rules, SimCluster, apply, name, observe, plan, sample, with_external_etcd,
+    End, Log, Random, Rules, SimCluster, apply, name, observe, pending, plan, sample,
+    with_external_etcd,
 };
 
 fn observe_all(world: &mut SimCluster) -> Observed {
@@ -76,6 +81,45 @@ pub(super) fn judged(
 ) -> Result<Plan, Blocked> {
     let findings = desired.steps.iter().map(|step| (step.id.clone(), finding(step))).collect();
     pending(desired, &findings, observed)
+}
+
+/// Returns the findings in which the steps whose ids end with these texts are not satisfied.
+fn only<'a>(differing: &'a [(&str, Finding)]) -> impl Fn(&quorate::plan::Step) -> Finding + 'a {
+    |step| {
+        let found = differing.iter().find(|(end, _)| step.id.to_string().ends_with(end));
+        found.map_or(Finding::Satisfied, |(_, finding)| finding.clone())
+    }
+}
+
+/// Returns the plan of `quorate apply` with these findings.
+fn applied(
+    spec: &ClusterSpec,
+    observed: &Observed,
+    differing: &[(&str, Finding)],
+) -> Result<Plan, Blocked> {
+    judged(&Procedure::BringUp.desired_steps(spec, observed)?, observed, only(differing))
+}
+
+fn missing() -> Finding {
+    Finding::Drifted(vec![Drift::new("file", "missing", "present")])
+}
+
+fn in_use() -> Finding {
+    Finding::Drifted(vec![Drift::new("--v", "2", "4").in_use()])
+}
+
+/// Asserts that each of these steps waits for the one before it, directly or indirectly.
+#[track_caller]
+fn assert_order(plan: &Plan, order: &[&str]) {
+    for pair in order.windows(2) {
+        let mut needed = BTreeSet::from([pair[1].to_owned()]);
+        for step in plan.steps.iter().rev().map(|pending| &pending.step) {
+            if needed.contains(&step.id.to_string()) {
+                needed.extend(step.after.iter().map(ToString::to_string));
+            }
+        }
+        assert!(needed.contains(pair[0]), "{pair:?}: {needed:?}");
+    }
 }
 
 fn find<'a>(desired: &'a DesiredSteps, node: &str, goal: &str) -> &'a quorate::plan::Step {

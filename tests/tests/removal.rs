@@ -1,14 +1,12 @@
 //! Plans that remove a node on request, and the reasons that block them.
 
 use insta::assert_snapshot;
-use quorate::plan::{
-    Blocked, ClockOffset, Findings, Observation, Observed, Plan, Refusal, pending,
-};
+use quorate::plan::{Blocked, ClockOffset, Findings, Observation, Observed, Plan, Refusal};
 use quorate::procedure::{Procedure, Removal, Replacement};
 use quorate::spec::{ClusterSpec, NodeSpec};
 use quorate_proto::goal::Evictions;
 use quorate_proto::{EtcdMember, Finding, OperationId, Term, UnderWay};
-use quorate_tests::sim::{name, sample, with_external_etcd};
+use quorate_tests::sim::{name, pending, sample, with_external_etcd};
 
 use super::plan::{each_view, facts_mut, member_mut, running_cluster};
 

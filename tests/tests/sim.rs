@@ -3,7 +3,9 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
-use quorate_tests::sim::{FaultRates, Log, Rules, Tally, Violation, explore, replay, violations};
+use quorate_tests::sim::{
+    FIRST_STORY, FaultRates, Log, Rules, STORIES, Tally, Violation, explore, replay, violations,
+};
 
 /// Number of seeds of the test. `QUORATE_SEEDS` sets another one, as `make sim` does.
 const SEEDS: u64 = 16;
@@ -38,6 +40,15 @@ fn killed_runs_are_completed_by_the_next() {
     println!("runs without faults that were needed at most: {}", tally.last_runs);
     let all = ["QUORATE_SEED", "QUORATE_SEEDS"].iter().all(|it| number(it).is_none());
     assert!(!all || tally.cases >= CASES, "only {cases} cases: more seeds are needed");
+}
+
+/// Each story once; with `QUORATE_SEEDS`, as many seeds.
+#[test]
+fn killed_runs_of_all_procedures_are_completed() {
+    if number("QUORATE_SEED").is_none() {
+        let end = FIRST_STORY + number("QUORATE_SEEDS").unwrap_or(STORIES);
+        explore_all(&AtomicU64::new(FIRST_STORY), end);
+    }
 }
 
 fn explore_all(next: &AtomicU64, end: u64) -> Tally {

@@ -6,10 +6,11 @@ use std::time::Instant;
 
 use quorate::engine::{Dispatch, Engine, Input};
 use quorate::plan::Plan;
+use quorate::procedure::{Procedure, Upgrade};
 use quorate_proto::goal::{ClusterGoal, Entry, EtcdGoal, KubeadmGoal};
-use quorate_proto::{Finding, Goal, RunId, StepId, Term};
+use quorate_proto::{Drift, Finding, Goal, NodeFacts, RunId, StepId, Term};
 use quorate_tests::sim::{
-    End, Log, Random, Rules, SimCluster, apply, plan, sample, with_external_etcd,
+    End, Log, Random, Rules, SimCluster, apply, name, pending, plan, sample, with_external_etcd,
 };
 
 const ETCD_JOIN_MS: u64 = 3_000;
@@ -126,4 +127,44 @@ fn two_thousand_nodes_are_brought_up() {
     assert!(matches!(end, End::Success), "{end:?}");
     let applied = began.elapsed();
     println!("2,000 nodes: {steps} steps planned in {planned:.1?}, applied in {applied:.1?}");
+}
+
+#[test]
+#[ignore = "takes most of a minute"]
+#[expect(clippy::print_stdout, reason = "the times are the result")]
+fn upgrade_of_five_thousand_nodes_is_planned() {
+    for workers in [1_250, 4_996] {
+        let (_, mut observed) = crate::plan::running_cluster(3, 1);
+        let mut spec = sample(3, workers);
+        spec.version.minor += 1;
+        for node in spec.nodes.iter().skip(5).map(|node| &node.name) {
+            let mut seen = observed.nodes[&name("worker-1")].clone().unwrap();
+            seen.facts.machine.machine_id = node.to_string();
+            seen.facts.kubernetes.in_force.kubelet_node = Some(node.to_string());
+            observed.nodes.insert(node.clone(), Ok(seen));
+            let object = NodeFacts { name: node.to_string(), ready: true, ..NodeFacts::default() };
+            crate::plan::facts_mut(&mut observed, "cp-1").nodes.as_mut().unwrap().push(object);
+        }
+        let began = Instant::now();
+        let desired =
+            Procedure::Upgrade(Upgrade::of(&spec)).desired_steps(&spec, &observed).unwrap();
+        let listed = began.elapsed();
+        let findings = desired.steps.iter().map(|step| {
+            let drift = Drift::new("version", "former", "specified");
+            let drift = match step.goal.kind().as_str() {
+                "kubelet-started" | "static-pods" => Some(drift.in_use()),
+                "packages" | "images" => Some(drift),
+                _ => None,
+            };
+            (step.id.clone(), Finding::from_drifts(drift))
+        });
+        let (findings, began) = (findings.collect(), Instant::now());
+        let plan = pending(&desired, &findings, &observed).unwrap();
+        let (steps, planned) = (plan.steps.len(), began.elapsed());
+        let edges: usize = plan.steps.iter().map(|it| it.step.after.len()).sum();
+        println!(
+            "{workers} workers: listed in {listed:.1?}; {steps} steps, {edges} edges in {planned:.1?}"
+        );
+        assert!(edges < 10 * steps);
+    }
 }

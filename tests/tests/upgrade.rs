@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use insta::assert_snapshot;
-use quorate::plan::{Blocked, DesiredSteps, Observed, Plan, Scope, Step, pending};
+use quorate::plan::{Blocked, DesiredSteps, Observed, Plan, Scope, Step};
 use quorate::procedure::{Procedure, Upgrade, UpgradedNodes};
 use quorate::spec::{ClusterSpec, Role};
 use quorate::ui::plan_text;
 use quorate_proto::goal::{HostGoal, Kind, Package};
 use quorate_proto::{Drift, Finding, Goal, StepId, Version};
-use quorate_tests::sim::{Rules, SimCluster, name, observe, sample, with_external_etcd};
+use quorate_tests::sim::{Rules, SimCluster, name, observe, pending, sample, with_external_etcd};
 
 use crate::plan::{self, change_node, facts_mut, running_cluster};
 

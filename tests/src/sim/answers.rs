@@ -122,7 +122,8 @@ impl Requester {
                 world.check(&node, &step.goal)
             }
         });
-        Ok(findings.collect())
+        let kinds = goals.steps().map(|step| step.goal.kind());
+        Ok(world.node(&node).unread.hide_findings(kinds.zip(findings)))
     }
 }
 

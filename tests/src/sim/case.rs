@@ -10,13 +10,14 @@ use quorate::spec::ClusterSpec;
 use quorate_proto::{NodeName, RunId};
 
 use super::coordinator::{End, Run};
-use super::edit::edited;
+use super::edit::{build, edited};
 use super::faults::{FaultRates, change_fault};
 use super::log::Log;
 use super::node::Machinery;
 use super::random::Random;
 use super::rules::Rules;
 use super::spec::{sample, with_external_etcd};
+use super::stories::{self, FIRST_STORY};
 use super::world::SimCluster;
 
 /// Most events of a run. A longer one counts as an endless loop.
@@ -24,6 +25,8 @@ const MOST_EVENTS: usize = 30_000;
 /// Most runs without faults until the cluster has to be complete. The first one may find an
 /// operation that still hangs.
 const LAST_RUNS: usize = 3;
+/// After how many events of a story a case is played.
+const STORY_STRIDE: usize = 13;
 
 /// Numbers of cases and events.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -73,7 +76,7 @@ struct Simulation {
 pub fn explore(seed: u64, rules: Rules) -> Result<Tally, Violation> {
     let mut tally = Tally::default();
     let mut past = Simulation::begin(seed, rules);
-    let stride = past.stride();
+    let stride = if seed < FIRST_STORY { past.stride() } else { STORY_STRIDE };
     for kill in 0.. {
         let fails = |why| Violation { why, seed, kill };
         past.judge().map_err(fails)?;
@@ -151,8 +154,9 @@ impl Simulation {
         let planes = random.one_of([1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 6, 7]);
         let workers = random.one_of([0, 0, 1, 1, 2, 2, 3, 3, 4, 6]);
         let workers = if random.percent(2) { 50 } else { workers };
-        let mut spec = sample(planes, workers);
-        if seed % 7 == 3 {
+        let story = seed.checked_sub(FIRST_STORY);
+        let mut spec = if story.is_some() { sample(3, 2) } else { sample(planes, workers) };
+        if seed % 7 == 3 && story.is_none() {
             spec = with_external_etcd(spec, random.one_of([1, 3, 3, 5]));
         }
         if seed % 5 == 1 {
@@ -167,7 +171,13 @@ impl Simulation {
         }
         let mut world = SimCluster::new(spec, !random.percent(8));
         world.rules = rules;
-        let corrected = is_edited(seed).then(|| edited(&mut world, &mut random, rules)).flatten();
+        let mut corrected = None;
+        if let Some(number) = story {
+            build(&mut world, &mut random, rules);
+            stories::begin(number, &mut world, &mut random);
+        } else if is_edited(seed) {
+            corrected = edited(&mut world, &mut random, rules);
+        }
         world.faults = true;
         world.fault_rates = FaultRates::of(&mut random);
         let mut simulation =
@@ -228,7 +238,7 @@ impl Simulation {
         for at in turns {
             let Some(run) = runs.get_mut(*at) else { continue };
             let moved = run.step(world, random, log);
-            if run.end() == Some(&End::Success) && !world.is_built() {
+            if run.end() == Some(&End::Success) && !world.has_succeeded() {
                 let why = "success was reported for an incomplete cluster";
                 world.violations.push(why.to_owned());
             }
@@ -266,6 +276,10 @@ impl Simulation {
         }
         self.world.faults = self.random.percent(60);
         for _ in 0..self.random.below(3) {
+            if self.world.faults && self.world.fault_rates.reads && self.random.percent(30) {
+                let what = self.world.change_reads(&mut self.random);
+                log.add(|| format!("  ! {what}"));
+            }
             let longest = self.random.one_of([20, 100, 300, 900]);
             let (most, again) = (self.random.below(longest), self.runs.len());
             self.start_run();
@@ -290,8 +304,10 @@ impl Simulation {
         log.add(|| "-- no more faults".to_owned());
         if self.world.has_dead() {
             let end = self.last_run(log)?;
-            // Other machines can be rebooted, unless the selected ones are to come back.
-            let needs_all = !matches!(self.world.procedure, Procedure::Maintain(_));
+            // A complete rotation has no steps, and other procedures need only some machines.
+            let procedure = &self.world.procedure;
+            let needs_all = procedure.applies_specification()
+                && !matches!(procedure, Procedure::RotateAuthority(_));
             if end == End::Success && needs_all {
                 return Err("success was reported while a machine is dead".to_owned());
             }
@@ -378,7 +394,9 @@ impl SimCluster {
                 self.nodes.keys().any(|name| name.as_str() == missing && dead(name))
             }
             Blocked::Quorum(_) => self.etcd.members.iter().any(|member| dead(&member.node)),
-            Blocked::Undetermined { .. } => !self.api_answers(),
+            Blocked::LockedOut { node, .. } => dead(&super::name(node)),
+            Blocked::Undetermined { .. } | Blocked::NoApiServer => !self.api_answers(),
+            Blocked::MembershipChanging { .. } => false,
             Blocked::NoControlPlane
             | Blocked::Untrusted(_)
             | Blocked::AgentsTooOld(_)
@@ -412,7 +430,6 @@ impl SimCluster {
             | Blocked::NoSurvivor
             | Blocked::SeveralSurvivors { .. }
             | Blocked::InMaintenance { .. }
-            | Blocked::LockedOut { .. }
             | Blocked::OtherVersion { .. }
             | Blocked::PatchTooOld { .. }
             | Blocked::EtcdVersion { .. }
@@ -423,10 +440,8 @@ impl SimCluster {
             | Blocked::NamelessMember { .. }
             | Blocked::MemberAlive { .. }
             | Blocked::MayBeJoining { .. }
-            | Blocked::MembershipChanging { .. }
             | Blocked::EndpointThere { .. }
             | Blocked::ReplacementJoining { .. }
-            | Blocked::NoApiServer
             | Blocked::CanaryFollows { .. }
             | Blocked::RemovedApis { .. }
             | Blocked::LastEtcdAuthority { .. }

@@ -26,6 +26,9 @@ impl SimCluster {
     pub(super) fn is_in_use(&self, name: &NodeName, goal: &Goal) -> bool {
         let node = self.node(name);
         match goal {
+            _ if self.is_stale(name, goal) => goal.traits().interrupts.is_some(),
+            Goal::Kubeadm(KubeadmGoal::NodeRegistered, _) => true,
+            Goal::Host(HostGoal::FaultSurvived(it)) => node.injected.as_ref() != Some(&it.id),
             Goal::Etcd(EtcdGoal::EtcdMember(_)) => self.is_member(name),
             Goal::Kubeadm(KubeadmGoal::StaticPods | KubeadmGoal::KubeletStarted, _) => {
                 node.applied.contains_key(&goal.kind())
@@ -50,7 +53,7 @@ impl SimCluster {
         let joins = matches!(goal, Goal::Kubeadm(KubeadmGoal::KubeletStarted, _))
             && !node.applied.contains_key(&Kind::KubeletCertificate);
         let changes = node.unproven.contains_key(&goal.kind()) || self.is_in_use(name, goal);
-        changes && !joins
+        changes && !joins && goal.kind() != Kind::NodeRegistered
     }
 
     /// Continues a change. The files are replaced when two events are left, and the component has
@@ -104,6 +107,25 @@ impl SimCluster {
         if left == 0 && !self.has_rebooted(name, reboot) { Err(Obstacle::NotYet) } else { Ok(()) }
     }
 
+    /// Continues a fault of a drill, which restarts the API server of its node.
+    pub(super) fn inject(
+        &mut self,
+        name: &NodeName,
+        id: &str,
+        left: usize,
+    ) -> Result<(), Obstacle> {
+        if left == 2 && self.node(name).injected.as_deref() != Some(id) {
+            self.interrupt(name, Kind::StaticPods)?;
+            self.node_mut(name).injected = Some(id.to_owned());
+        }
+        if left == 0 && !self.has_survived(name, id) { Err(Obstacle::NotYet) } else { Ok(()) }
+    }
+
+    pub(super) fn has_survived(&self, name: &NodeName, id: &str) -> bool {
+        self.node(name).injected.as_deref() == Some(id)
+            && (!self.has_applied(name, Kind::StaticPods) || self.serves(name))
+    }
+
     /// Returns whether the node has rebooted and serves again.
     pub(super) fn has_rebooted(&self, name: &NodeName, reboot: &Reboot) -> bool {
         self.node(name).machine.boot_id != reboot.boot_id
@@ -145,7 +167,7 @@ impl SimCluster {
 
     /// Stops the API server or the etcd member of a node. Only one may be stopped at a time, and
     /// none while another control plane is down.
-    fn interrupt(&mut self, name: &NodeName, kind: Kind) -> Result<(), Obstacle> {
+    pub(super) fn interrupt(&mut self, name: &NodeName, kind: Kind) -> Result<(), Obstacle> {
         let is_member = |name: &NodeName| self.etcd.member(name).is_some();
         let runs_plane = |name: &NodeName| self.has_applied(name, Kind::StaticPods);
         let up = |name: &NodeName| {

@@ -24,6 +24,12 @@ const EDITED: [Kind; 5] = [
     Kind::Certificates,
 ];
 
+/// Builds a cluster without faults.
+pub(super) fn build(world: &mut SimCluster, random: &mut Random, rules: Rules) {
+    let term = Term { number: 1, run: RunId("run-0".to_owned()) };
+    apply(world, random, rules, &term, usize::MAX, &mut Log::default());
+}
+
 /// Builds a cluster without faults, then edits its specification or deletes files. If a setting
 /// never serves, returns the specification that corrects it.
 pub(super) fn edited(
@@ -31,8 +37,7 @@ pub(super) fn edited(
     random: &mut Random,
     rules: Rules,
 ) -> Option<Arc<ClusterSpec>> {
-    let term = Term { number: 1, run: RunId("run-0".to_owned()) };
-    apply(world, random, rules, &term, usize::MAX, &mut Log::default());
+    build(world, random, rules);
     let mut spec = world.spec.clone();
     match random.below(12) {
         0..3 => settings(&mut spec, random),

@@ -47,7 +47,7 @@ impl Etcd {
     }
 
     fn add(&mut self, node: &NodeName, learner: bool) {
-        let id = u64::try_from(self.members.len()).unwrap_or_default() + 1;
+        let id = self.members.iter().map(|member| member.id).max().unwrap_or_default() + 1;
         let node = node.clone();
         self.members.push(Member { id, node, started: !learner, learner });
     }

@@ -27,7 +27,7 @@ impl SimCluster {
             ("etcd", node.etcd_pod && !self.has_external_etcd()),
             ("kube-apiserver", self.has_applied(name, Kind::StaticPods)),
         ];
-        Facts {
+        let mut facts = Facts {
             audit: None,
             nodes: self.serves(name).then(|| self.registered()),
             node: name.clone(),
@@ -56,7 +56,10 @@ impl SimCluster {
                 ..KubernetesFacts::default()
             },
             etcd: self.etcd_facts(name),
-        }
+        };
+        self.describe_credentials(name, &mut facts.kubernetes);
+        node.unread.hide_facts(&mut facts);
+        facts
     }
 
     fn etcd_pki(&self, name: &NodeName) -> EtcdPki {
@@ -85,6 +88,8 @@ impl SimCluster {
                 .copied()
                 .map(version),
             drained: self.node(name).drained,
+            handed_over: self.node(name).handed_over,
+            unschedulable: self.node(name).unschedulable,
             ..NodeFacts::default()
         };
         joined.map(node).collect()

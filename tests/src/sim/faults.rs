@@ -7,6 +7,7 @@ use super::agent::HANG_EVENTS;
 use super::coordinator::Run;
 use super::node::{Machinery, Operation};
 use super::random::Random;
+use super::reads::Unread;
 use super::world::SimCluster;
 
 /// How often each kind of fault happens. Clusters have different rates, because some violations
@@ -25,20 +26,23 @@ pub struct FaultRates {
     planes: usize,
     /// The kind of fault that happens most often, if there is one.
     focus: Option<usize>,
+    /// Whether reads fail, too.
+    pub(super) reads: bool,
 }
 
 impl FaultRates {
     /// No faults.
-    pub const NONE: Self = Self { faults: 0, slow: 0, hang: 0, wrong: 0, planes: 0, focus: None };
+    pub const NONE: Self =
+        Self { faults: 0, slow: 0, hang: 0, wrong: 0, planes: 0, focus: None, reads: false };
     /// Many operations take long, and there are a few faults of each kind.
     pub const SLOW: Self =
-        Self { faults: 2, slow: 15, hang: 60, wrong: 2, planes: 60, focus: None };
+        Self { faults: 2, slow: 15, hang: 60, wrong: 2, planes: 60, ..Self::NONE };
     /// Nodes become unreachable during operations.
     pub const UNREACHABLE: Self =
-        Self { faults: 1, slow: 15, hang: 80, wrong: 0, planes: 40, focus: Some(0) };
+        Self { faults: 1, slow: 15, hang: 80, wrong: 0, planes: 40, focus: Some(0), ..Self::NONE };
     /// The health of etcd members changes often.
     pub const ETCD_SLOW: Self =
-        Self { faults: 1, slow: 10, hang: 10, wrong: 2, planes: 95, focus: Some(60) };
+        Self { faults: 1, slow: 10, hang: 10, wrong: 2, planes: 95, focus: Some(60), ..Self::NONE };
 
     /// Returns the same rates with another percentage of faults that affect control planes.
     #[must_use]
@@ -58,6 +62,7 @@ impl FaultRates {
             wrong: random.one_of([0, 4, 10, 25]),
             planes: random.one_of([20, 60, 90]),
             focus: random.percent(50).then(|| random.below(100)),
+            reads: true,
         }
     }
 }
@@ -68,6 +73,9 @@ pub(super) fn change_fault(
     runs: &mut [Run],
     random: &mut Random,
 ) -> String {
+    if world.fault_rates.reads && random.percent(10) {
+        return world.change_reads(random);
+    }
     let node = some_node(world, random);
     let focus = world.fault_rates.focus.filter(|_| random.percent(80));
     match focus.unwrap_or_else(|| random.below(100)) {
@@ -221,6 +229,7 @@ impl SimCluster {
         self.network.restore();
         for node in self.nodes.values_mut() {
             (node.unreachable, node.etcd_slow) = (false, false);
+            node.unread = Unread::Nothing;
             (node.isolated, node.disk_full) = (false, false);
             if let Some(operation) = &mut node.operation {
                 operation.left = operation.left.min(HANG_EVENTS / 3);

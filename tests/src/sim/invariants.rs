@@ -83,9 +83,14 @@ impl SimCluster {
         let ids = || self.etcd.members.iter().map(|member| member.id);
         if !matches!(
             self.procedure,
-            Procedure::BringUp | Procedure::Upgrade(_) | Procedure::Maintain(_)
+            Procedure::BringUp
+                | Procedure::Upgrade(_)
+                | Procedure::Maintain(_)
+                | Procedure::ChangeEndpoint
+                | Procedure::RotateAuthority(_)
+                | Procedure::Renew(_)
         ) {
-            self.baseline.members = ids().collect();
+            self.baseline = Baseline { members: ids().collect(), ..Baseline::default() };
             return;
         }
         if let Some(id) = self.baseline.members.iter().find(|id| !ids().any(|at| at == **id)) {

@@ -8,7 +8,9 @@ use quorate::run::machine::Call;
 use quorate_proto::goal::Kind;
 use quorate_proto::{Goal, Machine, OperationId, RunId, Term};
 
+use super::credentials::Credentials;
 use super::network::Reply;
+use super::reads::Unread;
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct SimNode {
@@ -33,6 +35,15 @@ pub(super) struct SimNode {
     pub registered: bool,
     /// Its pods run elsewhere for a change.
     pub drained: bool,
+    /// Its pods run elsewhere at the request of a person.
+    pub emptied: bool,
+    pub unschedulable: bool,
+    /// It is drained for work on its machine, and not taken back yet.
+    pub handed_over: bool,
+    /// The ID of the last fault that a drill has injected.
+    pub injected: Option<String>,
+    pub credentials: Credentials,
+    pub unread: Unread,
     /// Whether the static pod of etcd exists. Then etcd runs whenever the machine does.
     pub etcd_pod: bool,
     pub etcd_data: bool,

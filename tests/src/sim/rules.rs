@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use quorate::plan::{
     Blocked, ConcurrencyGroup, DesiredSteps, Findings, Observation, Observed, Plan, SlotHolder,
-    pending,
+    lint,
 };
 use quorate::procedure::Procedure;
 use quorate::run::machine::Planner;
@@ -74,6 +74,27 @@ impl Rules {
     };
 }
 
+/// Plans the pending steps, and passes them through the linter.
+///
+/// # Panics
+/// If the steps or the plan have a defect.
+pub fn pending(
+    desired: &DesiredSteps,
+    findings: &Findings,
+    observed: &Observed,
+) -> Result<Plan, Blocked> {
+    lint::check_steps(desired).unwrap_or_else(|defect| panic!("{defect}"));
+    let plan = quorate::plan::pending(desired, findings, observed)?;
+    if let Err(defect) = lint::check_plan(&plan, desired, observed) {
+        let lines = plan.steps.iter().map(|it| {
+            let after = Vec::from_iter(it.step.after.iter().map(ToString::to_string)).join(" ");
+            format!("{} after [{after}]: {:?}", it.step.id, it.finding)
+        });
+        panic!("{defect}\n{}", Vec::from_iter(lines).join("\n"));
+    }
+    Ok(plan)
+}
+
 /// A planner without the disabled rules, otherwise the same as `Procedure`.
 #[derive(Debug)]
 pub(super) struct RelaxedPlanner {
@@ -108,10 +129,12 @@ impl Planner for RelaxedPlanner {
         findings: &Findings,
         observed: &Observed,
     ) -> Result<Plan, Blocked> {
-        let mut plan = if self.rules.disruption_guard {
+        let mut plan = if self.rules == Rules::ALL {
             pending(desired, findings, observed)?
+        } else if self.rules.disruption_guard {
+            quorate::plan::pending(desired, findings, observed)?
         } else {
-            pending(desired, findings, &without_missing_members(observed))?
+            quorate::plan::pending(desired, findings, &without_missing_members(observed))?
         };
         if !self.rules.config_first {
             store_config_last(&mut plan);

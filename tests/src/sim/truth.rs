@@ -2,13 +2,13 @@
 
 use quorate::spec::Role;
 use quorate_proto::goal::{
-    BalancerGoal, ClusterGoal, Entry, EtcdGoal, HostGoal, Kind, KubeNode, KubeadmGoal, Material,
-    RuntimeGoal,
+    BalancerGoal, ClusterGoal, DrainPurpose, Entry, EtcdGoal, HostGoal, Kind, KubeNode,
+    KubeadmGoal, Material, RuntimeGoal,
 };
 use quorate_proto::{Drift, Finding, Goal, NodeName, RunId};
 
 use super::etcd::Obstacle;
-use super::node::{Machinery, Operation};
+use super::node::{Machinery, Operation, SimNode};
 use super::settings::{Settings, revision};
 use super::world::SimCluster;
 
@@ -16,7 +16,9 @@ use super::world::SimCluster;
 pub(super) fn needs_api(goal: &Goal) -> bool {
     match goal {
         Goal::Cluster(goal) => !matches!(goal, ClusterGoal::EndpointReady(_)),
-        Goal::Kubeadm(phase, _) => *phase == KubeadmGoal::ControlPlaneMarked,
+        Goal::Kubeadm(phase, _) => {
+            matches!(phase, KubeadmGoal::ControlPlaneMarked | KubeadmGoal::NodeRegistered)
+        }
         Goal::Host(_) | Goal::Runtime(_) | Goal::Balancer(_) | Goal::Etcd(_) => false,
     }
 }
@@ -37,7 +39,8 @@ impl SimCluster {
         {
             return Finding::Refused { why: format!("node {} is Ready", removal.node) };
         }
-        if self.is_true(node, goal) {
+        let is_true = self.has_authorities(node, goal).unwrap_or_else(|| self.is_true(node, goal));
+        if is_true && !self.is_stale(node, goal) {
             return Finding::Satisfied;
         }
         let drift = Drift::new(goal.kind().as_str(), "missing", "present");
@@ -68,6 +71,9 @@ impl SimCluster {
             }
             Goal::Kubeadm(KubeadmGoal::ApiServerReady, _) => self.serves(node),
             Goal::Kubeadm(KubeadmGoal::ControllersReady, _) => self.runs_api_server(node),
+            Goal::Kubeadm(KubeadmGoal::NodeRegistered, _) => self.node(node).registered,
+            Goal::Host(HostGoal::FaultSurvived(it)) => self.has_survived(node, &it.id),
+            Goal::Host(HostGoal::Reset(_)) => self.facts(node).kubernetes.is_bare(),
             // The simulated machines are new, and need neither a proxy nor a mirror.
             Goal::Host(HostGoal::Inspected(_) | HostGoal::Proxy(_))
             | Goal::Runtime(RuntimeGoal::Registries(_)) => true,
@@ -97,7 +103,18 @@ impl SimCluster {
             Goal::Cluster(ClusterGoal::NodeRemoved(removal)) => {
                 !self.has_applied(&removal.node, Kind::KubeletCertificate)
             }
-            Goal::Cluster(ClusterGoal::NodeDrained(drain)) => self.node(&drain.node).drained,
+            Goal::Cluster(ClusterGoal::NodeDrained(drain)) => {
+                let node = self.node(&drain.node);
+                match drain.purpose {
+                    DrainPurpose::Change => node.drained,
+                    DrainPurpose::Request => node.emptied,
+                    DrainPurpose::Maintenance => node.emptied && node.handed_over,
+                }
+            }
+            Goal::Cluster(ClusterGoal::NodeScheduling(it)) => {
+                let node = self.node(&it.node);
+                node.unschedulable == it.unschedulable && (it.unschedulable || !node.handed_over)
+            }
             Goal::Cluster(ClusterGoal::NodeReturned(node)) => !self.node(node).drained,
             Goal::Cluster(ClusterGoal::RemovedApisUnused(_) | ClusterGoal::PodNetwork(_)) => true,
             Goal::Cluster(ClusterGoal::KubeletServing(kubelet)) => {
@@ -109,7 +126,8 @@ impl SimCluster {
 
     pub(super) fn is_ready(&self, node: &NodeName) -> bool {
         let runs = self.nodes.get(node).is_some_and(|node| node.machinery == Machinery::Running);
-        runs && self.has_applied(node, Kind::KubeletCertificate)
+        runs && self.node(node).registered
+            && self.has_applied(node, Kind::KubeletCertificate)
             && self.once.contains(&Kind::Network)
     }
 
@@ -126,6 +144,13 @@ impl SimCluster {
         let goal = &*operation.goal;
         if let Goal::Host(HostGoal::Rebooted(reboot)) = goal {
             return self.reboot(node, reboot, operation.left);
+        }
+        if let Goal::Host(HostGoal::FaultSurvived(injection)) = goal {
+            return self.inject(node, &injection.id, operation.left);
+        }
+        if operation.left == 2 {
+            self.renew(node, goal)?;
+            self.change_authorities(node, goal);
         }
         if self.is_change(node, goal) {
             return self.change(node, goal, operation.left);
@@ -213,6 +238,12 @@ impl SimCluster {
             return;
         }
         match goal {
+            Goal::Host(HostGoal::Reset(_)) => {
+                let node = self.node_mut(node);
+                let SimNode { machine, address, prepared, term, .. } = std::mem::take(node);
+                *node = SimNode { machine, address, prepared, term, ..SimNode::default() };
+            }
+            Goal::Kubeadm(KubeadmGoal::NodeRegistered, _) => self.node_mut(node).registered = true,
             Goal::Host(_) | Goal::Runtime(_) | Goal::Balancer(_) => self.record_applied(node, goal),
             Goal::Etcd(EtcdGoal::EtcdMemberRemoved(removal)) => {
                 self.etcd.members.retain(|member| member.node != removal.node);
@@ -272,7 +303,19 @@ impl SimCluster {
                 }
             }
             Goal::Cluster(ClusterGoal::NodeDrained(drain)) => {
-                self.node_mut(&drain.node).drained = true;
+                let node = self.node_mut(&drain.node);
+                if drain.purpose == DrainPurpose::Change {
+                    node.drained = true;
+                } else {
+                    (node.emptied, node.unschedulable) = (true, true);
+                    node.handed_over |= drain.purpose == DrainPurpose::Maintenance;
+                }
+            }
+            Goal::Cluster(ClusterGoal::NodeScheduling(it)) => {
+                let node = self.node_mut(&it.node);
+                node.unschedulable = it.unschedulable;
+                node.emptied &= it.unschedulable;
+                node.handed_over &= it.unschedulable;
             }
             Goal::Cluster(ClusterGoal::NodeReturned(node)) => self.node_mut(node).drained = false,
             Goal::Cluster(ClusterGoal::KubeletServing(kubelet)) => {

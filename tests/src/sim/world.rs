@@ -51,6 +51,8 @@ pub struct SimCluster {
     pub failing_steps: BTreeSet<StepId>,
     /// Whether another cluster answers at the endpoint.
     pub foreign_endpoint: bool,
+    /// Whether a webhook rejects the requests of running kubelets for another certificate.
+    pub rejects_requests: bool,
     pub(super) baseline: Baseline,
     /// Violations of the invariants.
     pub violations: Vec<String>,
@@ -80,6 +82,7 @@ impl SimCluster {
             fault_rates: FaultRates::default(),
             failing_steps: BTreeSet::new(),
             foreign_endpoint: false,
+            rejects_requests: false,
             baseline: Baseline::default(),
             violations: Vec::new(),
         };
@@ -89,6 +92,7 @@ impl SimCluster {
 
     /// Changes the specification. Nodes that are new in it get new machines.
     pub fn specify(&mut self, spec: ClusterSpec) {
+        self.outdate_for(&spec);
         for node in &spec.nodes {
             let machine = Machine {
                 machine_id: format!("id-of-{}", node.name),
@@ -159,7 +163,9 @@ impl SimCluster {
         let members: BTreeSet<_> = self.members().collect();
         let voters: BTreeSet<_> = self.etcd.voters().map(|member| &member.node).collect();
         let joined = self.names(Role::ControlPlane).chain(self.names(Role::Worker)).all(|node| {
-            self.has_applied(node, Kind::KubeletCertificate) && self.node(node).authority == Some(1)
+            self.has_applied(node, Kind::KubeletCertificate)
+                && self.node(node).authority == Some(1)
+                && self.node(node).registered
         });
         let once = [Kind::ClusterConfig, Kind::JoinAccess, Kind::Addons, Kind::Network];
         members == voters
@@ -169,6 +175,7 @@ impl SimCluster {
             && once.iter().all(|kind| self.once.contains(kind))
             && !self.nodes.values().any(|node| node.drained)
             && self.is_maintained()
+            && self.has_current_credentials()
             && self.runs_as_specified()
     }
 
