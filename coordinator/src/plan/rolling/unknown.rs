@@ -4,7 +4,7 @@
 use quorate_proto::Goal;
 use quorate_proto::goal::Kind;
 
-use super::{guards, postpone};
+use super::{backend, guards, postpone};
 use crate::plan::{Blocked, Observed, PendingStep, Plan, Warning, runs_control_plane};
 
 /// Requires the Node objects for an interruption: only they show a node in maintenance. A repair
@@ -20,8 +20,13 @@ pub(super) fn require_nodes(plan: &mut Plan, observed: &Observed) -> Result<(), 
         // The wait for an API server may have followed a drain.
         return if repairs_api(plan) { Ok(()) } else { Err(unlisted.into()) };
     }
+    let is_idle = |it: &PendingStep| {
+        backend(&it.step).is_some() && (it.step.transient || it.finding.is_satisfied())
+    };
     // A node may still be drained, or lack a step that depends on its object.
-    let seems_complete = plan.is_complete()
+    let seems_complete = plan.steps.iter().all(is_idle)
+        && plan.blocked.is_empty()
+        && plan.under_way.is_empty()
         && is_satisfied(plan, Kind::ApiServerReady)
         && observed.all_facts().all(|facts| facts.kubernetes.restore.is_none());
     if seems_complete || plan.steps.iter().any(|it| is_guarded(it, observed)) {
