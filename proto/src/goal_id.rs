@@ -93,9 +93,7 @@ mod tests {
 
     #[test]
     fn any_text_survives_as_id() {
-        for text in
-            ["etcd-member", "node-removed:cp-3", "hosts:", "etcd-defragmented:cp-1", "", ":"]
-        {
+        for text in ["etcd-member", "node-removed:cp-3", "hosts:", "etcd-polished:cp-1", "", ":"] {
             let id: GoalId = serde_json::from_value(text.into()).unwrap();
             assert_eq!(serde_json::to_value(&id).unwrap(), text);
         }
@@ -115,6 +113,6 @@ mod tests {
         assert_eq!(doing("etcd-member"), "joining etcd");
         assert_eq!(doing("node-removed:cp-3"), "deleting node cp-3 and its system pods");
         assert_eq!(doing("network"), "installing the network plugin");
-        assert_eq!(doing("etcd-defragmented"), "working on etcd-defragmented");
+        assert_eq!(doing("etcd-polished"), "working on etcd-polished");
     }
 }

@@ -13,6 +13,7 @@ mod doctor;
 mod drill;
 mod endpoint;
 mod error;
+mod etcd;
 mod fetch;
 mod init;
 mod kubeconfig;
@@ -107,6 +108,9 @@ enum Command {
     #[command(subcommand)]
     Backup(backup::BackupCommand),
     Restore(restore::RestoreArgs),
+    /// Show the databases of etcd, and free space in them
+    #[command(subcommand)]
+    Etcd(etcd::EtcdCommand),
     /// Manage certificates and the trust between nodes and operators
     #[command(subcommand)]
     Trust(trust::TrustCommand),
@@ -139,6 +143,7 @@ impl Cli {
             Command::Certs(args) => args.run().await,
             Command::Backup(args) => args.run().await,
             Command::Restore(args) => args.run().await,
+            Command::Etcd(args) => args.run().await,
             Command::Trust(args) => args.run().await,
             Command::Serve(args) => Box::pin(args.run()).await,
         }

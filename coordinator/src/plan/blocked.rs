@@ -174,6 +174,11 @@ pub enum Blocked {
     )]
     OtherVersion { node: NodeName, component: &'static str, found: Version, wanted: Version },
     #[error(
+        "nodes that are not in cluster.yaml have kubelets that Kubernetes {wanted} does not support: {}\nhint: \
+         upgrade or replace these nodes, then run the same command again", crate::spec::first_few(.nodes, 8)
+    )]
+    UnspecifiedKubelets { nodes: Vec<String>, wanted: Version },
+    #[error(
         "refusing to create a cluster with Kubernetes {found}: its kubeadm cannot continue an interrupted join of \
          etcd\nhint: set spec.kubernetes.version to {first} or newer"
     )]

@@ -26,7 +26,10 @@ pub fn fitness_warnings(spec: &ClusterSpec, observed: &Observed) -> Vec<Warning>
     let folders = restricted_folders(spec, observed).into_iter();
     let folders =
         folders.map(|(it, nodes)| Warning::RestrictedFolder { nodes, folder: it.clone() });
-    folders.chain(old_containerd(spec, observed)).collect()
+    folders
+        .chain(old_containerd(spec, observed))
+        .chain(super::versions::old_stacked_etcd(spec, observed))
+        .collect()
 }
 
 /// Returns the restricted folders, each with the nodes that need it.

@@ -50,7 +50,7 @@ impl fmt::Display for Edit {
                     "`quorate apply` does not change it on a running cluster ({why})\nhint: "
                 )?;
                 if let Some(command) = command(field) {
-                    write!(f, "run `{command}` or, before its first run, ")?;
+                    write!(f, "run `{command}` or, if it has changed no component, ")?;
                 }
                 write!(f, "set it back to {in_force}")
             }

@@ -123,6 +123,12 @@ pub enum Warning {
         /// The first release of each branch.
         recommended: Vec<String>,
     },
+    #[error(
+        "etcd {found} changes to v3.6, for which its makers require {least} or newer: members that were once \
+         removed could return\nhint: upgrade to the newest patch version of Kubernetes v1.33 first, and look \
+         for such members with `quorate etcd status` after `quorate upgrade --canary NODE`"
+    )]
+    OldEtcd { found: Version, least: Version },
     #[error("{}: {folder}", some_of(nodes))]
     RestrictedFolder { nodes: Vec<NodeName>, folder: RestrictedFolder },
     #[error(

@@ -5,13 +5,16 @@ use std::collections::BTreeSet;
 
 use quorate_proto::{NodeName, Version};
 
-use super::{Blocked, Observed};
+use super::{Blocked, Observed, Warning};
 use crate::spec::ClusterSpec;
 
 /// How many minor versions an API server may be older than the others.
 const API_SERVER: u16 = 1;
 /// How many minor versions a kubelet may be older than the API servers.
 const KUBELET: u16 = 3;
+
+/// The first minor version of Kubernetes whose kubeadm installs etcd v3.6.
+const WITH_ETCD_3_6: u16 = 34;
 
 /// The oldest patch versions of etcd that its upgrade guides accept for the next minor version.
 const ETCD: [Version; 2] =
@@ -35,7 +38,34 @@ pub(crate) fn check_etcd(spec: &ClusterSpec, observed: &Observed) -> Result<(), 
 
 /// Checks the API server and the kubelet of each node.
 pub(crate) fn check(spec: &ClusterSpec, observed: &Observed) -> Result<(), Blocked> {
-    check_components(spec, observed, true)
+    check_components(spec, observed, true)?;
+    check_unspecified(spec, observed)
+}
+
+/// Checks the kubelets of nodes that are not in the specification, such as those of an autoscaler,
+/// before the first API server changes its minor version. They stop no other change.
+fn check_unspecified(spec: &ClusterSpec, observed: &Observed) -> Result<(), Blocked> {
+    let wanted = spec.version;
+    let newest = observed.all_facts().filter_map(|it| it.kubernetes.in_force.version).max();
+    if newest.is_none_or(|newest| newest.minor >= wanted.minor) {
+        return Ok(());
+    }
+    let too_old = observed.node_list()?.unspecified().into_iter().filter_map(|node| {
+        let found =
+            node.kubelet_version.filter(|it| wanted.minor.saturating_sub(it.minor) > KUBELET)?;
+        Some(format!("{} ({found})", node.name))
+    });
+    let nodes = Vec::from_iter(too_old);
+    if nodes.is_empty() { Ok(()) } else { Err(Blocked::UnspecifiedKubelets { nodes, wanted }) }
+}
+
+/// Warns if kubeadm will take a stacked etcd to v3.6 from an older patch version than etcd's guide
+/// accepts. It cannot block: the last kubeadm of v1.33 may have no newer one.
+pub(super) fn old_stacked_etcd(spec: &ClusterSpec, observed: &Observed) -> Option<Warning> {
+    let [least, _] = ETCD;
+    let found = observed.all_facts().filter_map(|it| it.kubernetes.servers.as_ref()?.etcd).min()?;
+    let changes = spec.external_etcd.is_none() && spec.version.minor >= WITH_ETCD_3_6;
+    (changes && found < least).then_some(Warning::OldEtcd { found, least })
 }
 
 /// Checks only the kubelets, for a procedure that replaces all API servers together.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use quorate_proto::goal::Kind;
 use quorate_proto::{NodeName, UnderWay};
 
 use super::slots::full_groups;
@@ -30,7 +31,10 @@ pub(super) fn warnings(
     let troubled = observed.all_facts().map(|facts| &facts.kubernetes.troubled_workloads);
     let troubled = troubled.filter(|it| !it.is_empty()).take(1);
     let troubled = troubled.map(|it| Warning::TroubledWorkloads { workloads: it.clone() });
-    let voters = observed.etcd().map(|(_, facts)| Count::of(facts));
+    // These steps are the remedy for unhealthy voters.
+    let repairs = |step: &&Step| matches!(step.goal.kind(), Kind::EtcdStopped | Kind::EtcdDisarmed);
+    let etcd = observed.etcd().filter(|_| !pending.iter().any(repairs));
+    let voters = etcd.map(|(_, facts)| Count::of(facts));
     let voters = voters.filter(|count| count.unhealthy > 0 && count.tolerance() == 0);
     let voters = voters.map(|Count { voters, unhealthy, .. }| Warning::NoTolerance {
         voters,

@@ -113,7 +113,10 @@ pub(super) fn before(
 ) -> Vec<StepId> {
     let Some(backups) = &spec.backups else { return Vec::new() };
     let works = |NodeSpec { name, .. }: &&NodeSpec| {
-        observed.has_joined(name) && (!spec.has_member(name) || votes(name, observed))
+        // A full member counts as unhealthy, but has all data.
+        let database = observed.facts(name).and_then(|it| it.kubernetes.etcd_database.as_ref());
+        let is_full = database.is_some_and(|it| it.is_full() && it.has_leader);
+        observed.has_joined(name) && (!spec.has_member(name) || votes(name, observed) || is_full)
     };
     let working = |nodes| Vec::into_iter(nodes).filter(works).take(copies(backups));
     let back_up = |node: &NodeSpec| {

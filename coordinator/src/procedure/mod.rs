@@ -13,6 +13,7 @@ mod drained_pods;
 mod encryption;
 mod endpoint_change;
 mod etcd_certificate;
+mod etcd_defrag;
 mod etcd_snapshot;
 mod fault_drill;
 mod hand_over;
@@ -22,7 +23,9 @@ mod remove;
 mod replace;
 mod reset;
 mod restore;
+mod restore_recovery;
 mod restore_source;
+mod restore_start;
 mod steps;
 mod title;
 mod upgrade;
@@ -32,6 +35,7 @@ pub use backup_drill::BackupDrill;
 pub use ca_rotation::AuthorityRotation;
 pub use certificate_renewal::Renewal;
 pub use drained_pods::WithDrainedPods;
+pub use etcd_defrag::Defrag;
 pub use fault_drill::{FaultDrill, Intolerable};
 pub use hand_over::HandOver;
 pub use join::Join;
@@ -42,7 +46,9 @@ use quorate_proto::goal::{ClusterGoal, Drain, Reset, Scheduling};
 use quorate_trust::Role;
 pub use remove::{Removal, Then};
 pub use replace::Replacement;
+pub(crate) use restore::unfinished_restore;
 pub use restore::{AbortRestore, Restoration};
+pub use restore_recovery::Recovery;
 pub use restore_source::From as RestoreFrom;
 pub use title::Title;
 pub use upgrade::{Upgrade, UpgradedNodes};
@@ -89,6 +95,10 @@ pub enum Procedure {
     Restore(Restoration),
     /// Ends a restore with the former data.
     AbortRestore(AbortRestore),
+    /// Completes a restore.
+    Recover(Recovery),
+    /// Frees space in etcd.
+    Defrag(Defrag),
     /// Reboots nodes.
     Maintain(Maintenance),
     /// Drains a node for a person, or takes it back.
@@ -143,6 +153,8 @@ impl Procedure {
             Self::BackupDrill(drill) => drill,
             Self::Restore(restoration) => restoration,
             Self::AbortRestore(abort) => abort,
+            Self::Recover(recovery) => recovery,
+            Self::Defrag(defrag) => defrag,
             Self::Maintain(maintenance) => maintenance,
             Self::HandOver(hand_over) => hand_over,
             Self::Fault(drill) => drill,
@@ -167,7 +179,11 @@ impl Procedure {
         }
         matches!(
             self.plain(),
-            Self::BringUp | Self::ChangeEndpoint | Self::Replace(_) | Self::RotateAuthority(_)
+            Self::BringUp
+                | Self::ChangeEndpoint
+                | Self::Recover(Recovery::Specification)
+                | Self::Replace(_)
+                | Self::RotateAuthority(_)
         )
     }
 

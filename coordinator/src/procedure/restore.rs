@@ -1,21 +1,24 @@
-//! Stops etcd and the API servers, and gives one member the data of a backup or of a member that
-//! lost its quorum. The bring-up starts it, and lets the other members join it.
+//! Stops etcd and the API servers, gives one member the data of a backup or of a member that lost
+//! its quorum, and starts the servers again as they ran. `restore_recovery` has the runs after it.
 
-use quorate_proto::goal::{EtcdGoal, RestorePlan};
+use quorate_proto::goal::{EtcdGoal, Kind, RestorePlan};
 use quorate_proto::{
-    Backup, Goal, NodeName, Occasion, Restore, RestoreRecord, RestoreSource, RestoreStage,
-    Role as OperatorRole, StepId,
+    Backup, Capability, Goal, NodeName, Occasion, Restore, RestoreRecord, RestoreSource,
+    RestoreStage, Role as OperatorRole, StepId, Version,
 };
 
 use super::back_up::{self, plan as backup_plan};
 use super::prepare::prepare;
+use super::restore_recovery::without;
 use super::restore_source::{self, From};
+use super::restore_start::Start;
 use super::{NO_BACKUP, Steps, Title};
-use crate::plan::{
-    Blocked, ClusterState, DesiredSteps, Observed, StepsBuilder, VERSION, check_immutable,
-    check_kubelets, check_versions, etcd_view,
-};
+use crate::plan::{Blocked, ClusterState, DesiredSteps, Observed, StepsBuilder, etcd_view};
 use crate::spec::{ClusterSpec, NodeSpec, Role};
+
+/// The part of the preparation that a joined node needs before it starts servers as specified.
+const SOFTWARE: [Kind; 5] =
+    [Kind::Proxy, Kind::PackageSource, Kind::Packages, Kind::Registries, Kind::Images];
 
 /// A restore that a person requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -41,7 +44,7 @@ impl Steps for Restoration {
         };
         let replace = if self.replace { " --replace" } else { "" };
         let backup = if self.backup { "" } else { NO_BACKUP };
-        let done = format!("cluster {cluster} is ready to start with the data of {source}");
+        let done = format!("cluster {cluster} has the data of {source}");
         Title {
             command: format!("quorate restore{option}{replace}{backup}"),
             purpose: Some(format!("to restore the data of {source}")),
@@ -63,64 +66,78 @@ impl Steps for Restoration {
         if self.keeps_etcd(spec, observed) {
             return Ok(DesiredSteps::default());
         }
-        let state = state(spec, observed)?;
-        let mut builder = StepsBuilder::new(spec, &state);
-        let restore = match self.continued(observed)? {
-            // The bring-up continues. To stop the members again would discard later changes.
-            Some(record) if record.stage == RestoreStage::Restored => return Ok(builder.finish()),
-            Some(record) => record.restore.clone(),
-            None => self.begin(spec, observed)?,
-        };
-        let is_new = under_way(observed).is_none_or(|record| record.restore != restore);
-        if state.initialised && is_new {
-            // The bring-up afterwards finds no manifests with which it could compare.
-            if restore_source::has_version(&restore.source, spec, observed) {
-                check_immutable(spec, observed, &[VERSION])?;
-                check_kubelets(spec, observed)?;
-            } else {
-                check_immutable(spec, observed, &[])?;
-                check_versions(spec, observed)?;
-            }
+        let mut builder = StepsBuilder::new(spec, &state(spec, observed)?);
+        let continued = self.continued(observed)?;
+        let restore = self.restore(spec, observed)?;
+        let start = Start::of(&restore, spec, observed)?;
+        // To stop the members again would discard later changes.
+        if continued.is_some_and(|record| record.stage == RestoreStage::Restored) {
+            start.resume(&mut builder, &[]);
+            return Ok(builder.finish());
         }
-        let Some(node) = spec.node(&restore.node) else {
-            return Err(Blocked::RestoreNodeLost { node: restore.node });
+        if continued.is_none() {
+            start.check()?;
+        }
+        let mut first = Vec::new();
+        for node in start.needing_software() {
+            first.extend(prepare(&mut builder, spec, observed, node).all);
+        }
+        let add = |builder: &mut StepsBuilder, node: &NodeSpec, goal, after: &[StepId]| {
+            builder.add(&node.name, Goal::Etcd(goal), after)
         };
-        let add = |builder: &mut StepsBuilder, node: &NodeName, goal, after: &[StepId]| {
-            builder.add(node, Goal::Etcd(goal), after)
-        };
-        let machine = if observed.has_joined(&node.name) {
-            Vec::new()
-        } else {
-            prepare(&mut builder, spec, observed, node).all
-        };
-        let backups = spec.backups.as_ref().map(|backups| backup_plan(spec, backups, node));
-        let prepared = EtcdGoal::RestorePrepared(RestorePlan {
-            restore: restore.clone(),
-            address: node.address,
-            backups,
-            kubernetes: spec.version,
-            encryption: spec.encryption.unwrap_or_default(),
-            revision: restore_source::highest_revision(observed),
-            quota_bytes: None,
-        });
-        let from_backup = matches!(restore.source, RestoreSource::Backup(_));
+        let (node, prepared) = (start.node, prepared(&start));
         // A backup that cannot be read stops nothing. A member has to stop before it is read.
-        let read = from_backup.then(|| add(&mut builder, &node.name, prepared.clone(), &machine));
-        let mut first = Vec::from_iter(read.clone());
-        if self.backup && is_new && has_leader(observed) {
+        let from_backup = matches!(restore.source, RestoreSource::Backup(_));
+        if from_backup {
+            first = vec![add(&mut builder, node, prepared.clone(), &first)];
+        }
+        let read = first.first().filter(|_| from_backup).cloned();
+        if self.backup && continued.is_none() && has_leader(observed) {
             first.extend(back_up::before(Occasion::Restore, &mut builder, spec, observed, &first));
         }
-        let stop = |member: &NodeSpec| {
-            add(&mut builder, &member.name, EtcdGoal::EtcdStopped(restore.clone()), &first)
-        };
+        let stop = |it| add(&mut builder, it, EtcdGoal::EtcdStopped(restore.clone()), &first);
         let mut needed: Vec<StepId> = members(spec).map(stop).collect();
-        needed.push(read.unwrap_or_else(|| add(&mut builder, &node.name, prepared, &needed)));
-        add(&mut builder, &node.name, EtcdGoal::EtcdRestored(restore), &needed);
-        Ok(builder.finish())
+        needed.push(read.unwrap_or_else(|| add(&mut builder, node, prepared, &needed)));
+        let restored = add(&mut builder, node, EtcdGoal::EtcdRestored(restore.clone()), &needed);
+        start.resume(&mut builder, &[restored]);
+        // Without a quorum, a restart of containerd would block the plan.
+        Ok(without(builder.finish(), |step| {
+            let is_needed =
+                matches!(step.goal, Goal::Etcd(_)) || SOFTWARE.contains(&step.goal.kind());
+            observed.has_joined(&step.id.node) && !is_needed
+        }))
     }
 }
 
+/// Returns the goal that reads the data, and compares them with the servers that will start.
+fn prepared(start: &Start<'_>) -> EtcdGoal {
+    let Start { restore, node, spec, observed, .. } = *start;
+    let knows_quota = observed.supports(&node.name, Capability::RESUME);
+    EtcdGoal::RestorePrepared(RestorePlan {
+        restore: restore.clone(),
+        address: node.address,
+        backups: spec.backups.as_ref().map(|backups| backup_plan(spec, backups, node)),
+        kubernetes: start.reader(),
+        encryption: start.encryption(),
+        revision: restore_source::highest_revision(observed),
+        quota_bytes: knows_quota.then(|| start.quota_bytes()),
+    })
+}
+
 impl Restoration {
+    /// Returns the newest version of the API servers that start again as they ran; `None` if they
+    /// start as specified.
+    pub fn resumed_version(&self, spec: &ClusterSpec, observed: &Observed) -> Option<Version> {
+        Start::of(&self.restore(spec, observed).ok()?, spec, observed).ok()?.resumed
+    }
+
+    fn restore(&self, spec: &ClusterSpec, observed: &Observed) -> Result<Restore, Blocked> {
+        match self.continued(observed)? {
+            Some(record) => Ok(record.restore.clone()),
+            None => self.begin(spec, observed),
+        }
+    }
+
     /// Returns the backup that etcd has got or, as far as the nodes know, will get.
     pub fn source<'a>(&self, spec: &ClusterSpec, observed: &'a Observed) -> Option<&'a Backup> {
         let From::Backup(id) = &self.from else { return None };
@@ -243,7 +260,7 @@ pub(super) fn restored_member(observed: &Observed) -> Option<&NodeName> {
 }
 
 /// Returns the record of the node that has come furthest.
-fn under_way(observed: &Observed) -> Option<&RestoreRecord> {
+pub(super) fn under_way(observed: &Observed) -> Option<&RestoreRecord> {
     records(observed).map(|(_, record)| record).max_by_key(|record| record.stage)
 }
 
@@ -252,13 +269,21 @@ fn records(observed: &Observed) -> impl Iterator<Item = (&NodeName, &RestoreReco
     observed.nodes.keys().filter_map(record)
 }
 
+/// Returns the command that continues the restore that is under way.
+pub(crate) fn unfinished_restore(observed: &Observed) -> Option<String> {
+    under_way(observed).map(|record| command(&record.restore))
+}
+
 fn incomplete(restore: &Restore) -> Blocked {
-    let command = match &restore.source {
+    Blocked::RestoreIncomplete { command: command(restore) }
+}
+
+fn command(restore: &Restore) -> String {
+    match &restore.source {
         RestoreSource::Backup(Some(id)) => format!("quorate restore --snapshot {id}"),
         RestoreSource::Backup(None) => "quorate restore".to_owned(),
         RestoreSource::Survivor => format!("quorate restore --from-survivor {}", restore.node),
-    };
-    Blocked::RestoreIncomplete { command }
+    }
 }
 
 /// Workers may belong to a cluster whose control planes are lost.
@@ -268,7 +293,7 @@ fn state(spec: &ClusterSpec, observed: &Observed) -> Result<ClusterState, Blocke
 }
 
 /// Returns the nodes with etcd or an API server.
-fn members(spec: &ClusterSpec) -> impl Iterator<Item = &NodeSpec> {
+pub(super) fn members(spec: &ClusterSpec) -> impl Iterator<Item = &NodeSpec> {
     let is_member = |node: &&NodeSpec| {
         [Role::ControlPlane, Role::Etcd].iter().any(|it| node.roles.contains(it))
     };

@@ -2,12 +2,14 @@
 
 use quorate_proto::goal::Backups;
 use quorate_proto::{Backup, NodeName, RestoreSource, Version};
+use serde::{Deserialize, Serialize};
 
 use crate::plan::{Blocked, Observed};
 use crate::spec::ClusterSpec;
 
 /// The source that a person selects.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub enum From {
     /// A backup of etcd by its ID, or the newest one.
     Backup(Option<String>),
@@ -21,21 +23,19 @@ pub(super) fn backup(
     spec: &ClusterSpec,
     observed: &Observed,
 ) -> Result<(NodeName, RestoreSource), Blocked> {
-    let mut members = spec.etcd_members().map(|node| &node.name);
+    let members = spec.etcd_members().map(|node| &node.name);
     let is_shared = spec.backups.as_ref().is_some_and(Backups::is_shared);
     if let Some((node, backup)) = known(id, spec, observed) {
-        let version = kubernetes_of(backup, observed);
-        if let Some(version) = version.filter(|it| !spec.version.reads_data_of(*it)) {
-            let (id, wanted) = (backup.id.clone(), spec.version);
-            return Err(Blocked::BackupVersion { id, version, wanted });
-        }
         // A node that is lost may have added a newer one to a common repository.
         let id = (id.is_some() || !is_shared).then(|| backup.id.clone());
         return Ok((node.clone(), RestoreSource::Backup(id)));
     }
     // Only machines that have made a backup know what the repository has.
     let are_new = spec.etcd_members().all(|node| observed.backups(&node.name).is_none());
-    match members.next().filter(|_| is_shared || (are_new && spec.backups.is_some())) {
+    match members
+        .min_by_key(|node| !observed.has_joined(node))
+        .filter(|_| is_shared || (are_new && spec.backups.is_some()))
+    {
         Some(node) => Ok((node.clone(), RestoreSource::Backup(id.map(str::to_owned)))),
         None => Err(Blocked::NoBackup { id: id.map(str::to_owned) }),
     }
@@ -64,18 +64,10 @@ fn recorded(observed: &Observed) -> impl Iterator<Item = (&NodeName, &Backup)> {
 
 /// Returns the version of Kubernetes at the time of a backup. For one of an external etcd, that is
 /// the version in the nearest backup of a control plane.
-fn kubernetes_of(backup: &Backup, observed: &Observed) -> Option<Version> {
+pub(super) fn kubernetes_of(backup: &Backup, observed: &Observed) -> Option<Version> {
     let distance = |other: &Backup| Some((other.at_s.abs_diff(backup.at_s), other.kubernetes?));
     let nearest = || recorded(observed).filter_map(|(_, other)| distance(other)).min();
     backup.kubernetes.or_else(|| Some(nearest()?.1))
-}
-
-/// Returns whether a backup is of exactly the specified version of Kubernetes. It is the way back
-/// from an upgrade then.
-pub(super) fn has_version(source: &RestoreSource, spec: &ClusterSpec, observed: &Observed) -> bool {
-    let RestoreSource::Backup(Some(id)) = source else { return false };
-    let found = known(Some(id), spec, observed);
-    found.and_then(|(_, backup)| kubernetes_of(backup, observed)) == Some(spec.version)
 }
 
 /// Returns the highest revision that a member or a backup has. Clients may have seen it.

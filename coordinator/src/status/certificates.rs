@@ -84,9 +84,9 @@ impl CertificateStatus {
         self.path.ends_with("ca.crt")
     }
 
-    /// Whether the kubelet renews it itself.
+    /// Whether the kubelet renews it itself. It never renews the one that it has signed.
     pub fn is_of_kubelet(&self) -> bool {
-        self.path.starts_with("/var/lib/kubelet/")
+        self.path.starts_with("/var/lib/kubelet/") && !self.path.ends_with("/kubelet.crt")
     }
 
     /// Whether a kubelet serves with it.

@@ -3,7 +3,9 @@
 use quorate_proto::{EtcdMember, NodeName};
 use serde::Serialize;
 
+use super::names;
 use crate::plan::{Count, Observed};
+use crate::procedure::unfinished_restore;
 use crate::spec::ClusterSpec;
 
 /// The members of etcd, and the failures that they tolerate.
@@ -45,13 +47,53 @@ pub enum MemberState {
     Voter,
 }
 
-/// Returns the unreachable members, if etcd has no quorum without them.
-pub(super) fn lost<'a>(spec: &'a ClusterSpec, observed: &Observed) -> Vec<&'a NodeName> {
-    let members: Vec<&NodeName> = spec.etcd_members().map(|node| &node.name).collect();
-    let exists = observed.all_facts().any(|facts| facts.kubernetes.etcd_data);
-    let unreachable = |node: &&&NodeName| observed.why_unreachable(node).is_some();
-    let lost: Vec<&NodeName> = members.iter().filter(unreachable).copied().collect();
-    if exists && lost.len() * 2 >= members.len() { lost } else { Vec::new() }
+/// Returns what lets etcd accept writes again; `None` if it does, or `quorate apply` brings it back.
+pub(super) fn repair(spec: &ClusterSpec, observed: &Observed) -> Option<String> {
+    if let Some(command) = unfinished_restore(observed) {
+        return Some(format!("run `{command}`, which completes the restore"));
+    }
+    if observed.etcd().is_none_or(|(_, etcd)| etcd.leader.is_none()) {
+        return without_quorum(spec, observed);
+    }
+    let mut databases = observed.all_facts().filter_map(|it| it.kubernetes.etcd_database.as_ref());
+    let database = databases.find(|it| !it.alarms.is_empty())?;
+    Some(if database.is_full() {
+        "run `quorate etcd defrag`, since etcd has reached its quota and rejects writes".to_owned()
+    } else {
+        "follow docs/runbooks/etcd-damaged.md, since etcd has the alarm CORRUPT".to_owned()
+    })
+}
+
+fn without_quorum(spec: &ClusterSpec, observed: &Observed) -> Option<String> {
+    const RESTORE: &str = "run `quorate restore --from-survivor`";
+    let members = || spec.etcd_members().map(|node| &node.name);
+    let has_data = |it: &&NodeName| observed.facts(it).is_some_and(|it| it.kubernetes.etcd_data);
+    let survivors = members().filter(has_data).count();
+    let lost = Vec::from_iter(members().filter(|node| observed.why_unreachable(node).is_some()));
+    let voters = observed.etcd().map(|(_, etcd)| etcd.voters().count());
+    if survivors == 0 {
+        return None;
+    }
+    if survivors * 2 > voters.unwrap_or_else(|| members().count()) {
+        // After a restart without a quorum, a member does not say how many there are.
+        let may_be_few = voters.is_none() && survivors <= 2 && lost.is_empty();
+        return may_be_few.then(|| {
+            format!(
+                "no member of etcd answers: if most members are permanently lost, {RESTORE}; \
+                 otherwise run `quorate apply`"
+            )
+        });
+    }
+    if lost.is_empty() {
+        return voters.map(|_| {
+            format!("{RESTORE}, since too few members in cluster.yaml have data for a quorum")
+        });
+    }
+    Some(format!(
+        "start the machines of {}, since etcd has no quorum; if they are permanently lost, remove them \
+         from cluster.yaml and {RESTORE}",
+        names(lost)
+    ))
 }
 
 impl EtcdStatus {

@@ -5,6 +5,7 @@
 
 mod backups;
 mod certificates;
+mod databases;
 mod etcd;
 mod next;
 mod node;
@@ -17,6 +18,7 @@ use std::collections::BTreeSet;
 
 pub use backups::BackupStatus;
 pub use certificates::{AGENT, CertificateStatus, CertificatesStatus, ServedStatus};
+pub use databases::{DatabaseStatus, DatabasesStatus};
 pub use etcd::{EtcdStatus, MemberState, MemberStatus};
 pub use next::recovery;
 pub use node::{NodeStatus, OperationStatus, Stage, StartedBy};
@@ -104,7 +106,7 @@ impl Status {
                 &blocked,
                 running.as_ref(),
                 has_expired,
-                etcd::lost(spec, observed),
+                etcd::repair(spec, observed),
             ),
             blocked,
             running,

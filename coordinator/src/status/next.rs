@@ -6,14 +6,17 @@ use super::node::{NodeStatus, Stage};
 use super::{RunningHere, names};
 use crate::run::REJECTED;
 
+const IF_LOST: &str =
+    "if a node is permanently lost, remove it from cluster.yaml and run `quorate node remove NODE`";
+
 /// Returns the next command, in one line. `has_expired` says whether a certificate has expired that
-/// kubeadm renews, and `lost` are members without which etcd has no quorum.
+/// kubeadm renews, and `repair` is what etcd needs before any other command works.
 pub(super) fn of(
     nodes: &[NodeStatus],
     blocked: &[String],
     running: Option<&RunningHere>,
     has_expired: bool,
-    lost: Vec<&NodeName>,
+    repair: Option<String>,
 ) -> String {
     let unreachable: Vec<&NodeName> =
         nodes.iter().filter(|node| node.unreachable.is_some()).map(|node| &node.node).collect();
@@ -29,14 +32,10 @@ pub(super) fn of(
     let how = if busy { "to follow the running operations and continue" } else { "to continue" };
     if let Some(RunningHere { run, pid, .. }) = running {
         format!("wait for run {run} (process {pid}) on this machine")
+    } else if let Some(repair) = repair.filter(|_| !has_expired || !unreachable.is_empty()) {
+        repair
     } else if !blocked.is_empty() {
         "resolve the blocking reasons, then run `quorate apply`".to_owned()
-    } else if !lost.is_empty() {
-        format!(
-            "start the machines of {}, since etcd has no quorum; if they are permanently lost, remove them \
-             from cluster.yaml and run `quorate restore --from-survivor`",
-            names(lost)
-        )
     } else if has_expired {
         "run `quorate certs renew`, because certificates have expired".to_owned()
     } else if untouched {
@@ -44,11 +43,21 @@ pub(super) fn of(
     } else if !maintained.is_empty() && !busy && rest_is_up {
         format!("run `kubectl uncordon` when the work is complete on {}", names(maintained))
     } else if !unreachable.is_empty() && !busy && rest_is_up {
-        recovery(nodes.iter().filter_map(|node| Some((&node.node, node.unreachable.as_deref()?))))
+        let reasons = nodes.iter().filter_map(|it| Some((&it.node, it.unreachable.as_deref()?)));
+        format!("{}; {IF_LOST}", recovery(reasons))
     } else if !unreachable.is_empty() {
-        format!("run `quorate apply` {how}; unreachable nodes are skipped: {}", names(unreachable))
+        format!(
+            "run `quorate apply` {how}; unreachable nodes are skipped: {}; {IF_LOST}",
+            names(unreachable)
+        )
     } else if busy || !up {
         format!("run `quorate apply` {how}")
+    } else if nodes
+        .iter()
+        .filter_map(|it| it.facts.as_ref())
+        .any(|it| it.kubernetes.ca_rotation.next.is_some())
+    {
+        "run `quorate certs rotate-ca`, which was interrupted".to_owned()
     } else if nodes.iter().any(|node| node.drift().is_some()) {
         "run `quorate plan` to see what undoes the drift".to_owned()
     } else {

@@ -9,6 +9,7 @@ pub mod certs_text;
 pub mod doctor_text;
 pub mod drift_text;
 pub mod drill_text;
+pub mod etcd_text;
 pub mod json;
 mod live;
 pub mod nodes_text;

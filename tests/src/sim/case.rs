@@ -431,6 +431,7 @@ impl SimCluster {
             | Blocked::SeveralSurvivors { .. }
             | Blocked::InMaintenance { .. }
             | Blocked::OtherVersion { .. }
+            | Blocked::UnspecifiedKubelets { .. }
             | Blocked::PatchTooOld { .. }
             | Blocked::EtcdVersion { .. }
             | Blocked::Edited(_)

@@ -1,0 +1,66 @@
+//! `quorate etcd`: shows the databases of etcd, and frees space in them.
+
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use super::procedure::show_or_carry_out;
+use super::{CliError, ClusterArgs, Exit};
+use crate::procedure::{Defrag, Procedure};
+use crate::status::DatabasesStatus;
+use crate::ui::plan_text::Detail;
+use crate::ui::{self, Output, etcd_text};
+
+#[derive(Debug, clap::Subcommand)]
+pub(super) enum EtcdCommand {
+    Status(StatusArgs),
+    Defrag(DefragArgs),
+}
+
+/// Show the members of etcd with their sizes, quotas and alarms
+///
+/// It needs no quorum.
+#[derive(Debug, clap::Args)]
+pub(super) struct StatusArgs {
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+/// Return the free space in the databases of etcd, and end the alarm NOSPACE
+///
+/// Defragments one member at a time, the leader last. A member answers no request meanwhile. If etcd
+/// is full, or more than half of its quota is in use, former revisions are discarded first.
+#[derive(Debug, clap::Args)]
+pub(super) struct DefragArgs {
+    /// Show the plan without changing anything
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+impl EtcdCommand {
+    pub(super) async fn run(&self) -> Result<Exit, CliError> {
+        match self {
+            Self::Status(args) => show(&args.cluster).await,
+            Self::Defrag(args) => args.run().await,
+        }
+    }
+}
+
+async fn show(cluster: &ClusterArgs) -> Result<Exit, CliError> {
+    let session = cluster.open()?;
+    let status = DatabasesStatus::of(&session.loaded.spec, &session.observe().await);
+    let is_json = cluster.output == Output::Json;
+    ui::print(&if is_json { ui::json::line(&status) } else { etcd_text::text(&status) });
+    Ok(Exit::Success)
+}
+
+impl DefragArgs {
+    async fn run(&self) -> Result<Exit, CliError> {
+        let Self { dry_run, cluster } = self;
+        let (began, session) = (Instant::now(), cluster.open()?);
+        let defrag = Defrag::of(Uuid::now_v7().to_string(), &session.observe().await);
+        let procedure = Procedure::Defrag(defrag);
+        show_or_carry_out(cluster, session, procedure, Detail::Full, *dry_run, began).await
+    }
+}
