@@ -268,12 +268,17 @@ fn connect(steps: &mut [PendingStep], membership: &MembershipPlan) {
         !step.goal.creates_token() && step.goal.material() == Material::TokenAndCertificates
     };
     let download = steps.iter().any(|pending| downloads(&pending.step));
-    for PendingStep { step, .. } in steps.iter_mut() {
+    // A member that comes back may wait for a token, and that for the primary's own member.
+    let first = ids.iter().zip(0..).filter(|(id, _)| membership.first.contains(id));
+    let first: Vec<usize> = first.map(|(_, at)| at).collect();
+    let mut earlier = edges::ancestors(&edges::positions(steps.iter().map(|it| &it.step)), &first);
+    earlier.extend(first);
+    for (at, PendingStep { step, .. }) in steps.iter_mut().enumerate() {
         step.after.retain(|id| known.contains(id));
         if let Goal::Cluster(ClusterGoal::BootstrapToken(offer)) = &mut step.goal {
             offer.certificates = download;
         }
-        if step.group == ConcurrencyGroup::Membership && !membership.first.contains(&step.id) {
+        if step.group == ConcurrencyGroup::Membership && !earlier.contains(&at) {
             step.after.extend(membership.first.iter().cloned());
         }
     }

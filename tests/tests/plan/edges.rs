@@ -39,6 +39,16 @@ fn arbiter_keeps_the_edges_of_the_procedure() {
 }
 
 #[test]
+fn returning_member_makes_no_cycle() {
+    let (world, mut observed) = running_cluster(3, 0);
+    super::each_view(&mut observed, |etcd| super::member_mut(etcd, "cp-2").healthy = false);
+    let differing =
+        ["/etcd-member", "/api-server-ready", "/cluster-config"].map(|it| (it, missing()));
+    let plan = applied(&world.spec, &observed, &differing).unwrap();
+    assert_order(&plan, &["cp-1/etcd-member", "cp-2/etcd-member", "cp-3/etcd-member"]);
+}
+
+#[test]
 fn linter_rejects_each_defect() {
     let (world, observed) = running_cluster(3, 2);
     let mut desired = Procedure::BringUp.desired_steps(&world.spec, &observed).unwrap();

@@ -93,7 +93,7 @@ fn manager_policy_changes_on_drained_nodes() {
 fn renewal_restarts_kubelets_but_upgrades_none() {
     let (mut world, observed) = running_cluster(3, 2);
     world.procedure = Procedure::Renew(Renewal { before_s: None });
-    world.outdate(&[Kind::KubeletStarted]);
+    world.outdate(&[Kind::Kubeconfigs, Kind::KubeletStarted]);
     assert_eq!(run(&mut world, 2), End::Success);
     assert!(world.is_complete_cluster());
 

@@ -230,7 +230,8 @@ enum Phase {
 /// than they are.
 fn follows_api_servers(PendingStep { step, finding }: &PendingStep) -> bool {
     let is_of_other = |before: &StepId| {
-        before.goal.kind() == Some(Kind::StaticPods) && before.node != step.id.node
+        matches!(before.goal.kind(), Some(Kind::StaticPods | Kind::Kubeconfigs))
+            && before.node != step.id.node
     };
     let kinds = [
         Kind::NodeDrained,
