@@ -12,7 +12,7 @@ mod unknown;
 
 use std::collections::BTreeSet;
 
-use quorate_proto::goal::{BalancerGoal, Interruption, Kind};
+use quorate_proto::goal::{BalancerGoal, ClusterGoal, Interruption, Kind};
 use quorate_proto::{Finding, Goal, NodeName, StepId};
 
 pub(super) use self::guards::check;
@@ -108,6 +108,17 @@ pub(super) fn wait_for_running(plan: &mut Plan, observed: &Observed) {
         return;
     }
     postpone(plan, |it| interrupted_node(it, observed).is_some_and(|node| !nodes.contains(node)));
+    // A node stays drained during its operation, also if no step of this plan follows that.
+    let mut unplanned = nodes;
+    for PendingStep { step, .. } in &plan.steps {
+        if plan.under_way.get(&step.id.node).is_some_and(|it| it.goal == step.id.goal) {
+            unplanned.remove(&step.id.node);
+        }
+    }
+    postpone(plan, |it| {
+        let Goal::Cluster(ClusterGoal::NodeReturned(node)) = &it.step.goal else { return false };
+        unplanned.contains(node)
+    });
 }
 
 /// Leaves steps, and those that need them, to a later round.
