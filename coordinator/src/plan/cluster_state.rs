@@ -6,7 +6,7 @@
 use std::net::IpAddr;
 
 use quorate_proto::goal::{CaRotation, Entry};
-use quorate_proto::{Facts, NodeName, RestoreStage, Sha256};
+use quorate_proto::{Capability, Facts, NodeName, RestoreStage, Sha256};
 
 use super::ca_rotation::ca_rotation;
 use super::encryption::Encryption;
@@ -146,9 +146,23 @@ impl ClusterState {
         primary.ok_or(Blocked::NoControlPlane)
     }
 
-    /// Returns the control plane that ends the drain of a node. The drain of the next worker may
-    /// occupy the primary, and wait for this one because of a PodDisruptionBudget.
+    /// Returns the node that ends the drain of a node. The drain of the next worker may occupy the
+    /// primary, and wait for this one because of a PodDisruptionBudget.
     pub(crate) fn ends_drain_of<'a>(
+        &self,
+        node: &'a NodeSpec,
+        spec: &'a ClusterSpec,
+        observed: &Observed,
+    ) -> Result<&'a NodeSpec, Blocked> {
+        let returns_itself = spec.max_unavailable > 1
+            && node.main_role() == Role::Worker
+            && observed.supports(&node.name, Capability::NODE_REGISTRATION);
+        if returns_itself { Ok(node) } else { self.acts_for(node, spec, observed) }
+    }
+
+    /// Returns the control plane for a step about one node: for a worker, not the primary if
+    /// another one serves.
+    pub(crate) fn acts_for<'a>(
         &self,
         node: &NodeSpec,
         spec: &'a ClusterSpec,

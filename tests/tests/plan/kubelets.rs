@@ -133,3 +133,21 @@ fn drains_have_their_options_and_their_time() {
         Err(Blocked::AgentsTooOld(_))
     ));
 }
+
+/// The second drain may occupy the only control plane until the first worker has its pods again.
+#[test]
+fn drained_worker_returns_without_the_primary() {
+    let (mut world, observed) = running_cluster(1, 2);
+    world.spec.version.minor += 1;
+    world.spec.max_unavailable = 2;
+    let desired =
+        Procedure::Upgrade(Upgrade::of(&world.spec)).desired_steps(&world.spec, &observed);
+    let plan = planned(&desired.unwrap(), &observed, only(&[("/kubelet-started", in_use())]));
+    let order = [
+        "cp-1/bootstrap-token",
+        "cp-1/node-drained:worker-1",
+        "worker-1/kubelet-started",
+        "worker-1/node-returned:worker-1",
+    ];
+    assert_order(&plan, &order);
+}

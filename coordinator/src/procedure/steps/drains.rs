@@ -98,7 +98,10 @@ impl<'a> ClusterSteps<'a> {
                 evictions,
                 pods: Default::default(),
             };
-            self.on_primary(ClusterGoal::NodeDrained(drain), &steps)
+            // Later the drain of the next worker may occupy the primary.
+            let is_worker = node.main_role() == Role::Worker;
+            let token = (is_worker && changes_kubelet).then(|| planes.bootstrap.token.clone());
+            self.on_primary(ClusterGoal::NodeDrained(drain), &[&steps, token.as_slice()].concat())
         });
         steps.extend(drain.clone());
         let runtime = runtime.map(|goal| {

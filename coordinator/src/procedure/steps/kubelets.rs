@@ -49,7 +49,7 @@ impl ClusterSteps<'_> {
             nodes.filter(|(it, _)| self.observed.why_unreachable(&it.name).is_none())
         {
             // The primary control plane may be draining the next worker.
-            let by = &self.state.ends_drain_of(node, self.spec, self.observed)?.name;
+            let by = &self.state.acts_for(node, self.spec, self.observed)?.name;
             let mut after = vec![
                 config.clone(),
                 StepId::new(by, Kind::ApiServerReady),
