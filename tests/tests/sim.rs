@@ -42,11 +42,11 @@ fn killed_runs_are_completed_by_the_next() {
     assert!(!all || tally.cases >= CASES, "only {cases} cases: more seeds are needed");
 }
 
-/// Each story once; with `QUORATE_SEEDS`, as many seeds.
+/// Each story three times; with `QUORATE_SEEDS`, as many seeds.
 #[test]
 fn killed_runs_of_all_procedures_are_completed() {
     if number("QUORATE_SEED").is_none() {
-        let end = FIRST_STORY + number("QUORATE_SEEDS").unwrap_or(STORIES);
+        let end = FIRST_STORY + number("QUORATE_SEEDS").unwrap_or(3 * STORIES);
         explore_all(&AtomicU64::new(FIRST_STORY), end);
     }
 }

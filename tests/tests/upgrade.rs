@@ -312,7 +312,7 @@ fn removed_apis_matter_before_the_first_change() {
     let (world, mut observed) = to("v1.36.0");
     assert_eq!(asked(&world.spec, &observed), ["cp-1", "cp-2", "cp-3"]);
     facts_mut(&mut observed, "cp-2").nodes = None;
-    assert_eq!(asked(&world.spec, &observed), ["cp-1", "cp-3"], "cp-2 does not answer");
+    assert_eq!(asked(&world.spec, &observed), ["cp-1", "cp-2", "cp-3"], "cp-2 may only be slow");
     facts_mut(&mut observed, "cp-1").kubernetes.in_force.version = Some(world.spec.version);
     assert_eq!(asked(&world.spec, &observed), [""; 0], "the others have to follow");
     let (world, observed) = to("v1.35.9");

@@ -357,8 +357,22 @@ impl Simulation {
         Err("a setting that does not serve was not undone".to_owned())
     }
 
-    /// Plays a run without faults until it ends.
+    /// Plays a run without faults. If an election or a restart blocks it, a person repeats the
+    /// command a moment later, as its hint says.
     fn last_run(&mut self, log: &mut Log) -> Result<End, String> {
+        let was_settled = self.world.is_settled();
+        let end = self.whole_run(log)?;
+        if was_settled || !matches!(&end, End::Blocked(blocked) if blocked.may_pass()) {
+            return Ok(end);
+        }
+        while !self.world.is_settled() {
+            self.world.advance_nodes(&mut self.random);
+        }
+        self.whole_run(log)
+    }
+
+    /// Plays a run until it ends.
+    fn whole_run(&mut self, log: &mut Log) -> Result<End, String> {
         let at = self.runs.len();
         self.start_run();
         log.add(|| "-- a run without faults".to_owned());
@@ -375,6 +389,12 @@ impl Simulation {
 }
 
 impl SimCluster {
+    /// Returns whether no election and no restart is under way.
+    fn is_settled(&self) -> bool {
+        let mut ends = self.nodes.values().map(|node| node.api_server_back.max(node.etcd_back));
+        self.etcd.electing == 0 && ends.all(|end| end <= self.clock)
+    }
+
     /// Returns whether a dead machine blocks the plan, so that a person has to start it again.
     /// `None` if the reason cannot occur in the simulation.
     fn needs_person(&self, blocked: &Blocked) -> Option<bool> {
