@@ -58,6 +58,9 @@ use crate::workflow::{self, Paths, Problem, Session};
 pub struct Cli {
     #[command(subcommand)]
     command: Command,
+    /// Log runs and steps to standard error; with -vv also each call to a node
+    #[arg(short, long, global = true, action = clap::ArgAction::Count, display_order = 900)]
+    verbose: u8,
 }
 
 #[derive(Debug, Subcommand)]
@@ -120,6 +123,7 @@ enum Command {
 impl Cli {
     /// Runs the command that was given.
     pub async fn run(&self) -> Result<Exit, CliError> {
+        ui::start_log(self.verbose);
         match &self.command {
             Command::Plan(args) => args.run().await,
             Command::Apply(args) => args.run().await,

@@ -61,8 +61,6 @@ pub(super) fn listen_at(address: SocketAddr, flag: &str) -> Result<TcpListener, 
 
 impl ServeArgs {
     pub(super) async fn run(&self) -> Result<Exit, CliError> {
-        // The log has the reasons of rejected claims, which claimants do not receive.
-        ui::log_warnings();
         if let Some(address) = self.metrics_listen {
             self.serve_metrics(address)?;
         }

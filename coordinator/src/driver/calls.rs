@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use quorate_proto::goal::Material;
 use quorate_proto::redact::Lines;
-use quorate_proto::{Goal, JoinMaterial, NodeName, Redactor, Secret, Term, wire};
+use quorate_proto::{Event, Goal, JoinMaterial, NodeName, Redactor, Secret, Term, wire};
 use tokio::sync::OnceCell;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::{AbortHandle, JoinSet};
+use tracing::{Instrument as _, debug, info, info_span};
 
 use super::observe::describe;
 use crate::fleet::{Fleet, FleetError};
@@ -50,29 +51,42 @@ impl Calls {
     /// Requests the facts of a node.
     pub(super) fn describe(&mut self, call: Call, node: NodeName, claim: Option<Term>) {
         let (fleet, sender) = (Arc::clone(&self.orders.fleet), self.sender.clone());
-        self.tasks.spawn(async move {
-            let answer = describe(&fleet, &node, claim.as_ref()).await;
-            sender.send(Input::Described { call, answer }).ok();
-        });
+        self.tasks.spawn(
+            async move {
+                let answer = describe(&fleet, &node, claim.as_ref()).await;
+                sender.send(Input::Described { call, answer }).ok();
+            }
+            .in_current_span(),
+        );
     }
 
     /// Checks goals on a node.
     pub(super) fn check(&mut self, call: Call, node: NodeName, goals: &Goals) {
         let (fleet, sender) = (Arc::clone(&self.orders.fleet), self.sender.clone());
         let goals: Vec<Goal> = goals.steps().map(|step| step.goal.clone()).collect();
-        self.tasks.spawn(async move {
-            let answer = fleet.check(&node, &goals).await;
-            sender.send(Input::Checked { call, answer }).ok();
-        });
+        self.tasks.spawn(
+            async move {
+                let answer = fleet.check(&node, &goals).await;
+                sender.send(Input::Checked { call, answer }).ok();
+            }
+            .in_current_span(),
+        );
     }
 
     /// Starts an operation, and forwards its events.
     pub(super) fn send(&mut self, call: Call, order: OperationRequest) {
         let (orders, sender) = (Arc::clone(&self.orders), self.sender.clone());
-        let stream = self.tasks.spawn(async move {
-            let result = orders.send(call, order, &sender).await;
-            sender.send(Input::Closed { call, result }).ok();
-        });
+        let span = info_span!("step", step = %order.step, operation = %order.operation);
+        let stream = self.tasks.spawn(
+            async move {
+                let result = orders.send(call, order, &sender).await;
+                if let Err(error) = &result {
+                    info!("{error}: {}", orders.redactor.text(&error.why()));
+                }
+                sender.send(Input::Closed { call, result }).ok();
+            }
+            .instrument(span),
+        );
         self.streams.insert(call, stream);
     }
 
@@ -98,6 +112,16 @@ impl Calls {
     }
 }
 
+/// Logs an event from which the secrets of the run are removed.
+fn log(event: &Event) {
+    match event {
+        Event::Started { attached } => info!(attached, "started"),
+        Event::Activity(activity) => debug!(kind = ?activity.kind, "{}", activity.text),
+        Event::Output { line } => debug!("output: {line}"),
+        Event::Ended { finding, .. } => info!(?finding, "ended"),
+    }
+}
+
 /// A valid key for the configuration of kubeadm, which decrypts nothing.
 pub(super) const UNUSED_KEY: &str =
     "0000000000000000000000000000000000000000000000000000000000000000";
@@ -118,7 +142,9 @@ impl Orders {
         let mut lines = Lines::new(self.redactor.clone());
         let pass_on = async {
             while let Some(event) = received.recv().await {
-                sender.send(Input::Event { call, event: lines.event(event) }).ok();
+                let event = lines.event(event);
+                log(&event);
+                sender.send(Input::Event { call, event }).ok();
             }
         };
         let (sent, ()) = tokio::join!(self.fleet.ensure(&node, order, events), pass_on);

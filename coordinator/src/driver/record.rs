@@ -6,6 +6,7 @@
 
 use quorate_proto::RunId;
 use tokio::time::Instant;
+use tracing::info;
 
 use crate::run::{Outcome, RunEvent, RunState, Stamped, View};
 use crate::store::{Durability, Store, StoreError};
@@ -36,6 +37,7 @@ impl<'a> Record<'a> {
 
     /// Adds an event with its time. It is stored and shown by the next [`Self::flush`].
     pub(crate) fn push(&mut self, event: RunEvent) {
+        log(&event);
         let stamped = Stamped { seq: self.next, at_ms: self.at_ms(), event };
         self.next += 1;
         self.waiting.push(stamped);
@@ -88,6 +90,18 @@ impl<'a> Record<'a> {
 
     fn at_ms(&self) -> u64 {
         u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX)
+    }
+}
+
+/// Logs the events of the run as a whole. Those of a step are logged in its span.
+fn log(event: &RunEvent) {
+    if let RunEvent::Started(started) = event {
+        info!(cluster = %started.cluster, term = started.term, "started");
+    } else if let RunEvent::Planned { pending, blocked, unreachable } = event {
+        let (pending, blocked, unreachable) = (pending.len(), blocked.len(), unreachable.len());
+        info!(pending, blocked, unreachable, "planned");
+    } else if let RunEvent::Finished { outcome, account } = event {
+        info!(?outcome, took_ms = account.total_ms, "finished");
     }
 }
 

@@ -6,7 +6,7 @@
 mod tests;
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
@@ -23,6 +23,7 @@ use quorate_trust::{Contact, Credentials, SiteId, TrustError, explain};
 use tokio::sync::mpsc::{Sender, UnboundedSender};
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
+use tracing::{Instrument as _, debug, debug_span};
 
 use super::audit_logs::AuditLogs;
 use super::{Channels, Fleet, FleetError, KnownKeys};
@@ -87,7 +88,7 @@ impl Fleet for GrpcFleet {
         let recorded = self.audit_logs.as_ref().map(|logs| logs.recorded(node)).transpose()?;
         let claim = claim.map(|term| self.sign(node, Command::Claim(term.clone()))).transpose()?;
         let request = node::DescribeRequest { claim };
-        let reply = within(node, DESCRIBE, client.describe(request)).await?;
+        let reply = within(node, "describe", DESCRIBE, client.describe(request)).await?;
         let facts: Facts = reply.try_into().map_err(|error| wire(node, &error))?;
         if facts.node != *node {
             let why =
@@ -102,7 +103,8 @@ impl Fleet for GrpcFleet {
 
     async fn check(&self, node: &NodeName, goals: &[Goal]) -> Result<Vec<Finding>, FleetError> {
         let mut client = self.client(node)?;
-        let reply = within(node, CHECK, client.check(node::CheckRequest::from(goals))).await?;
+        let reply =
+            within(node, "check", CHECK, client.check(node::CheckRequest::from(goals))).await?;
         let findings: Vec<Finding> = reply.try_into().map_err(|error| wire(node, &error))?;
         if findings.len() == goals.len() {
             return Ok(findings);
@@ -124,7 +126,7 @@ impl Fleet for GrpcFleet {
         let request = self.sign(node, Command::Ensure(Box::new(order)))?;
         // The agent answers as soon as it accepts the operation; only the stream after that is
         // long.
-        let mut stream = within(node, DESCRIBE, client.ensure(request)).await?;
+        let mut stream = within(node, "ensure", DESCRIBE, client.ensure(request)).await?;
         loop {
             let event = stream.message().await.map_err(|status| meaning(node, &status))?;
             let Some(event) = event else {
@@ -142,13 +144,14 @@ impl Fleet for GrpcFleet {
     async fn kubeconfig(&self, node: &NodeName) -> Result<Secret, FleetError> {
         let mut client = self.client(node)?;
         let request = self.sign(node, Command::Kubeconfig)?;
-        let reply = within(node, DESCRIBE, client.kubeconfig(request)).await?;
+        let reply = within(node, "kubeconfig", DESCRIBE, client.kubeconfig(request)).await?;
         Ok(reply.into())
     }
 
     async fn repository_files(&self, node: &NodeName) -> Result<Vec<RepositoryFile>, FleetError> {
         let request = self.sign(node, Command::ListRepository)?;
-        let reply = within(node, CHECK, self.client(node)?.repository(request)).await?;
+        let reply =
+            within(node, "repository-files", CHECK, self.client(node)?.repository(request)).await?;
         let files: Result<_, String> = reply.files.into_iter().map(TryInto::try_into).collect();
         files.map_err(|why| FleetError::Refused { node: node.clone(), why })
     }
@@ -160,34 +163,41 @@ impl Fleet for GrpcFleet {
         offset: u64,
     ) -> Result<Vec<u8>, FleetError> {
         let request = self.sign(node, Command::ReadRepository { file: file.clone(), offset })?;
-        Ok(within(node, CHECK, self.client(node)?.repository(request)).await?.part)
+        Ok(within(node, "repository-part", CHECK, self.client(node)?.repository(request))
+            .await?
+            .part)
     }
 
     async fn settings(&self, node: &NodeName) -> Result<ClusterSettings, FleetError> {
         let mut client = self.client(node)?;
-        let reply = within(node, CHECK, client.settings(node::SettingsRequest {})).await?;
+        let reply =
+            within(node, "settings", CHECK, client.settings(node::SettingsRequest {})).await?;
         reply.try_into().map_err(|error| wire(node, &error))
     }
 
     async fn served(&self, node: &NodeName) -> Result<Vec<ServedCertificate>, FleetError> {
         let mut client = self.client(node)?;
-        let reply = within(node, DESCRIBE, client.served(node::ServedRequest {})).await?;
+        let reply = within(node, "served", DESCRIBE, client.served(node::ServedRequest {})).await?;
         reply.try_into().map_err(|error| wire(node, &error))
     }
 
     async fn examine(&self, node: &NodeName, probes: &Probes) -> Result<Evidence, FleetError> {
-        let reply = within(node, EXAMINE, self.client(node)?.examine(Document::of(probes))).await?;
+        let reply =
+            within(node, "examine", EXAMINE, self.client(node)?.examine(Document::of(probes)))
+                .await?;
         reply.read().map_err(|error| wire(node, &error))
     }
 
     async fn survey(&self, node: &NodeName, step: &SurveyStep) -> Result<SurveyReply, FleetError> {
-        let reply = within(node, SURVEY, self.client(node)?.survey(Document::of(step))).await?;
+        let reply =
+            within(node, "survey", SURVEY, self.client(node)?.survey(Document::of(step))).await?;
         reply.read().map_err(|error| wire(node, &error))
     }
 
     async fn objects(&self, node: &NodeName) -> Result<Objects, FleetError> {
         let mut client = self.client(node)?;
-        let reply = within(node, DESCRIBE, client.objects(node::ObjectsRequest {})).await?;
+        let reply =
+            within(node, "objects", DESCRIBE, client.objects(node::ObjectsRequest {})).await?;
         reply.read().map_err(|error| wire(node, &error))
     }
 
@@ -198,7 +208,8 @@ impl Fleet for GrpcFleet {
         samples: UnboundedSender<Sample>,
     ) -> Result<(), FleetError> {
         let mut client = self.client(node)?;
-        let mut stream = within(node, DESCRIBE, client.measure(Document::of(measurement))).await?;
+        let mut stream =
+            within(node, "measure", DESCRIBE, client.measure(Document::of(measurement))).await?;
         while let Some(sample) = stream.message().await.map_err(|status| meaning(node, &status))? {
             if samples.send(sample.read().map_err(|error| wire(node, &error))?).is_err() {
                 return Ok(());
@@ -209,13 +220,13 @@ impl Fleet for GrpcFleet {
 
     async fn watch(&self, node: &NodeName, goals: Vec<Goal>) -> Result<(), FleetError> {
         let request = self.sign(node, Command::Watch(goals))?;
-        within(node, DESCRIBE, self.client(node)?.watch(request)).await.map(drop)
+        within(node, "watch", DESCRIBE, self.client(node)?.watch(request)).await.map(drop)
     }
 
     async fn audit(&self, node: &NodeName, lines: Sender<String>) -> Result<(), FleetError> {
         let mut client = self.client(node)?;
         let request = node::AuditRequest { after: 0 };
-        let mut stream = within(node, DESCRIBE, client.audit(request)).await?;
+        let mut stream = within(node, "audit", DESCRIBE, client.audit(request)).await?;
         let mut count = 0;
         loop {
             let reply = tokio::time::timeout(CHECK, stream.message()).await;
@@ -238,16 +249,26 @@ impl Fleet for GrpcFleet {
     }
 }
 
+/// Makes a call with a time limit. The log has neither its request nor its answer, which may
+/// contain secrets.
 pub(super) async fn within<T>(
     node: &NodeName,
+    method: &str,
     deadline: Duration,
     call: impl Future<Output = Result<Response<T>, Status>> + Send,
 ) -> Result<T, FleetError> {
-    match tokio::time::timeout(deadline, call).await {
+    let (span, began) = (debug_span!("call", %node, %method), Instant::now());
+    let answer = match tokio::time::timeout(deadline, call).instrument(span.clone()).await {
         Ok(Ok(reply)) => Ok(reply.into_inner()),
         Ok(Err(status)) => Err(meaning(node, &status)),
         Err(_) => Err(unreachable(node, &format!("no answer within {} s", deadline.as_secs()))),
-    }
+    };
+    let took_ms = began.elapsed().as_millis();
+    span.in_scope(|| match &answer {
+        Ok(_) => debug!(took_ms, "answered"),
+        Err(error) => debug!(took_ms, "{error}: {}", error.why()),
+    });
+    answer
 }
 
 fn unreachable(node: &NodeName, why: &str) -> FleetError {

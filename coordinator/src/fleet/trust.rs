@@ -82,7 +82,8 @@ impl TrustCalls {
     /// Returns the trust state of one node.
     pub async fn status(&self, node: &NodeName) -> Result<NodeTrust, FleetError> {
         let mut client = self.of(node)?;
-        let reply = within(node, ANSWER, client.status(StatusRequest::default())).await?;
+        let reply =
+            within(node, "trust-status", ANSWER, client.status(StatusRequest::default())).await?;
         Ok(NodeTrust { generation: reply.generation, certificate: reply.certificate })
     }
 
@@ -91,7 +92,7 @@ impl TrustCalls {
         let bundle = async |node| {
             let mut client = self.of(node)?;
             let status = client.status(StatusRequest { with_bundle: true });
-            Ok::<_, FleetError>(within(node, ANSWER, status).await?.bundle)
+            Ok::<_, FleetError>(within(node, "trust-bundles", ANSWER, status).await?.bundle)
         };
         join_all(self.nodes().map(bundle)).await.into_iter().flatten().collect()
     }
@@ -100,7 +101,7 @@ impl TrustCalls {
     pub async fn begin_renewal(&self, node: &NodeName) -> Result<Vec<u8>, FleetError> {
         let mut client = self.of(node)?;
         let begun = client.begin_renewal(BeginRenewalRequest {});
-        Ok(within(node, ANSWER, begun).await?.csr_der)
+        Ok(within(node, "trust-begin-renewal", ANSWER, begun).await?.csr_der)
     }
 
     /// Sends the certificate for that key, DER, leaf first.
@@ -111,7 +112,7 @@ impl TrustCalls {
     ) -> Result<(), FleetError> {
         let mut client = self.of(node)?;
         let finished = client.finish_renewal(FinishRenewalRequest { chain });
-        within(node, ANSWER, finished).await.map(drop)
+        within(node, "trust-finish-renewal", ANSWER, finished).await.map(drop)
     }
 
     fn of(&self, node: &NodeName) -> Result<TrustClient<Channel>, FleetError> {
@@ -136,7 +137,7 @@ impl TrustCalls {
             }
             let mut client = self.of(node)?;
             let put = client.put_bundle(PutBundleRequest { bundle: json.to_owned() });
-            let reply = within(node, ANSWER, put).await?;
+            let reply = within(node, "trust-push", ANSWER, put).await?;
             Ok(Pushed::Updated(reply.generation))
         };
         let given = statuses.into_iter();

@@ -1,13 +1,33 @@
 //! A run on a terminal: one line per node, updated in place, with failures above.
 
+use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
+use arc_swap::ArcSwapOption;
 use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
 use quorate_proto::{Event, NodeName};
 
 use super::{duration, plain, summary};
 use crate::plan::absence;
 use crate::run::{NodeState, RunEvent, RunState, Stamped, View};
+
+/// The lines on the terminal, while a run is shown.
+static DRAWN: ArcSwapOption<MultiProgress> = ArcSwapOption::const_empty();
+
+/// Standard error. The live view is erased before each write, and drawn again below it.
+pub(super) struct Stderr;
+
+impl io::Write for Stderr {
+    fn write(&mut self, text: &[u8]) -> io::Result<usize> {
+        let write = || io::stderr().write_all(text).map(|()| text.len());
+        DRAWN.load_full().map_or_else(write, |lines| lines.suspend(write))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        io::stderr().flush()
+    }
+}
 
 /// Draws with indicatif, which adapts to the size of the terminal.
 pub(super) struct Live {
@@ -21,6 +41,7 @@ impl Live {
     /// Creates the view. It draws nothing before the first event.
     pub(super) fn new(timings: bool) -> Self {
         let lines = MultiProgress::new();
+        DRAWN.store(Some(Arc::new(lines.clone())));
         let head = lines.add(bar());
         Self { lines, head, rows: Vec::new(), timings }
     }
@@ -74,11 +95,18 @@ impl View for Live {
     }
 
     fn close(&mut self) {
+        DRAWN.store(None);
         for bar in self.rows.iter().chain([&self.head]) {
             if !bar.is_finished() {
                 bar.abandon();
             }
         }
+    }
+}
+
+impl Drop for Live {
+    fn drop(&mut self) {
+        DRAWN.store(None);
     }
 }
 

@@ -28,6 +28,7 @@ use std::ops::Range;
 use clap::ValueEnum;
 use jiff::Timestamp;
 use quorate_proto::StepId;
+use quorate_proto::log::{self, LevelFilter, Time};
 
 use crate::run::View;
 use crate::spec::{first_few, plural};
@@ -69,16 +70,25 @@ pub fn print(text: &str) {
     io::Write::write_all(&mut io::stdout().lock(), text.as_bytes()).ok();
 }
 
-/// Prints a warning or an error.
+/// Prints a warning or an error, above the live view if there is one.
 pub fn print_error(text: &str) {
-    io::Write::write_all(&mut io::stderr().lock(), text.as_bytes()).ok();
+    io::Write::write_all(&mut live::Stderr, text.as_bytes()).ok();
+}
+
+/// Prints the log to standard error: warnings, with verbosity 1 also runs and steps, and with 2
+/// also calls. Keeps a log that was started before.
+pub fn start_log(verbosity: u8) {
+    let level = match verbosity {
+        0 => LevelFilter::WARN,
+        1 => LevelFilter::INFO,
+        2.. => LevelFilter::DEBUG,
+    };
+    log::init(level, Time::Shown, || live::Stderr);
 }
 
 /// Prints log warnings to standard error, each with its time.
 pub fn log_warnings() {
-    let log = tracing_subscriber::fmt().with_max_level(tracing::Level::WARN).with_target(false);
-    // Keeps a log that was set up before.
-    log.with_writer(|| quorate_proto::redact::Log(io::stderr())).with_ansi(false).try_init().ok();
+    start_log(0);
 }
 
 /// Whether standard error can have colours (<https://no-color.org>).
