@@ -80,11 +80,16 @@ impl View for Live {
             &stamped.event,
             RunEvent::Progress { event: Event::Ended { finding, .. }, .. } if !finding.is_satisfied()
         );
+        // In a row, the next activity would replace it.
+        let warns = matches!(
+            &stamped.event,
+            RunEvent::Progress { event: Event::Activity(it), .. } if plain::is_warning(it)
+        );
         let in_rows = matches!(
             stamped.event,
             RunEvent::Planned { .. } | RunEvent::Dispatched { .. } | RunEvent::Progress { .. }
         );
-        if failed || !in_rows {
+        if failed || warns || !in_rows {
             self.above(&plain::lines(state, stamped));
         }
         self.draw(state, stamped.at_ms);

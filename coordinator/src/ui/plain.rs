@@ -1,6 +1,6 @@
 //! A run as lines of text with time and node, for logs and pipes.
 
-use quorate_proto::{ActivityKind, Event, NodeName, StepId};
+use quorate_proto::{Activity, ActivityKind, Event, NodeName, StepId};
 
 use super::{blocked, duration, plural, seconds, summary};
 use crate::plan::absence;
@@ -115,12 +115,19 @@ fn width(state: &RunState) -> usize {
     state.nodes.iter().map(|(node, _)| node.as_str().len()).max().unwrap_or_default()
 }
 
-/// Returns the line for progress. Short activities of the agent itself are not shown, only their
-/// results.
+/// Returns whether an activity is a warning of its operation.
+pub(super) fn is_warning(activity: &Activity) -> bool {
+    activity.text.starts_with("warning:")
+}
+
+/// Returns the line for progress. Of the activities of the agent itself, which are many and short,
+/// only waits and warnings are shown.
 fn progress(state: &RunState, step: &StepId, event: &Event) -> Option<String> {
     match event {
+        Event::Activity(activity) if is_warning(activity) => Some(activity.text.clone()),
         Event::Activity(activity)
-            if activity.kind != ActivityKind::Own && !activity.text.is_empty() =>
+            if (activity.kind != ActivityKind::Own && !activity.text.is_empty())
+                || activity.text.starts_with("waiting for") =>
         {
             let doing = state.doing(&step.node)?;
             Some(format!("{} ({})", doing.doing, activity.text))
@@ -140,4 +147,24 @@ fn failure(state: &RunState, step: &StepId, event: &Event) -> Option<(String, St
     let failed = state.failed.iter().rev().find(|failed| failed.step == *step)?;
     let head = format!("FAILED: {} (step {step})", failed.doing);
     (!finding.is_satisfied()).then(|| (head, summary::failed(failed)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn own_waits_and_warnings_are_shown() {
+        let example = include_str!("../../../docs/EVENTS.md").lines();
+        let events = example.filter_map(|line| serde_json::from_str::<Stamped>(line).ok());
+        let mut state = RunState::default();
+        events.take(4).for_each(|event| state.fold(&event));
+        let step = StepId { node: "cp-1".parse().unwrap(), goal: "swap-off".into() };
+        let is_shown = |text: &str| {
+            let activity = Activity { kind: ActivityKind::Own, text: text.to_owned() };
+            progress(&state, &step, &Event::Activity(activity)).is_some_and(|it| it.contains(text))
+        };
+        let texts = ["waiting for shop/db-0: budget db", "warning: pod x crashes", "swapoff -a"];
+        assert_eq!(texts.map(is_shown), [true, true, false]);
+    }
 }
