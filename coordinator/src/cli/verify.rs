@@ -35,7 +35,6 @@ impl VerifyArgs {
         let Checks { desired, findings, observed, .. } = &checks;
         let virtual_ip = VirtualIpStatus::of(spec, observed);
         let satisfied = observed.unreachable().next().is_none()
-            && observed.unspecified().next().is_none()
             && desired.differing(findings).next().is_none()
             && virtual_ip.as_ref().is_none_or(VirtualIpStatus::is_assigned);
         if self.cluster.output == Output::Json {

@@ -1,16 +1,30 @@
 //! The output of `quorate verify`: each difference from the specification, by node.
 
-use quorate_proto::{NodeFacts, NodeName};
+use quorate_proto::NodeName;
 
 use super::{plural, status_text, summary};
 use crate::plan::{DesiredSteps, Findings, Observed, absence};
-use crate::spec::ClusterSpec;
+use crate::spec::{ClusterSpec, first_few};
 use crate::status::{VirtualIpStatus, recovery};
 
 /// Returns the unreachable nodes, one per line.
 pub fn unreachable(observed: &Observed) -> String {
     let line = |(node, why): (&NodeName, &str)| format!("{node} is {}: {why}\n", absence(why));
     observed.unreachable().map(line).collect()
+}
+
+/// Returns the warning about nodes that cluster.yaml does not have, such as those of an autoscaler.
+fn unspecified(observed: &Observed) -> String {
+    let names = Vec::from_iter(observed.unspecified().map(|node| node.name.clone()));
+    if names.is_empty() {
+        return String::new();
+    }
+    format!(
+        "warning: in the cluster but not in cluster.yaml, and not checked: {}\n    hint: unless \
+         another tool manages such a node, add it to cluster.yaml, or run `quorate node remove \
+         NAME`\n",
+        first_few(&names, 8)
+    )
 }
 
 /// Returns all differences; the last lines are the result and the next command.
@@ -29,17 +43,12 @@ pub fn text(
         let (node, done) = (&step.id.node, step.goal.done());
         format!("{node}: not satisfied: {done}\n{}", summary::found(finding, "    "))
     });
-    let unspecified = observed.unspecified().map(|NodeFacts { name, .. }| {
-        format!(
-            "node {name} is in the cluster but not in cluster.yaml\n    hint: add it to cluster.yaml, or run \
-             `quorate node remove {name}`\n"
-        )
-    });
-    let text: String =
-        std::iter::once(unreachable(observed)).chain(differences).chain(unspecified).collect();
+    let text: String = std::iter::once(unreachable(observed)).chain(differences).collect();
     let virtual_ip = VirtualIpStatus::of(spec, observed);
     let satisfied = text.is_empty() && virtual_ip.as_ref().is_none_or(VirtualIpStatus::is_assigned);
-    let text = text + &virtual_ip.as_ref().map(status_text::virtual_ip).unwrap_or_default();
+    let text = text
+        + &unspecified(observed)
+        + &virtual_ip.as_ref().map(status_text::virtual_ip).unwrap_or_default();
     let (name, checked) = (&spec.name, plural(findings.len(), "check"));
     if satisfied {
         return format!("{text}cluster {name} matches its specification: {checked} passed\n");
