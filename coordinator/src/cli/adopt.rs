@@ -12,7 +12,7 @@ use quorate_proto::{AGENT_PORT, Facts, NodeFacts, NodeName};
 use super::{CliError, Exit};
 use crate::fleet::{Fleet as _, FleetError};
 use crate::site::{Site, SiteError};
-use crate::spec::{Adopted, Existing, ExistingNode, Role, adopted, obstacle, parse};
+use crate::spec::{Adopted, Existing, ExistingNode, Role, adopted, first_few, obstacle, parse};
 use crate::ui;
 
 /// Print the specification of an existing cluster that kubeadm created
@@ -63,6 +63,9 @@ impl AdoptArgs {
         })?;
         let api_port = in_force.api_port.as_ref().and_then(|port| port.parse().ok());
         let existing = Existing { settings, endpoint, api_port: api_port.unwrap_or(6443), nodes };
+        let members = existing.nodes.iter().filter_map(|it| answers.get(&it.name)?.as_ref().ok());
+        let pods = members.map(|facts| (&facts.node, facts.kubernetes.static_pods.as_slice()));
+        ui::print_error(&other_static_pods(pods));
         Ok(print(&adopted(&existing), &missing))
     }
 
@@ -77,6 +80,26 @@ impl AdoptArgs {
                 .hint("enrol the control planes of the cluster; `quorate node list` shows what is enrolled")
         })
     }
+}
+
+/// Returns a warning for each static pod that is not one of kubeadm.
+fn other_static_pods<'a>(nodes: impl Iterator<Item = (&'a NodeName, &'a [String])>) -> String {
+    let of_kubeadm = ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"];
+    let mut others: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for (node, pods) in nodes {
+        for pod in pods.iter().filter(|pod| !of_kubeadm.contains(&pod.as_str())) {
+            others.entry(pod).or_default().push(node.to_string());
+        }
+    }
+    let warnings = others.iter().map(|(pod, nodes)| {
+        format!(
+            "warning: the static pod {pod} on {} stays, but no join or restore creates it\n\
+             hint: copy /etc/kubernetes/manifests/{pod}.yaml to new machines; if it serves the \
+             endpoint, do so before the last of these nodes is replaced\n",
+            first_few(nodes, 5)
+        )
+    });
+    warnings.collect()
 }
 
 /// Prints the specification, and what it lacks.
@@ -138,4 +161,16 @@ fn nodes(
         }
     }
     Ok((nodes, missing))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn other_static_pods_are_named_once() {
+        let nodes: [NodeName; 2] = ["cp-1", "cp-2"].map(|name| name.parse().unwrap());
+        let pods = ["etcd", "kube-apiserver", "kube-vip"].map(str::to_owned);
+        insta::assert_snapshot!(other_static_pods(nodes.iter().map(|node| (node, &pods[..]))));
+    }
 }
