@@ -1,11 +1,14 @@
 //! The output of `quorate trust`, as text and as Prometheus metrics.
 
+use std::collections::BTreeSet;
+
 use quorate_proto::NodeName;
 use quorate_trust::KeyDigest;
 
 use super::utc;
 use crate::fleet::{FleetError, Pushed};
 use crate::site::{RenewError, Renewed, ReportedTrust, TrustReport};
+use crate::spec::first_few;
 
 /// Returns all certificates, sorted by name.
 pub fn text(report: &TrustReport) -> String {
@@ -40,20 +43,40 @@ pub fn text(report: &TrustReport) -> String {
     format!(
         "site {}, trust bundle generation {}, {} revoked\n\n{rotating}{}\n\
          node certificates\n{}{}{operators}\n\
-         reported by the nodes\n{}{}",
+         reported by the nodes\n{}{}{}",
         report.site,
         report.generation,
         report.denied,
         authorities.collect::<String>(),
         nodes.collect::<String>(),
         if operators.is_empty() { "" } else { "\noperator certificates\n" },
-        report.reported.iter().map(reported).collect::<String>(),
+        report.reported.iter().map(|it| reported(it, report.generation)).collect::<String>(),
+        without_denials(report),
         late.collect::<String>(),
     )
 }
 
+/// Returns the warning about enrolled nodes that have not confirmed the newest bundle.
+fn without_denials(report: &TrustReport) -> String {
+    let enrolled = report.nodes.iter().filter(|held| held.state.is_of_use());
+    let mut nodes: BTreeSet<&NodeName> = enrolled.map(|held| &held.node).collect();
+    for current in report.reported.iter().filter(|it| it.generation >= Some(report.generation)) {
+        nodes.remove(&current.node);
+    }
+    // The first bundle has no denial. That of all operators is not among those counted.
+    if nodes.is_empty() || report.generation <= 1 {
+        return String::new();
+    }
+    format!(
+        "warning: nodes that have not confirmed generation {} may lack a denial: {}\n\
+         hint: run `quorate trust push`, with -f for the nodes of another specification\n",
+        report.generation,
+        first_few(&Vec::from_iter(nodes.into_iter().map(NodeName::to_string)), 8),
+    )
+}
+
 /// Returns the trust bundle and the certificate that a node reports, or why it reports none.
-fn reported(reported: &ReportedTrust) -> String {
+fn reported(reported: &ReportedTrust, newest: u64) -> String {
     let node = reported.node.as_str();
     let Some(generation) = reported.generation else {
         let why = reported.why.as_deref().unwrap_or("not reported");
@@ -62,7 +85,8 @@ fn reported(reported: &ReportedTrust) -> String {
     let certificate = reported.certificate.as_ref();
     let certificate = certificate
         .map(|shown| format!(", certificate {} expires {}", shown.serial, moment(shown.ends)));
-    format!("  {node:<20} generation {generation}{}\n", certificate.unwrap_or_default())
+    let mark = if generation < newest { " (outdated)" } else { "" };
+    format!("  {node:<20} generation {generation}{mark}{}\n", certificate.unwrap_or_default())
 }
 
 /// Returns the results of renewals.

@@ -78,7 +78,9 @@ fn incomplete_denial_is_reported() {
     site.enrol("other", "worker");
     fs::write(&file, alone).unwrap();
     assert!(site.exits(1, "trust deny operator reader").contains(": other"));
+    assert!(site.exits(0, "trust status").contains("denial: other\n"));
     assert!(!site.exits(0, "trust deny node other").contains("warning"));
+    assert!(!site.exits(0, "trust status").contains("denial"));
 }
 
 #[test]
