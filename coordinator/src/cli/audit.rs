@@ -79,7 +79,7 @@ impl VerifyArgs {
             let kept = anchors.as_ref().map_or(Ok(Vec::new()), |store| store.audit_heads(node))?;
             let count = kept.len();
             match read(&session, node, kept, |_| {}).await {
-                Ok(log) => ui::print(&verified(node, &log, count)),
+                Ok(log) => self.cluster.output.print_text(&verified(node, &log, count)),
                 Err(why) => wrong.push(format!("{node}: {why}")),
             }
         }
@@ -102,7 +102,14 @@ impl ShowArgs {
         let shown = read(&session, &self.node, Vec::new(), |line| {
             let entry = Entry::parse(line);
             if entry.as_ref().is_none_or(|entry| entry.at_ms >= since) {
-                ui::print(&audit_text::line(entry.as_ref(), line));
+                match &entry {
+                    Some(entry) if self.cluster.output == ui::Output::Json => {
+                        ui::print(&ui::json::line(entry));
+                    }
+                    Some(_) | None => {
+                        self.cluster.output.print_text(&audit_text::line(entry.as_ref(), line));
+                    }
+                }
             }
         });
         match shown.await {
@@ -122,7 +129,7 @@ impl AcceptArgs {
             CliError::message(Exit::Failed, format!("cannot accept the audit log of {node}: {why}"))
         })?;
         anchors.accept_audit_head(node, &log.head)?;
-        ui::print(&format!(
+        self.cluster.output.print_text(&format!(
             "{node}: audit log accepted as the new baseline ({} entries)\n",
             log.head.seq
         ));

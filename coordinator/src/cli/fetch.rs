@@ -54,9 +54,13 @@ impl FetchArgs {
         let mut exit = Exit::Success;
         for node in nodes {
             let folder = self.folder.join(node.as_str());
-            ui::print(&format!("{node}: copying {} to {}\n", backups.repository, folder.display()));
+            self.cluster.output.print_text(&format!(
+                "{node}: copying {} to {}\n",
+                backups.repository,
+                folder.display()
+            ));
             match fetch(&*session.fleet, node, &folder).await {
-                Ok(Fetched { files, bytes }) => ui::print(&format!(
+                Ok(Fetched { files, bytes }) => self.cluster.output.print_text(&format!(
                     "{node}: the copy is up to date: {} with {} fetched\n",
                     plural(files, "file"),
                     backup_text::size(bytes),

@@ -146,8 +146,9 @@ impl DenyTarget {
             );
         }
         let bundle = site.deny(&deny, keys, SystemTime::now())?;
-        ui::print(&format!("revoked in trust bundle generation {}\n", bundle.generation));
-        let exit = push(&site, &site.run_calls(&spec, SystemTime::now())?).await?;
+        let output = with.cluster.output;
+        output.print_text(&format!("revoked in trust bundle generation {}\n", bundle.generation));
+        let exit = push(&site, &site.run_calls(&spec, SystemTime::now())?, output).await?;
         let others = site.enrolled_beside(&spec, SystemTime::now())?;
         if others.is_empty() {
             return Ok(exit);
@@ -164,7 +165,7 @@ impl DenyTarget {
 impl PushArgs {
     async fn run(&self) -> Result<Exit, CliError> {
         let site = self.cluster.site()?;
-        push(&site, &self.cluster.trust_calls(&site)?).await
+        push(&site, &self.cluster.trust_calls(&site)?, self.cluster.output).await
     }
 }
 
@@ -180,11 +181,11 @@ impl ReissueArgs {
 }
 
 /// Sends the newest bundle to all nodes. Returns exit code 1 if a node was not updated.
-async fn push(site: &Site, calls: &TrustCalls) -> Result<Exit, CliError> {
+async fn push(site: &Site, calls: &TrustCalls, output: Output) -> Result<Exit, CliError> {
     let (bundle, signed) = site.bundle()?;
     let statuses = calls.statuses().await;
     let pushed = calls.push(statuses, bundle.generation, &signed.to_json()).await;
-    ui::print(&trust_text::pushed(bundle.generation, &pushed));
+    output.print_text(&trust_text::pushed(bundle.generation, &pushed));
     let current = |(_, answer): &(NodeName, Result<Pushed, FleetError>)| {
         matches!(answer, Ok(Pushed::Updated(_) | Pushed::Current(_)))
     };

@@ -24,7 +24,7 @@ impl VerifyArgs {
             Ok(checks) => checks,
             // Reasons that block a plan are differences as well.
             Err((observed, reasons)) => {
-                ui::print(&drift_text::unreachable(&observed));
+                self.cluster.output.print_text(&drift_text::unreachable(&observed));
                 let error =
                     CliError::message(Exit::Failed, "the cluster does not match its specification");
                 return Err(error
