@@ -145,6 +145,14 @@ fn healthy_cluster_has_only_practices() {
 }
 
 #[test]
+fn practice_of_a_lost_machine_is_unknown() {
+    let mut cluster = Examined::healthy();
+    assert_eq!(cluster.verdict(Practice::Disks), Verdict::Followed);
+    cluster.lose("worker-1", "no route to host");
+    assert_eq!(cluster.verdict(Practice::Disks), Verdict::Unknown);
+}
+
+#[test]
 fn machines_without_a_cluster_are_examined() {
     let mut world = SimCluster::new(sample(3, 2), false);
     let mut cluster = Examined::healthy();

@@ -86,7 +86,13 @@ impl StatusArgs {
         let (survey, served) = tokio::join!(survey(&cluster.fleet, spec, None), cluster.served());
         let mut status = CertificatesStatus::of(spec, &survey.observed, now_ms());
         for (node, served) in served {
-            status.add_served(&node, served, now_ms());
+            match served {
+                Ok(served) => status.add_served(&node, served, now_ms()),
+                Err(_) if status.unreachable.contains(&node) => {}
+                Err(why) => ui::print_error(&format!(
+                    "warning: certificates that {node} serves with are unknown: {why}\n"
+                )),
+            }
         }
         if self.cluster.output == Output::Json {
             ui::print(&ui::json::line(&status));

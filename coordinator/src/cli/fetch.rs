@@ -1,5 +1,6 @@
 //! `quorate backup fetch`: copies the repositories of the nodes to this machine.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use quorate_proto::Role;
@@ -50,6 +51,11 @@ impl FetchArgs {
             return Err(CliError::message(Exit::Failed, "no reachable node has backups").hint(
                 "`quorate status` shows the nodes, and `quorate backup now` makes a backup",
             ));
+        }
+        let planes = spec.with_role(crate::spec::Role::ControlPlane);
+        let holders = BTreeSet::from_iter(planes.chain(spec.etcd_members()).map(|it| &it.name));
+        for (node, why) in observed.unreachable().filter(|(node, _)| holders.contains(node)) {
+            ui::print_error(&format!("warning: the backups of {node} are not fetched: {why}\n"));
         }
         let mut exit = Exit::Success;
         for node in nodes {

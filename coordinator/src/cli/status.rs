@@ -1,6 +1,10 @@
 //! `quorate status`: shows the state of the cluster by the facts of its nodes, so that an active
 //! run is not disturbed and unreachable nodes cost only seconds.
 
+use std::error::Error;
+
+use quorate_proto::in_one_line;
+
 use super::{CliError, ClusterArgs, Exit};
 use crate::driver::{RunLock, now_ms, survey};
 use crate::status::{Runs, Status};
@@ -24,8 +28,8 @@ impl StatusArgs {
         let survey = survey(&cluster.fleet, &cluster.loaded.spec, None).await;
         // The facts are shown even if these cannot be read.
         let recorded = |store: &Store| Runs {
-            holder: RunLock::holder(&self.cluster.state).unwrap_or_default(),
-            recorded: store.runs().unwrap_or_default(),
+            holder: or_warn("the active run is unknown", RunLock::holder(&self.cluster.state)),
+            recorded: or_warn("past runs are unknown", store.runs()),
         };
         let runs = cluster.store()?.as_ref().map(recorded).unwrap_or_default();
         let status = Status::of(&cluster.loaded.spec, &survey, &runs, now_ms());
@@ -36,4 +40,11 @@ impl StatusArgs {
         }
         Ok(Exit::Success)
     }
+}
+
+fn or_warn<T: Default>(warning: &str, read: Result<T, impl Error + 'static>) -> T {
+    read.unwrap_or_else(|error| {
+        ui::print_error(&format!("warning: {warning}: {}\n", in_one_line(&error)));
+        T::default()
+    })
 }

@@ -67,6 +67,12 @@ async fn examine(
             Err(error) => failed.push(format!("{node}: logs and probes: {}", error.why())),
         }
     }
+    let is_ready = |it: &Evidence| it.api_server.as_ref().is_some_and(|it| it.problem.is_none());
+    if observed.all_facts().all(|facts| facts.nodes.is_none())
+        && let Some((node, _)) = evidence.iter().find(|(_, it)| is_ready(it))
+    {
+        failed.push(format!("{node}: nodes and pods: its API server has not listed the nodes"));
+    }
     (objects, evidence)
 }
 

@@ -39,7 +39,7 @@ pub enum Verdict {
     NotFollowed,
     /// It is not followed, and cluster.yaml says why.
     Silenced,
-    /// It needs a running cluster, or objects that could not be read.
+    /// It needs a running cluster, or nodes or objects that could not be read.
     Unknown,
 }
 
@@ -50,6 +50,9 @@ pub(super) fn of(cluster: Cluster<'_>) -> Vec<PracticeResult> {
         let against = against(practice, cluster);
         let verdict = match &against {
             None => Verdict::Unknown,
+            Some(evidence) if evidence.is_empty() && lacks_nodes(practice, cluster) => {
+                Verdict::Unknown
+            }
             Some(evidence) if evidence.is_empty() => Verdict::Followed,
             Some(_) if silenced.is_some() => Verdict::Silenced,
             Some(_) => Verdict::NotFollowed,
@@ -58,6 +61,19 @@ pub(super) fn of(cluster: Cluster<'_>) -> Vec<PracticeResult> {
         PracticeResult { practice, text, verdict, evidence, remedy, source, silenced }
     };
     Practice::ALL.iter().map(result).collect()
+}
+
+/// Returns whether a practice is about each machine, and some were not examined.
+fn lacks_nodes(practice: Practice, cluster: Cluster<'_>) -> bool {
+    let of_machines = [
+        Practice::NetworkPaths,
+        Practice::Certificates,
+        Practice::Disks,
+        Practice::ContainerdVersion,
+        Practice::PlannedRestarts,
+        Practice::PackageKeys,
+    ];
+    of_machines.contains(&practice) && cluster.examined().count() < cluster.spec.nodes.len()
 }
 
 /// Returns `None` if it is unknown.

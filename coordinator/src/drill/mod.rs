@@ -108,9 +108,18 @@ impl DrillReport {
     /// Returns the same reports, and an error for each file that has the name of one and cannot be
     /// read.
     pub fn read_all(folder: &Path, cluster: &str) -> (Vec<Self>, Vec<String>) {
-        let paths = fs::read_dir(folder).into_iter().flatten().flatten().map(|file| file.path());
+        let listed =
+            fs::read_dir(folder).and_then(|files| files.map(|it| Ok(it?.path())).collect());
+        let paths: Vec<PathBuf> = match listed {
+            Ok(paths) => paths,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            Err(error) => {
+                return (Vec::new(), vec![format!("cannot list {}: {error}", folder.display())]);
+            }
+        };
         let (mut all, mut errors) = (Vec::new(), Vec::new());
-        for path in paths.filter(|path| path.extension().is_some_and(|it| it == "json")) {
+        for path in paths.into_iter().filter(|path| path.extension().is_some_and(|it| it == "json"))
+        {
             let name = path.display().to_string();
             let json = fs::read(&path).map_err(|error| format!("cannot read {name}: {error}"));
             let parse =
@@ -188,5 +197,6 @@ mod tests {
         fs::write(folder.path().join("a-20300101T000000Z.json"), r#"{"formatVersion":2}"#).unwrap();
         let (_, errors) = DrillReport::read_all(folder.path(), "a");
         assert!(matches!(&errors[..], [one] if one.contains("a-20300101T000000Z.json")));
+        assert_eq!(DrillReport::read_all(&folder.path().join("other.json"), "a").1.len(), 1);
     }
 }

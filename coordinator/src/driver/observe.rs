@@ -99,7 +99,14 @@ pub async fn check(
 /// the calls that failed.
 pub async fn watch_for_drift(fleet: &Arc<dyn Fleet>, spec: &ClusterSpec) -> Vec<FleetError> {
     let observed = survey(fleet, spec, None).await.observed;
-    let desired = Procedure::BringUp.desired_steps(spec, &observed).unwrap_or_default();
+    let desired = match Procedure::BringUp.desired_steps(spec, &observed) {
+        Ok(desired) => desired,
+        Err(blocked) => {
+            let why = format!("its goals are unknown: {blocked}");
+            let failed = |node| FleetError::Refused { node, why: why.clone() };
+            return observed.nodes.into_keys().map(failed).collect();
+        }
+    };
     let calls = desired.lasting().into_iter().map(async |(node, steps)| {
         fleet.watch(&node, steps.into_iter().map(|step| step.goal).collect()).await.err()
     });

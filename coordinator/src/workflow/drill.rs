@@ -249,7 +249,9 @@ async fn inject(
 async fn healthy(session: &Session, observer: &dyn Observer) -> Result<Gathered, Problem> {
     let gathered = gather(&session.fleet, &session.loaded.spec).await;
     let report = Report::of(&session.loaded.spec, &gathered, now_ms());
-    let (why, hint) = if !report.exists {
+    // Unreachable nodes may have a cluster, and are among the findings.
+    let is_known = gathered.survey.observed.unreachable().next().is_none();
+    let (why, hint) = if !report.exists && is_known {
         ("there is no cluster".to_owned(), "run `quorate apply` first")
     } else if let Some(operation) = report.operations.first() {
         (

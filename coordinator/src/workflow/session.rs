@@ -130,19 +130,22 @@ impl Session {
         Ok(past_runs(&store, None)?.collect::<Result<_, _>>()?)
     }
 
-    /// Returns the certificates with which the servers of each node answer. That of its agent is
-    /// known only with the state folder.
-    pub(crate) async fn served(&self) -> Vec<(NodeName, Vec<ServedCertificate>)> {
+    /// Returns the certificates with which the servers of each node answer, or why they are
+    /// unknown. That of its agent is an entry of its own, and needs the state folder.
+    pub(crate) async fn served(&self) -> Vec<(NodeName, Result<Vec<ServedCertificate>, String>)> {
         let of_agent = async |node| {
-            let status = self.site.as_ref().and(self.trust.as_ref())?.status(node).await.ok()?;
-            let expires_s = Leaf::read(&status.certificate.into()).ok()?.not_after;
-            Some(ServedCertificate { server: AGENT.to_owned(), expires_s })
+            let status = self.site.as_ref().and(self.trust.as_ref())?.status(node).await;
+            Some(status.map_err(|error| error.why()).and_then(|status| {
+                let leaf = Leaf::read(&status.certificate.into()).map_err(|it| it.to_string())?;
+                Ok(vec![ServedCertificate { server: AGENT.to_owned(), expires_s: leaf.not_after }])
+            }))
         };
         let of_nodes = self.loaded.spec.nodes.iter().map(async |NodeSpec { name, .. }| {
             let (others, agent) = tokio::join!(self.fleet.served(name), of_agent(name));
-            (name.clone(), others.into_iter().flatten().chain(agent).collect())
+            let answers = [others.map_err(|error| error.why())].into_iter().chain(agent);
+            Vec::from_iter(answers.map(|answer| (name.clone(), answer)))
         });
-        join_all(of_nodes).await
+        join_all(of_nodes).await.concat()
     }
 
     /// Checks the operator's role before any node is contacted.
