@@ -18,6 +18,8 @@ use crate::redact;
 pub const VARIABLE: &str = "QUORATE_LOG";
 /// The start of the names of all crates of quorate.
 const OWN: &str = "quorate";
+/// Libraries that log whole answers of the API, Secrets too. No directive selects them.
+const NEVER: [&str; 2] = ["kube_client", "kube_runtime"];
 
 /// Whether each line starts with its time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,6 +73,9 @@ fn subscriber<W: io::Write>(
     };
     // A selected line names its run also if the module that opens that span is not selected.
     let filter = tracing_subscriber::filter::filter_fn(move |it| {
+        if NEVER.iter().any(|library| it.target().starts_with(library)) {
+            return false;
+        }
         let is_context = it.is_span() && it.target().starts_with(OWN);
         (is_context && *it.level() <= LevelFilter::INFO)
             || targets.would_enable(it.target(), it.level())
@@ -107,6 +112,7 @@ mod tests {
         tracing::subscriber::with_default(log, || {
             let _span = tracing::info_span!("run", run = %"r-1").entered();
             tracing::info!("not selected");
+            tracing::warn!(target: "kube_client::client", "a Secret");
             tracing::warn!("cannot fetch https://me:password@mirror");
         });
         let mut text = String::new();
