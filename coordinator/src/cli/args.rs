@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use quorate_proto::goal::Evictions;
+use quorate_proto::goal::{DrainedPods, Evictions};
 pub(super) use quorate_proto::parse_duration as duration;
 use quorate_trust::{IdentityError, OperatorName};
 
@@ -16,7 +16,7 @@ pub(super) struct RootKeysArgs {
 }
 
 /// What happens to pods that cannot be evicted from a node. By default nothing is drained then.
-#[derive(Debug, Clone, Copy, clap::Args)]
+#[derive(Debug, clap::Args)]
 pub(super) struct EvictionArgs {
     /// Delete pods without a controller, which nothing creates again
     #[arg(long)]
@@ -30,11 +30,34 @@ pub(super) struct EvictionArgs {
     /// Delete the pods that are left after --drain-timeout, and continue
     #[arg(long)]
     delete_after_timeout: bool,
+    /// Evict only the pods with these labels, such as app!=storage; the others stay on the node
+    #[arg(long, value_name = "SELECTOR")]
+    pod_selector: Option<String>,
+    /// Give each pod this long to end, in seconds or as a duration; -1 keeps its own period
+    #[arg(long, value_name = "SECONDS", default_value = "-1", allow_negative_numbers = true, value_parser = grace_period)]
+    grace_period: i32,
+}
+
+/// Parses a number of seconds, as kubectl does, or a duration.
+fn grace_period(text: &str) -> Result<i32, String> {
+    text.parse().or_else(|_| {
+        // Rounded up, because zero ends a pod immediately.
+        let seconds =
+            duration(text).map_err(|it| it.to_string())?.as_nanos().div_ceil(1_000_000_000);
+        i32::try_from(seconds).map_err(|_range| "the period is too long".to_owned())
+    })
 }
 
 impl EvictionArgs {
+    pub(super) fn pods(&self) -> DrainedPods {
+        DrainedPods {
+            selector: self.pod_selector.clone().filter(|it| !it.is_empty()),
+            grace_period_s: self.grace_period.try_into().ok(),
+        }
+    }
+
     pub(super) fn evictions(&self) -> Evictions {
-        let Self { force, disable_eviction, drain_timeout, delete_after_timeout } = *self;
+        let Self { force, disable_eviction, drain_timeout, delete_after_timeout, .. } = *self;
         let timeout_s = if drain_timeout.is_zero() {
             Evictions::NO_LIMIT_S
         } else {
@@ -73,6 +96,8 @@ mod tests {
                 disable_eviction: false,
                 drain_timeout: duration(written).unwrap(),
                 delete_after_timeout: false,
+                pod_selector: None,
+                grace_period: -1,
             }
             .evictions();
             assert_eq!(evictions.added_to("drain"), format!("drain --drain-timeout {written}"));

@@ -24,17 +24,13 @@ pub(super) struct DrainArgs {
 impl DrainArgs {
     /// Plans and runs the drain.
     pub(super) async fn run(&self) -> Result<Exit, CliError> {
-        let evictions = self.evictions.evictions();
-        self.node
-            .run(|node| {
-                Procedure::Drain(Drain {
-                    node,
-                    purpose: DrainPurpose::Request,
-                    evictions,
-                    pods: Default::default(),
-                })
-            })
-            .await
+        let (evictions, pods) = (self.evictions.evictions(), self.evictions.pods());
+        let drain = |node| {
+            let drain =
+                Drain { node, purpose: DrainPurpose::Request, evictions, pods: pods.clone() };
+            Procedure::Drain(drain).with_drained_pods(pods)
+        };
+        self.node.run(drain).await
     }
 }
 

@@ -62,8 +62,8 @@ impl MaintainArgs {
         let Self { cluster, .. } = self;
         let session = cluster.open()?;
         let reboots = self.request();
-        let MaintainRequest { nodes, evictions, .. } = reboots.clone();
-        let hand_over = HandOverRequest { nodes, evictions };
+        let MaintainRequest { nodes, evictions, pods, .. } = reboots.clone();
+        let hand_over = HandOverRequest { nodes, evictions, pods };
         let first = match (self.until_uncordoned, self.dry_run) {
             (false, false) => return run(cluster, &session, &reboots, false).await,
             (true, false) => return run(cluster, &session, &hand_over, false).await,
@@ -86,6 +86,7 @@ impl MaintainArgs {
                 .booted_before
                 .map(|at| at.as_millisecond().max(0).unsigned_abs()),
             evictions: self.evictions.evictions(),
+            pods: self.evictions.pods(),
         }
     }
 }

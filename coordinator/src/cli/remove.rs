@@ -50,7 +50,7 @@ impl RemoveArgs {
             return run(cluster, &session, &request, false).await;
         }
         let procedure = Procedure::Remove(judge(cluster, &session, &request).await?);
-        show(cluster, &session, &procedure, &[], Detail::Full).await
+        show(cluster, &session, &procedure.with_drained_pods(request.pods), &[], Detail::Full).await
     }
 
     fn request(&self) -> RemoveRequest {
@@ -60,6 +60,7 @@ impl RemoveArgs {
             alive: self.alive,
             reset: self.reset,
             evictions: self.evictions.evictions(),
+            pods: self.evictions.pods(),
             backup: self.first.backup,
         }
     }

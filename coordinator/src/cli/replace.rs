@@ -41,6 +41,7 @@ impl ReplaceArgs {
             old: self.old.clone(),
             new: self.new.clone(),
             evictions: self.evictions.evictions(),
+            pods: self.evictions.pods(),
             backup: self.first.backup,
         };
         if !self.dry_run {
@@ -51,6 +52,6 @@ impl ReplaceArgs {
             Some(join) => (session, Procedure::Replace(join), Detail::Grouped),
             None => (remaining, Procedure::Remove(removal), Detail::Full),
         };
-        show(cluster, &session, &procedure, &[], detail).await
+        show(cluster, &session, &procedure.with_drained_pods(request.pods), &[], detail).await
     }
 }

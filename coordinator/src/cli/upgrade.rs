@@ -65,6 +65,7 @@ impl UpgradeArgs {
             allow_removed_apis: self.allow_removed_apis,
             skip_after_timeout: self.skip_after_timeout,
             evictions: self.evictions.evictions(),
+            pods: self.evictions.pods(),
             backup: self.first.backup,
         };
         if !self.dry_run {
@@ -72,7 +73,10 @@ impl UpgradeArgs {
         }
         // The plans for later versions depend on the result of the first.
         match judge(&self.cluster, &session, &request).await?.into_iter().next() {
-            Some((session, upgrade)) => self.show(&session, &Procedure::Upgrade(upgrade)).await,
+            Some((session, upgrade)) => {
+                self.show(&session, &Procedure::Upgrade(upgrade).with_drained_pods(request.pods))
+                    .await
+            }
             None => Ok(Exit::Success),
         }
     }

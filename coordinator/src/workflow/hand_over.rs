@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_proto::goal::Evictions;
+use quorate_proto::goal::{DrainedPods, Evictions};
 use quorate_proto::{NodeName, Role as OperatorRole};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
@@ -25,6 +25,8 @@ const INTERVAL: Duration = Duration::from_secs(5);
 pub struct HandOverRequest {
     pub nodes: Selection,
     pub evictions: Evictions,
+    #[serde(default, skip_serializing_if = "DrainedPods::is_default")]
+    pub pods: DrainedPods,
 }
 
 /// The nodes on which the person has worked. Nothing in the cluster distinguishes them.
@@ -105,7 +107,7 @@ impl Workflow for HandOverRequest {
 impl HandOverRequest {
     /// Returns the request without options.
     pub fn of(nodes: Selection) -> Self {
-        Self { nodes, evictions: Evictions::DEFAULT }
+        Self { nodes, evictions: Evictions::DEFAULT, pods: DrainedPods::default() }
     }
 
     /// Returns the drain with which a course begins.
@@ -164,6 +166,7 @@ impl HandOverRequest {
         let (node, evictions) = (node.clone(), self.evictions);
         let command = command(remaining, evictions);
         Procedure::HandOver(HandOver { node, evictions, returned, command })
+            .with_drained_pods(self.pods.clone())
     }
 }
 

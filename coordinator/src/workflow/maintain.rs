@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jiff::Timestamp;
-use quorate_proto::goal::{Evictions, Service};
+use quorate_proto::goal::{DrainedPods, Evictions, Service};
 use quorate_proto::{Machine, NodeName, Role as OperatorRole};
 use serde::{Deserialize, Serialize};
 
@@ -33,6 +33,8 @@ pub struct MaintainRequest {
     /// Nodes that have booted since then are skipped. Milliseconds since 1970.
     pub booted_before_ms: Option<u64>,
     pub evictions: Evictions,
+    #[serde(default, skip_serializing_if = "DrainedPods::is_default")]
+    pub pods: DrainedPods,
 }
 
 /// The state of the machines when a maintenance began.
@@ -93,7 +95,7 @@ impl Workflow for MaintainRequest {
         }
         let (first, evictions) = (self.first.clone(), self.evictions);
         let maintenance = Maintenance { boots, first, evictions, command: self.command(since_ms) };
-        Ok(Some(Procedure::Maintain(maintenance)))
+        Ok(Some(Procedure::Maintain(maintenance).with_drained_pods(self.pods.clone())))
     }
 
     async fn run(
@@ -117,6 +119,7 @@ impl MaintainRequest {
             first: None,
             booted_before_ms: None,
             evictions: Evictions::DEFAULT,
+            pods: DrainedPods::default(),
         }
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use async_trait::async_trait;
-use quorate_proto::goal::{Evictions, NodeLabels, Reset};
+use quorate_proto::goal::{DrainedPods, Evictions, NodeLabels, Reset};
 use quorate_proto::{AGENT_PORT, EtcdMember, Machine, NodeName, Role as OperatorRole};
 use serde::{Deserialize, Serialize};
 
@@ -26,6 +26,8 @@ pub struct RemoveRequest {
     /// Whether to reset its machine afterwards. Implies `alive`.
     pub reset: bool,
     pub evictions: Evictions,
+    #[serde(default, skip_serializing_if = "DrainedPods::is_default")]
+    pub pods: DrainedPods,
     /// Whether a backup comes first.
     pub backup: bool,
 }
@@ -64,7 +66,8 @@ impl Workflow for RemoveRequest {
     ) -> Result<Outcome, WorkflowError> {
         let Self { node, .. } = self;
         let addresses = removal.addresses.clone();
-        let outcome = flow.run(Procedure::Remove(removal)).await?;
+        let outcome =
+            flow.run(Procedure::Remove(removal).with_drained_pods(self.pods.clone())).await?;
         if !self.reset || outcome != Outcome::Satisfied {
             return Ok(outcome);
         }

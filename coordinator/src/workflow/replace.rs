@@ -4,7 +4,7 @@
 use std::net::IpAddr;
 
 use async_trait::async_trait;
-use quorate_proto::goal::{Drain, DrainPurpose, Evictions};
+use quorate_proto::goal::{Drain, DrainPurpose, DrainedPods, Evictions};
 use quorate_proto::{NodeName, Role as OperatorRole};
 use serde::{Deserialize, Serialize};
 
@@ -21,6 +21,8 @@ pub struct ReplaceRequest {
     pub old: NodeName,
     pub new: NodeName,
     pub evictions: Evictions,
+    #[serde(default, skip_serializing_if = "DrainedPods::is_default")]
+    pub pods: DrainedPods,
     /// Whether a backup comes before the removal.
     pub backup: bool,
 }
@@ -89,12 +91,12 @@ impl Workflow for ReplaceRequest {
                 node: old.clone(),
                 purpose: DrainPurpose::Request,
                 evictions: *evictions,
-                pods: Default::default(),
+                pods: self.pods.clone(),
             };
             session.assess(&Procedure::Drain(drain)).await?;
         } else if !joins_first {
             // An edit that `quorate apply` rejects would stop the join.
-            let last = Procedure::Replace(self.join(true));
+            let last = self.with_pods(Procedure::Replace(self.join(true)));
             last.desired_steps(&remaining.spec, &after(&removal, observed))?;
         }
         Ok(ReplaceCourse {
@@ -111,7 +113,7 @@ impl Workflow for ReplaceRequest {
     ) -> Result<Outcome, WorkflowError> {
         let ReplaceCourse { join, removal, remaining } = course;
         if let Some(join) = join {
-            let outcome = flow.run(Procedure::Replace(join.clone())).await?;
+            let outcome = flow.run(self.with_pods(Procedure::Replace(join.clone()))).await?;
             // Steps of other nodes may have failed.
             let is_enough = outcome == Outcome::Satisfied
                 || (matches!(outcome, Outcome::Failed { .. })
@@ -122,7 +124,7 @@ impl Workflow for ReplaceRequest {
         }
         flow.progress.removing = true;
         let addresses = removal.addresses.clone();
-        let removed = flow.run_in(&remaining, Procedure::Remove(removal)).await?;
+        let removed = flow.run_in(&remaining, self.with_pods(Procedure::Remove(removal))).await?;
         if removed != Outcome::Satisfied {
             return Ok(removed);
         }
@@ -135,12 +137,17 @@ impl Workflow for ReplaceRequest {
         if matches!(reset, Outcome::Interrupted { .. } | Outcome::Superseded { .. }) {
             return Ok(reset);
         }
-        let applied = flow.run_in(&remaining, Procedure::Replace(self.join(true))).await?;
+        let applied =
+            flow.run_in(&remaining, self.with_pods(Procedure::Replace(self.join(true)))).await?;
         Ok(if applied == Outcome::Satisfied { reset } else { applied })
     }
 }
 
 impl ReplaceRequest {
+    fn with_pods(&self, procedure: Procedure) -> Procedure {
+        procedure.with_drained_pods(self.pods.clone())
+    }
+
     fn join(&self, is_last: bool) -> Replacement {
         Replacement {
             old: self.old.clone(),
@@ -251,7 +258,13 @@ mod tests {
         let spec = crate::spec::load(&file).unwrap().spec;
         let check = |old: &str, new: &str| {
             let (old, new) = (old.parse().unwrap(), new.parse().unwrap());
-            let request = ReplaceRequest { old, new, evictions: Evictions::DEFAULT, backup: true };
+            let request = ReplaceRequest {
+                old,
+                new,
+                evictions: Evictions::DEFAULT,
+                pods: DrainedPods::default(),
+                backup: true,
+            };
             request.addresses_of_old(&spec).map(drop).map_err(|error| error.kind)
         };
         assert_eq!(check("cp-1", "cp-2"), Ok(()));

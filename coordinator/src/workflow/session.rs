@@ -169,7 +169,7 @@ impl Session {
         let mut found =
             assess(fleet, &loaded.spec, procedure).await.map_err(WorkflowError::Blocked)?;
         // They would distract from a repair.
-        if matches!(procedure, Procedure::BringUp | Procedure::Upgrade(_)) {
+        if matches!(procedure.plain(), Procedure::BringUp | Procedure::Upgrade(_)) {
             found.plan.warnings.extend(fitness_warnings(&loaded.spec, &found.observed));
         }
         Ok(found)

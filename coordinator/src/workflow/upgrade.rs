@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::path::PathBuf;
 
 use async_trait::async_trait;
-use quorate_proto::goal::Evictions;
+use quorate_proto::goal::{DrainedPods, Evictions};
 use quorate_proto::{NodeName, Role as OperatorRole, StepId, Version};
 use serde::{Deserialize, Serialize};
 
@@ -31,6 +31,8 @@ pub struct UpgradeRequest {
     /// Whether the other nodes are upgraded if the pods of one do not move in time.
     pub skip_after_timeout: bool,
     pub evictions: Evictions,
+    #[serde(default, skip_serializing_if = "DrainedPods::is_default")]
+    pub pods: DrainedPods,
     /// Whether a backup comes before each version.
     pub backup: bool,
 }
@@ -90,7 +92,9 @@ impl Workflow for UpgradeRequest {
     ) -> Result<Outcome, WorkflowError> {
         for (session, mut upgrade) in course {
             loop {
-                match flow.run_in(&session, Procedure::Upgrade(upgrade.clone())).await? {
+                let procedure =
+                    Procedure::Upgrade(upgrade.clone()).with_drained_pods(self.pods.clone());
+                match flow.run_in(&session, procedure).await? {
                     Outcome::Satisfied => break,
                     Outcome::Failed { .. } if upgrade.skip(&flow.failed_steps()?) => {}
                     ended @ (Outcome::Failed { .. }
