@@ -192,36 +192,10 @@ impl Observed {
         self.nodes.keys().find_map(reported).unwrap_or_default()
     }
 
-    /// Requires that an API server has reported the Node objects, for a guard that depends on them.
-    pub(crate) fn require_cluster_nodes(&self) -> Result<(), Blocked> {
-        if self.cluster_nodes().is_empty() { Err(Blocked::NoApiServer) } else { Ok(()) }
-    }
-
     /// Whether the node has a kubelet that belongs to a cluster, or a member of an external etcd.
     pub(crate) fn has_joined(&self, node: &NodeName) -> bool {
         let joined = |facts: &Facts| facts.kubernetes.kubelet_conf || runs_external_etcd(facts);
         self.facts(node).is_some_and(joined)
-    }
-
-    /// Whether quorate has drained the node for a change, and not ended that.
-    pub(crate) fn is_drained(&self, node: &NodeName) -> bool {
-        self.cluster_nodes().iter().any(|it| it.drained && it.name == node.as_str())
-    }
-
-    /// Whether a person works on the machine of the node, and has not uncordoned it yet.
-    pub(crate) fn is_in_maintenance(&self, node: &NodeName) -> bool {
-        self.cluster_nodes().iter().any(|it| it.in_maintenance() && it.name == node.as_str())
-    }
-
-    /// Whether the node was drained for a person, and has to be taken back, also if it is
-    /// schedulable: `kubectl uncordon` leaves the annotation.
-    pub(crate) fn is_handed_over(&self, node: &NodeName) -> bool {
-        self.cluster_nodes().iter().any(|it| it.handed_over && it.name == node.as_str())
-    }
-
-    /// Whether an API server reports the node as Ready: its join is then complete.
-    pub(crate) fn is_ready(&self, node: &NodeName) -> bool {
-        self.cluster_nodes().iter().any(|known| known.name == node.as_str() && known.ready)
     }
 
     /// Returns the nodes of the cluster that are known not to be in the specification.

@@ -3,7 +3,7 @@
 use quorate_trust::{OperatorName, Role};
 
 use crate::driver::{DriveError, LockError};
-use crate::plan::Blocked;
+use crate::plan::{Blocked, Unlisted};
 use crate::site::SiteError;
 use crate::store::StoreError;
 
@@ -32,6 +32,12 @@ pub enum WorkflowError {
 impl From<Blocked> for WorkflowError {
     fn from(why: Blocked) -> Self {
         Self::Blocked(why.reasons())
+    }
+}
+
+impl From<Unlisted> for WorkflowError {
+    fn from(why: Unlisted) -> Self {
+        Blocked::from(why).into()
     }
 }
 

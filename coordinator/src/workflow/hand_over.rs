@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_proto::goal::{DrainedPods, Evictions};
-use quorate_proto::{NodeName, Role as OperatorRole};
+use quorate_proto::{NodeFacts, NodeName, Role as OperatorRole};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
@@ -75,8 +75,9 @@ impl Workflow for HandOverRequest {
             observer.notify(Notice::Note(&text));
         }
         let survey = survey(fleet, spec, None).await;
+        let objects = survey.observed.node_list()?;
         // While a node is away, budgets and the quorum say nothing about the drains after it.
-        if !nodes.iter().any(|node| survey.observed.is_handed_over(node)) {
+        if !nodes.iter().any(|node| objects.get(node).is_some_and(|it| it.handed_over)) {
             // The run of the first node begins with the same check.
             for node in nodes.iter().skip(1) {
                 let drain = self.procedure(node, &nodes, false);
@@ -132,11 +133,13 @@ impl HandOverRequest {
     ) -> Result<Outcome, WorkflowError> {
         let session = flow.session;
         let observed = look(&session.reopened()?, node).await;
+        let object = observed.node_list()?.get(node);
+        let is_away = object.is_some_and(NodeFacts::in_maintenance);
         // After an interruption, the person may have switched it off or uncordoned it.
-        let is_off = observed.is_in_maintenance(node) && observed.facts(node).is_none();
-        let was_drained =
-            observed.is_handed_over(node) || flow.progress.returning.as_ref() == Some(node);
-        let is_back = was_drained && !observed.is_in_maintenance(node);
+        let is_off = is_away && observed.facts(node).is_none();
+        let was_drained = object.is_some_and(|it| it.handed_over)
+            || flow.progress.returning.as_ref() == Some(node);
+        let is_back = was_drained && !is_away;
         let drain = self.procedure(node, remaining, false);
         let command = drain.title(&session.loaded.spec.name).command;
         if !is_off && !is_back {
@@ -188,8 +191,10 @@ async fn look(session: &Session, node: &NodeName) -> Observed {
 async fn until_uncordoned(session: &Session, node: &NodeName) -> Result<(), WorkflowError> {
     loop {
         let observed = look(&session.reopened()?, node).await;
-        let is_known = observed.require_cluster_nodes().is_ok();
-        if is_known && observed.facts(node).is_some() && !observed.is_in_maintenance(node) {
+        if let Ok(objects) = observed.node_list()
+            && observed.facts(node).is_some()
+            && !objects.get(node).is_some_and(NodeFacts::in_maintenance)
+        {
             return Ok(());
         }
         sleep(INTERVAL).await;

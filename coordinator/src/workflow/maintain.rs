@@ -77,19 +77,20 @@ impl Workflow for MaintainRequest {
         if progress.since_ms.map(|ms| ms / 1_000) != Some(since_ms / 1_000) {
             *progress = MaintainProgress { since_ms: Some(since_ms), boots: BTreeMap::new() };
         }
+        let objects = observed.node_list();
         let mut boots = BTreeMap::new();
         for (name, machine) in machines {
             let has_rebooted = progress.has_rebooted(name, machine, now_ms);
             if !has_rebooted && (machine.reboot_required || !self.if_required) {
                 boots.insert(name.clone(), machine.boot_id.clone());
-            } else if has_rebooted || observed.is_drained(name) {
+            } else if has_rebooted
+                || objects.as_ref().map_err(|why| *why)?.get(name).is_some_and(|it| it.drained)
+            {
                 // A node that a former run has drained still has to accept pods again.
                 boots.insert(name.clone(), FORMER.to_owned());
             }
         }
         if boots.is_empty() {
-            // Without the Node objects it is unknown whether one is still drained.
-            observed.require_cluster_nodes()?;
             observer.notify(Notice::Result("no node needs a reboot"));
             return Ok(None);
         }

@@ -56,7 +56,17 @@ impl Workflow for RemoveRequest {
         if session.loaded.spec.node(&self.node).is_some() {
             return Err(Blocked::StillSpecified { node: self.node.clone() }.into());
         }
-        Ok(self.removal(&session.site()?.store()?)?)
+        let removal = self.removal(&session.site()?.store()?)?;
+        if removal.alive
+            && let Some((with_node, _)) =
+                find_machine(session, &self.node, &removal.addresses).await?
+        {
+            let observed = with_node.observe().await;
+            if let Some(leaving) = observed.facts(&self.node) {
+                Removal::keep_static_pods(leaving, &session.loaded.spec, &observed)?;
+            }
+        }
+        Ok(removal)
     }
 
     async fn run(

@@ -85,7 +85,7 @@ impl Workflow for ReplaceRequest {
         };
         removal.keep_endpoint(&remaining.spec)?;
         let joins_first = old_serves && !(progress.removing && join.has_joined(both, &observed));
-        if joins_first && observed.is_ready(old) {
+        if joins_first && observed.node_list()?.is_ready(old) {
             // A pod that cannot be evicted would stop the removal.
             let drain = Drain {
                 node: old.clone(),
