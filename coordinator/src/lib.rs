@@ -7,6 +7,7 @@ mod compat;
 pub mod doctor;
 pub mod drill;
 pub mod driver;
+mod elapsed;
 pub mod engine;
 mod fetch;
 pub mod fleet;

@@ -8,10 +8,10 @@ use serde::Serialize;
 
 use super::symptoms::services;
 use super::{Cluster, capacity, package_keys};
+use crate::elapsed::duration;
 use crate::plan::{containerd_releases, old_containerd};
 use crate::spec::{ClusterSpec, NodeSpec, Role, first_few, plural};
 use crate::status::BackupStatus;
-use crate::ui::duration;
 
 const DAY_S: i64 = 86_400;
 /// The timer of a daily backup waits a random time, and the backup takes some.

@@ -30,6 +30,8 @@ use jiff::Timestamp;
 use quorate_proto::StepId;
 use quorate_proto::log::{self, LevelFilter, Time};
 
+pub use crate::elapsed::duration;
+use crate::elapsed::seconds;
 use crate::run::View;
 use crate::spec::{first_few, plural};
 
@@ -118,11 +120,6 @@ fn table<const COLUMNS: usize>(rows: &[[String; COLUMNS]], right: Range<usize>) 
     rows.iter().map(line).collect()
 }
 
-/// Formats a duration to a tenth of a second.
-fn seconds(ms: u64) -> String {
-    format!("{}.{} s", ms / 1000, ms % 1000 / 100)
-}
-
 /// Returns the number of blocked steps, and the texts of the first few.
 fn blocked<'a>(steps: impl Iterator<Item = &'a StepId>) -> String {
     let (mut count, mut doing) = (0, Vec::new());
@@ -134,20 +131,6 @@ fn blocked<'a>(steps: impl Iterator<Item = &'a StepId>) -> String {
         }
     }
     format!("{} blocked ({})", plural(count, "step"), first_few(&doing, 3))
-}
-
-/// Formats a duration: `0.4 s`, `12 s`, `3 min 5 s`, `2 h 10 min`, `3 d 4 h`.
-pub fn duration(ms: u64) -> String {
-    const MINUTE: u64 = 60_000;
-    const HOUR: u64 = 60 * MINUTE;
-    const DAY: u64 = 24 * HOUR;
-    match ms {
-        0..10_000 => seconds(ms),
-        10_000..MINUTE => format!("{} s", ms / 1000),
-        MINUTE..HOUR => format!("{} min {} s", ms / MINUTE, ms / 1000 % 60),
-        HOUR..DAY => format!("{} h {} min", ms / HOUR, ms % HOUR / MINUTE),
-        DAY.. => format!("{} d {} h", ms / DAY, ms % DAY / HOUR),
-    }
 }
 
 /// Formats milliseconds since 1970 as UTC.

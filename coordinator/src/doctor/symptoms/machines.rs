@@ -8,10 +8,10 @@ use quorate_proto::diagnosis::{Cause, Disk, PortState};
 use crate::doctor::symptom::Confidence::High;
 use crate::doctor::symptom::{Part, Symptom};
 use crate::doctor::{Cluster, majority, package_keys};
+use crate::elapsed::duration;
 use crate::plan::restricted_folders;
 use crate::run::REJECTED;
 use crate::spec::NodeSpec;
-use crate::ui::duration;
 
 /// From this difference on etcd warns, and `quorate apply` is blocked.
 const CLOCK_MS: i64 = 1_000;
