@@ -6,9 +6,7 @@ pub mod cli;
 mod compat;
 pub mod doctor;
 pub mod drill;
-pub mod driver;
 mod elapsed;
-pub mod engine;
 mod fetch;
 pub mod fleet;
 mod metrics;
@@ -22,3 +20,5 @@ pub mod status;
 pub mod store;
 pub mod ui;
 pub mod workflow;
+
+pub use compat::paths::{driver, engine};

@@ -37,7 +37,7 @@ mod tests {
 
     use super::*;
     use crate::cli::{Cli, SPEC};
-    use crate::driver::{LockHolder, RunLock, now_ms};
+    use crate::run::driver::{LockHolder, RunLock, now_ms};
     use crate::site::Site;
 
     /// Returns the error of `quorate apply` with this specification, without contacting a node.

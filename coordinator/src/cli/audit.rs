@@ -10,8 +10,8 @@ use tokio::sync::mpsc;
 
 use super::args::duration;
 use super::{CliError, ClusterArgs, Exit};
-use crate::driver::now_ms;
 use crate::fleet::FleetError;
+use crate::run::driver::now_ms;
 use crate::ui::{self, audit_text};
 use crate::workflow::Session;
 

@@ -7,8 +7,8 @@ use tokio::time::Instant;
 
 use super::procedure::show_or_carry_out;
 use super::{CliError, ClusterArgs, Exit};
-use crate::driver::{now_ms, survey};
 use crate::procedure::{AuthorityRotation, Procedure, Renewal};
+use crate::run::driver::{now_ms, survey};
 use crate::status::CertificatesStatus;
 use crate::store::seconds;
 use crate::ui::plan_text::Detail;

@@ -7,7 +7,7 @@ use quorate_trust::Role;
 use super::{CliError, ClusterArgs, Exit};
 use crate::doctor::bundle::{self, Entry};
 use crate::doctor::{Report, gather};
-use crate::driver::now_ms;
+use crate::run::driver::now_ms;
 use crate::site::replace_private;
 use crate::spec::plural;
 use crate::ui::{self, Output, doctor_text};

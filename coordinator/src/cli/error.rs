@@ -4,8 +4,8 @@ use std::error::Error;
 
 use quorate_proto::causes;
 
-use crate::driver::{DriveError, LockError, LockHolder, now_ms};
 use crate::run::Outcome;
+use crate::run::driver::{DriveError, LockError, LockHolder, now_ms};
 use crate::site::SiteError;
 use crate::store::StoreError;
 use crate::ui;

@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use quorate_proto::Role;
 
 use super::{CliError, ClusterArgs, Exit};
-use crate::driver::survey;
 use crate::fetch::{Fetched, fetch};
 use crate::plan::Blocked;
+use crate::run::driver::survey;
 use crate::spec::plural;
 use crate::ui::{self, backup_text};
 use crate::workflow::WorkflowError;

@@ -97,7 +97,7 @@ mod tests {
 
     use super::*;
     use crate::cli::{Cli, SPEC};
-    use crate::driver::{LockHolder, RunLock, now_ms};
+    use crate::run::driver::{LockHolder, RunLock, now_ms};
     use crate::site::Site;
 
     #[tokio::test]

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::{CliError, Exit};
-use crate::driver::{LockHolder, RunLock, now_ms, past_runs};
+use crate::run::driver::{LockHolder, RunLock, now_ms, past_runs};
 use crate::run::{Fate, NoSuchRun, PastRun, find};
 use crate::site::history;
 use crate::store::{Store, StoredRun};

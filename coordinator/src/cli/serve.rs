@@ -14,10 +14,10 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
 use super::terminal::{Terminal, caller};
 use super::{CliError, Exit, load};
-use crate::driver::{RunLock, now_ms, past_runs, survey};
 use crate::metrics;
 use crate::plan::Observed;
 use crate::run::Fate;
+use crate::run::driver::{RunLock, now_ms, past_runs, survey};
 use crate::site::{Clock, EnrolEvent, Site, SiteError, serve_enrolment};
 use crate::spec::Loaded;
 use crate::ui::{self, Output};

@@ -6,7 +6,7 @@ use std::error::Error;
 use quorate_proto::in_one_line;
 
 use super::{CliError, ClusterArgs, Exit};
-use crate::driver::{RunLock, now_ms, survey};
+use crate::run::driver::{RunLock, now_ms, survey};
 use crate::status::{Runs, Status};
 use crate::store::Store;
 use crate::ui::{self, Output, status_text};

@@ -3,8 +3,8 @@
 use tokio::sync::watch;
 
 use super::CliError;
-use crate::driver::now_ms;
 use crate::run::View;
+use crate::run::driver::now_ms;
 use crate::spec::plural;
 use crate::ui::{self, Output, backup_text, doctor_text, plan_text, trust_text};
 use crate::workflow::{Caller, Notice, Observer};

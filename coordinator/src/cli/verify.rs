@@ -1,7 +1,7 @@
 //! `quorate verify`: checks that the cluster matches its specification.
 
 use super::{CliError, ClusterArgs, Exit};
-use crate::driver::{Checks, SETTLING, settled};
+use crate::run::driver::{Checks, SETTLING, settled};
 use crate::status::VirtualIpStatus;
 use crate::ui::{self, Output, drift_text, plan_text};
 

@@ -11,10 +11,10 @@ use quorate_proto::{Finding, Goal, NodeName};
 use tokio::time::timeout;
 
 use super::{Gathered, exists, measure, probes};
-use crate::driver::survey;
 use crate::fleet::Fleet;
 use crate::plan::{Observed, Step};
 use crate::procedure::Procedure;
+use crate::run::driver::survey;
 use crate::spec::ClusterSpec;
 
 /// The checks of a node take a second or two, and five more for each server that hangs.

@@ -19,8 +19,8 @@ pub use refresh::{Planner, Refresh, RefreshResult, Target};
 pub use survey::{Assessment, Checks, Survey};
 
 use self::round::{Round, RoundEnd};
-use crate::engine;
 use crate::plan::{Blocked, Observed, Plan};
+use crate::run::engine;
 use crate::run::{Outcome, PlannedStep, RunEvent};
 
 /// A run with its term.

@@ -26,9 +26,9 @@ use quorate_proto::{NodeName, RunId, Version};
 use serde::Serialize;
 pub use virtual_ip::VirtualIpStatus;
 
-use crate::driver::{LockHolder, Survey};
 use crate::plan::{Observed, check_joins};
 use crate::procedure::Procedure;
+use crate::run::driver::{LockHolder, Survey};
 use crate::spec::{ClusterSpec, first_few};
 use crate::store::StoredRun;
 

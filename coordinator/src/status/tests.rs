@@ -9,8 +9,8 @@ use quorate_proto::{
 };
 
 use super::{Runs, Stage, StartedBy, Status};
-use crate::driver::{LockHolder, Survey};
 use crate::plan::{ClockOffset, DesiredSteps, Findings, Observation};
+use crate::run::driver::{LockHolder, Survey};
 use crate::spec::{self, ClusterSpec};
 use crate::store::StoredRun;
 use crate::ui::{drift_text, json, status_text};

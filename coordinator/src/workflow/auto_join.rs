@@ -14,9 +14,9 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::{Instant, sleep};
 
 use super::{Caller, Notice, Problem, Session, WorkflowError, journal, load, run_procedure};
-use crate::driver::{LockError, now_ms};
 use crate::procedure::{Join, Procedure};
 use crate::run::Outcome;
+use crate::run::driver::{LockError, now_ms};
 use crate::site::{SiteError, folder};
 use crate::spec::{Role, Variant};
 

@@ -13,9 +13,9 @@ use uuid::Uuid;
 use super::{Caller, Flow, Notice, Observer, Problem, Session, Workflow, WorkflowError};
 use crate::doctor::{Gathered, Report, dns_query, gather};
 use crate::drill::{DrillReport, FaultResult, Moments, Series, Stopwatch, leader_changes};
-use crate::driver::now_ms;
 use crate::procedure::{FaultDrill, Intolerable, Procedure};
 use crate::run::Outcome;
+use crate::run::driver::now_ms;
 
 /// Requests before a fault show that the measurement works.
 const BEFORE: Duration = Duration::from_secs(2);

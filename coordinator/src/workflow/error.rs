@@ -2,8 +2,8 @@
 
 use quorate_trust::{OperatorName, Role};
 
-use crate::driver::{DriveError, LockError};
 use crate::plan::{Blocked, Unlisted};
+use crate::run::driver::{DriveError, LockError};
 use crate::site::SiteError;
 use crate::store::StoreError;
 

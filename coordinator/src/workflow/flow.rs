@@ -10,8 +10,8 @@ use tracing::{Instrument as _, info_span};
 use uuid::Uuid;
 
 use super::{Journal, Notice, Observer, Session, Workflow, WorkflowError, journal};
-use crate::driver::{LockError, LockHolder, Request, RunLock, apply, now_ms, watch_for_drift};
 use crate::procedure::Procedure;
+use crate::run::driver::{LockError, LockHolder, Request, RunLock, apply, now_ms, watch_for_drift};
 use crate::run::{Outcome, RunState, View};
 use crate::site::folder;
 use crate::store::StoredEvent;

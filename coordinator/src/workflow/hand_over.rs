@@ -11,10 +11,10 @@ use tokio::time::sleep;
 
 use super::flow::INTERRUPTED;
 use super::{Flow, Notice, Observer, Problem, Selection, Session, Workflow, WorkflowError};
-use crate::driver::{check, survey};
 use crate::plan::Observed;
 use crate::procedure::{HandOver, Procedure};
 use crate::run::Outcome;
+use crate::run::driver::{check, survey};
 use crate::spec::{ClusterSpec, NodeSpec, Role};
 
 /// A person works for minutes or days.

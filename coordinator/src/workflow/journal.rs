@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::Workflow;
-use crate::driver::now_ms;
+use crate::run::driver::now_ms;
 use crate::site::{SiteError, folder};
 use crate::spec::Loaded;
 

@@ -13,10 +13,10 @@ use super::{
     Flow, Journal, Notice, Observer, Problem, Selection, Session, Workflow, WorkflowError,
 };
 use crate::compat::requests::maintenance;
-use crate::driver::now_ms;
 use crate::plan::Observed;
 use crate::procedure::{Maintenance, Procedure};
 use crate::run::Outcome;
+use crate::run::driver::now_ms;
 use crate::spec::{ClusterSpec, NodeSpec, Role};
 
 /// A boot ID that no machine has: the node has rebooted, and only has to serve again.

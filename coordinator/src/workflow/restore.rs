@@ -8,10 +8,10 @@ use quorate_proto::Role;
 use serde::{Deserialize, Serialize};
 
 use super::{Flow, Notice, Observer, Session, Workflow, WorkflowError};
-use crate::driver::Assessment;
 use crate::plan::{Blocked, Plan};
 use crate::procedure::{AbortRestore, Procedure, Recovery, Restoration, RestoreFrom};
 use crate::run::Outcome;
+use crate::run::driver::Assessment;
 
 /// Checks can time out while the controllers of a restored cluster start.
 const SETTLING: Duration = Duration::from_secs(3);

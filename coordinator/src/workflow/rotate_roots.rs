@@ -14,8 +14,8 @@ use tracing::{Instrument as _, info_span};
 
 use super::flow::INTERRUPTED;
 use super::{Flow, Observer, Session, Workflow, WorkflowError};
-use crate::driver::{DriveError, Record, now_ms};
 use crate::procedure::Title;
+use crate::run::driver::{DriveError, Record, now_ms};
 use crate::run::{Outcome, RunEvent, RunStarted};
 use crate::site::{Phase, Rotated, Rotation, SiteError};
 use crate::store::StoredRun;

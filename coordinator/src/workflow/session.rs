@@ -10,11 +10,11 @@ use quorate_proto::{NodeName, Secret, ServedCertificate};
 use quorate_trust::{Leaf, Role};
 
 use super::{Notice, Observer, Problem, ProblemKind, WorkflowError, roles};
-use crate::driver::{Assessment, assess, past_runs, survey};
 use crate::fleet::{Channels, Fleet, FleetError, GrpcFleet, Pushed, TrustCalls};
 use crate::plan::{Observed, fitness_warnings};
 use crate::procedure::Procedure;
 use crate::run::PastRun;
+use crate::run::driver::{Assessment, assess, past_runs, survey};
 use crate::site::{
     OperatorCredentials, RenewalMode, Renewed, Site, SiteError, due, own_history, renew_all,
 };

@@ -12,9 +12,9 @@ use self::awaited::Awaited;
 use super::RunEnd;
 use super::attempt::{Attempt, Next, retry_reason};
 use super::effect::{Call, Goals, Input, OperationRequest, Turn};
-use crate::engine::{self, Dispatch, Engine};
 use crate::plan::{DesiredSteps, Plan, Step};
 use crate::run::RunEvent;
+use crate::run::engine::{self, Dispatch, Engine};
 
 /// Attempts at a step with transient failures: enough for a package database that is locked for
 /// half a minute.

@@ -3,10 +3,10 @@
 use quorate_proto::{NodeName, OperationId, StepId, UnderWay};
 
 use super::{Alarm, Caller, Round};
-use crate::engine;
 use crate::fleet::FleetError;
 use crate::plan::Observation;
 use crate::run::RunEvent;
+use crate::run::engine;
 use crate::run::machine::attempt::Backoff;
 use crate::run::machine::effect::Turn;
 

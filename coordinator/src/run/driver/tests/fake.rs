@@ -17,10 +17,10 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::driver::calls::UNUSED_KEY;
-use crate::driver::now_ms;
 use crate::fleet::{Fleet, FleetError};
 use crate::run::RunEvent;
+use crate::run::driver::calls::UNUSED_KEY;
+use crate::run::driver::now_ms;
 use crate::store::{Store, StoredEvent};
 
 /// A fault of the next operation for a goal.

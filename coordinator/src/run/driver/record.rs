@@ -171,7 +171,7 @@ mod tests {
     fn shown_events_survive_a_kill() {
         let folder = tempfile::tempdir().unwrap();
         let mut child = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", "driver::record::tests::endless_run_to_kill"])
+            .args(["--exact", "run::driver::record::tests::endless_run_to_kill"])
             .arg("--nocapture")
             .env(FOLDER, folder.path())
             .stdout(Stdio::null())

@@ -6,9 +6,9 @@ use insta::assert_snapshot;
 
 use super::fake::order_of_another;
 use super::{Fault, Site};
-use crate::driver::{Assessment, Checks, assess, check, survey};
 use crate::fleet::Fleet;
 use crate::procedure::Procedure;
+use crate::run::driver::{Assessment, Checks, assess, check, survey};
 use crate::status::{Runs, Status};
 use crate::ui::plan_text::{self, Detail};
 use crate::ui::{drift_text, json, status_text};
@@ -37,7 +37,7 @@ impl Site {
     async fn status(&self) -> Status {
         let fleet: Arc<dyn Fleet> = Arc::new(self.fleet.clone());
         let seen = survey(&fleet, &self.spec, None).await;
-        Status::of(&self.spec, &seen, &Runs::default(), crate::driver::now_ms())
+        Status::of(&self.spec, &seen, &Runs::default(), crate::run::driver::now_ms())
     }
 }
 

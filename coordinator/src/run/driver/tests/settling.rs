@@ -6,9 +6,9 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::Site;
-use crate::driver::Checks;
-use crate::driver::settled::{SETTLING, settled};
 use crate::fleet::Fleet;
+use crate::run::driver::Checks;
+use crate::run::driver::settled::{SETTLING, settled};
 
 /// Returns how long the check took, the remaining differences, and how often a wait was reported.
 async fn check(site: &Site) -> (Duration, Vec<String>, usize) {

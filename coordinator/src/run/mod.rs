@@ -2,8 +2,12 @@
 //!
 //! [`RunState`] is derived from events alone: the same events give the same state, so a stored run
 //! can be shown again. `ui` shows runs, `store` stores them.
+//!
+//! `engine` says which steps can start, `machine` is one run without I/O, and `driver` executes it.
 
 mod account;
+pub mod driver;
+pub mod engine;
 mod history;
 pub mod machine;
 mod pending_steps;
