@@ -8,7 +8,7 @@ use quorate_proto::goal::Endpoint;
 use quorate_proto::{EtcdMember, GoalId, NodeName, Sha256, StepId, Version};
 
 use super::quorum::Refusal;
-use super::{Edit, REJECTED};
+use super::{Absence, Edit};
 
 const START_MEMBERS: &str =
     "check that they reach each other at port 2380, and run `quorate apply`, which starts them";
@@ -296,8 +296,8 @@ pub enum Blocked {
     )]
     ReplacementJoining { node: NodeName, new: NodeName },
     #[error(
-        "no API server answers\nhint: `quorate status` shows what has failed; if that was only for a moment, run \
-         the same command again"
+        "no API server answers with the list of nodes\nhint: `quorate status` shows what has failed; if that was \
+         only for a moment, run the same command again"
     )]
     NoApiServer,
     #[error(
@@ -438,7 +438,7 @@ fn names(nodes: &[NodeName]) -> String {
 /// Returns the state of nodes without facts, their list, and the hint.
 fn absent(nodes: &[(NodeName, String)]) -> String {
     let list = node_list(nodes);
-    if nodes.iter().all(|(_, why)| why.starts_with(REJECTED)) {
+    if nodes.iter().all(|(_, why)| Absence::of(why) == Absence::Rejected) {
         return format!("out of order: {list}\nhint: repair the cause");
     }
     format!("unreachable: {list}\nhint: start the agent with `systemctl start quorate-agent`")

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use quorate_proto::{NodeName, Version};
 
-use super::{Blocked, Observed, Warning};
+use super::{Blocked, NodeList, Observed, Warning};
 use crate::spec::ClusterSpec;
 
 /// How many minor versions an API server may be older than the others.
@@ -124,7 +124,9 @@ pub(crate) fn older_kubelets(spec: &ClusterSpec, observed: &Observed) -> BTreeSe
     });
     // After an interrupted change, the running kubelet is older than the installed one. On a node
     // that is not Ready none may be running, and the API server there needs the installed one.
-    let running = observed.cluster_nodes().iter().filter(|node| node.ready);
+    // Without the list, only a repair of the API restarts a kubelet.
+    let nodes = observed.node_list();
+    let running = nodes.iter().flat_map(NodeList::iter).filter(|node| node.ready);
     let running = running.filter(|node| node.kubelet_version.as_ref().is_some_and(is_older));
     let running = running.filter_map(|node| NodeName::try_from(node.name.as_str()).ok());
     installed.cloned().chain(running).collect()

@@ -4,7 +4,7 @@ use quorate_proto::NodeName;
 
 use super::node::{NodeStatus, Stage};
 use super::{RunningHere, names};
-use crate::run::REJECTED;
+use crate::plan::Absence;
 
 const IF_LOST: &str =
     "if a node is permanently lost, remove it from cluster.yaml and run `quorate node remove NODE`";
@@ -71,7 +71,7 @@ pub fn recovery<'a>(unreachable: impl IntoIterator<Item = (&'a NodeName, &'a str
     let unreachable: Vec<(&NodeName, &str)> = unreachable.into_iter().collect();
     let nodes = names(unreachable.iter().map(|(node, _)| *node));
     let refuses = |(_, why): &(&NodeName, &str)| why.to_lowercase().contains("connection refused");
-    if unreachable.iter().all(|(_, why)| why.starts_with(REJECTED)) {
+    if unreachable.iter().all(|(_, why)| Absence::of(why) == Absence::Rejected) {
         format!("repair {nodes}")
     } else if unreachable.iter().all(refuses) {
         format!("run `systemctl start quorate-agent` on {nodes}")
