@@ -42,7 +42,7 @@ pub(crate) fn prepare(
     node: &NodeSpec,
 ) -> Prepared {
     let has_joined = observed.has_joined(&node.name);
-    let runs_etcd = has_joined && spec.has_member(&node.name);
+    let runs_etcd = has_joined && node.main_role() != Role::Worker && spec.has_member(&node.name);
     let disk = if runs_etcd { ConcurrencyGroup::EtcdDisks } else { ConcurrencyGroup::Unlimited };
     let inspected =
         node.has_kubelet().then(|| builder.add(&node.name, inspection(spec, node), &[]));
