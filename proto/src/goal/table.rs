@@ -68,7 +68,7 @@ impl fmt::Display for Interruption {
             Self::Containerd => "restarts containerd",
             Self::Balancer => "reloads the load balancer",
             Self::Kubelet => "restarts the kubelet",
-            Self::KubeProxy => "restarts kube-proxy if its configuration changes",
+            Self::KubeProxy => "restarts kube-proxy and CoreDNS if they change",
             Self::Network => "restarts the network plugin if its manifest changes",
             Self::Machine => "reboots",
             Self::Fault => "injects a fault",
