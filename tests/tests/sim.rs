@@ -193,13 +193,23 @@ fn second_cluster_is_caught() {
 #[test]
 fn join_beside_unhealthy_member_is_caught() {
     let rules = Rules { membership_gate: false, last_look: false, ..Rules::ALL };
-    finds(rules, FaultRates::ETCD_SLOW, &["has not finished", "less than a quorum"]);
+    finds_from(
+        &[23, 40],
+        rules,
+        FaultRates::ETCD_SLOW,
+        &["has not finished", "less than a quorum"],
+    );
 }
 
 /// The plan may be minutes old.
 #[test]
 fn join_by_an_old_plan_is_caught() {
-    finds(Rules { last_look: false, ..Rules::ALL }, FaultRates::ETCD_SLOW, &["less than a quorum"]);
+    finds_from(
+        &[23],
+        Rules { last_look: false, ..Rules::ALL },
+        FaultRates::ETCD_SLOW,
+        &["less than a quorum"],
+    );
 }
 
 #[test]

@@ -160,7 +160,10 @@ fn upgrade_kubelets_early(desired: &mut DesiredSteps) {
     desired.steps.retain(|step| step.goal.kind() != Kind::NodeDrained);
     for step in &mut desired.steps {
         let node = step.id.node.clone();
-        step.after.retain(|id| id.node == node || id.goal.kind() != Some(Kind::StaticPods));
+        step.after.retain(|id| {
+            id.node == node
+                || !matches!(id.goal.kind(), Some(Kind::StaticPods | Kind::ApiServerReady))
+        });
     }
 }
 
