@@ -32,6 +32,7 @@ mod maintain;
 mod monitoring;
 mod node_local;
 mod offline;
+mod pairs;
 mod readme;
 mod released;
 mod removal;

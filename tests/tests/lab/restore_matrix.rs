@@ -266,7 +266,9 @@ fn begins(event: &RunEvent) -> Option<(NodeName, Kind)> {
     let RunEvent::Progress { step, event: Event::Started { attached: false } } = event else {
         return None;
     };
-    Some((step.node.clone(), step.goal.kind()?))
+    // Both start a member: on a machine that has its former files, and on a new one.
+    let kind = step.goal.kind()?;
+    Some((step.node.clone(), if kind == Kind::ServersResumed { Kind::EtcdMember } else { kind }))
 }
 
 /// Plays a loss, unless the machine cannot run the lab.

@@ -24,7 +24,7 @@ const ALARM: &str = r#"cd /etc/kubernetes/pki/etcd
         https://127.0.0.1:2379/v3/maintenance/alarm --data '{"action": 1, "memberID": 1, "alarm": 2}'"#;
 
 /// Writes a large object until etcd refuses it.
-const FULL_ETCD: &str = "export KUBECONFIG=/etc/kubernetes/admin.conf
+pub(crate) const FULL_ETCD: &str = "export KUBECONFIG=/etc/kubernetes/admin.conf
     for _ in $(seq 200); do
         head -c 750000 /dev/urandom | base64 >/run/large
         kubectl create configmap large --from-file=/run/large || exit 0
