@@ -144,6 +144,11 @@ impl RotationSteps<'_> {
         let planes = || spec.with_role(NodeRole::ControlPlane);
         // API servers have a certificate of the next authority before a client trusts only that.
         let mut certified = Self::steps_of(planes(), Kind::Certificates);
+        if stage == CaStage::Trusted {
+            // If the only holder of the key were lost, no run would end the trust in its authority.
+            let joined = planes().filter(|node| self.observed.has_joined(&node.name));
+            certified.extend(Self::steps_of(joined, Kind::NextAuthority));
+        }
         let mut signed = Vec::new();
         if stage == CaStage::Alone {
             for node in planes() {
