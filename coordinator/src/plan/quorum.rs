@@ -55,7 +55,10 @@ pub enum Change {
 pub enum Refusal {
     #[error("a member has not finished joining\nhint: complete its join, or remove it first")]
     Unfinished,
-    #[error("a voter is unhealthy\nhint: bring it back, or remove it first")]
+    #[error(
+        "a voter is unhealthy\nhint: bring it back or, if its machine is permanently lost, remove it from \
+         cluster.yaml and run `quorate node remove NODE` for it first"
+    )]
     Unhealthy,
     #[error(
         "{healthy} healthy voters would remain, but {quorum} are needed for a quorum\nhint: bring a voter \

@@ -96,7 +96,10 @@ impl Status {
             .and_then(|desired| check_joins(&desired, observed));
         let blocked = blocked.map_or_else(|blocked| blocked.reasons(), |()| Vec::new());
         let held = CertificatesStatus::of(spec, observed, now_ms).certificates;
-        let has_expired = held.iter().any(|held| held.days_left < 0 && !held.is_of_kubelet());
+        // No certificate of a kubelet keeps etcd or the API down, so none hides their repair.
+        let has_expired = held
+            .iter()
+            .any(|held| held.days_left < 0 && !held.path.starts_with("/var/lib/kubelet/"));
         Self {
             cluster: spec.name.clone(),
             versions: versions(observed),

@@ -35,7 +35,10 @@ pub(super) fn of(
     } else if let Some(repair) = repair.filter(|_| !has_expired || !unreachable.is_empty()) {
         repair
     } else if !blocked.is_empty() {
-        "resolve the blocking reasons, then run `quorate apply`".to_owned()
+        // The command that resolves them may wait for a node that is down.
+        let is_down = |node: &NodeStatus| node.unreachable.is_some() && node.ready == Some(false);
+        let lost = if nodes.iter().any(is_down) { format!("; {IF_LOST}") } else { String::new() };
+        format!("resolve the blocking reasons, then run `quorate apply`{lost}")
     } else if has_expired {
         "run `quorate certs renew`, because certificates have expired".to_owned()
     } else if untouched {
