@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use quorate::plan::{Blocked, Observed};
-use quorate::procedure::{Procedure, Removal, Restoration, RestoreFrom, Upgrade};
+use quorate::plan::{Blocked, Observed, Warning, fitness_warnings};
+use quorate::procedure::{Procedure, Recovery, Removal, Restoration, RestoreFrom, Upgrade};
 use quorate::spec::ClusterSpec;
 use quorate_proto::goal::{Backups, Entry, EtcdGoal, Kind};
 use quorate_proto::{
-    Backup, BackupRecord, Finding, Goal, Restore, RestoreRecord, RestoreSource, RestoreStage,
-    SavedEtcd,
+    Backup, BackupRecord, Finding, Goal, NodeFacts, Restore, RestoreRecord, RestoreSource,
+    RestoreStage, SavedEtcd,
 };
 use quorate_tests::sim::{name, sample, with_external_etcd};
 
@@ -114,7 +114,7 @@ fn quorum_is_discarded_only_on_request() {
     let cluster = cluster();
     let newest = || RestoreFrom::Backup(None);
     assert_eq!(blocked(&restore(newest(), false), &cluster), Blocked::EtcdServes);
-    assert_eq!(order(&restore(newest(), true), &cluster).len(), 5);
+    assert_eq!(order(&restore(newest(), true), &cluster).len(), 8);
 }
 
 #[test]
@@ -127,7 +127,7 @@ fn node_with_former_data_blocks_a_restore() {
 
 #[test]
 fn unusable_sources_block_a_restore() {
-    let (mut spec, observed) = without_leader();
+    let (mut spec, mut observed) = without_leader();
     let backup = |id: &str| restore(RestoreFrom::Backup(Some(id.to_owned())), false);
     let cluster = (spec.clone(), observed.clone());
     let none = Blocked::NoBackup { id: Some("other".to_owned()) };
@@ -135,6 +135,7 @@ fn unusable_sources_block_a_restore() {
     let worker = restore(RestoreFrom::Survivor(Some(name("worker-1"))), false);
     assert_eq!(blocked(&worker, &cluster), Blocked::NoSurvivor);
     spec.version.minor -= 1;
+    facts_mut(&mut observed, "cp-3").kubernetes.servers = None;
     let newer = blocked(&backup("older"), &(spec, observed));
     assert!(matches!(newer, Blocked::BackupVersion { id, .. } if id == "older"));
 }
@@ -177,7 +178,8 @@ fn other_members_join_the_restored_one() {
     }
     let again = restore(RestoreFrom::Backup(None), true);
     let repeated = again.desired_steps(&spec, &observed).unwrap();
-    assert!(repeated.steps.is_empty(), "it stops the members again");
+    let repeated = Vec::from_iter(repeated.steps.iter().map(|step| step.id.to_string()));
+    assert_eq!(repeated, ["cp-2", "cp-1", "cp-3"].map(|node| format!("{node}/servers-resumed")));
     let desired = Procedure::BringUp.desired_steps(&spec, &observed).unwrap();
     let entry = |step: &quorate::plan::Step| {
         let Goal::Etcd(EtcdGoal::EtcdMember(kube)) = &step.goal else { return None };
@@ -314,11 +316,13 @@ fn backup_of_the_former_version_undoes_an_upgrade() {
     let newer = Some("v1.36.0".parse().unwrap());
     let cp_1 = &mut facts_mut(&mut observed, "cp-1").kubernetes;
     (cp_1.in_force.version, cp_1.kubelet_version) = (newer, newer);
+    cp_1.servers.as_mut().unwrap().api_server = newer;
     let back = restore(RestoreFrom::Backup(Some("older".to_owned())), true);
     let refused = blocked(&back, &(spec.clone(), observed.clone()));
     assert!(matches!(refused, Blocked::OtherVersion { component: "kubelet", .. }), "{refused}");
     facts_mut(&mut observed, "cp-1").kubernetes.kubelet_version = Some(spec.version);
-    assert_eq!(order(&back, &(spec, observed)).len(), 5);
+    let order = order(&back, &(spec, observed));
+    assert!(order.last().unwrap().starts_with("cp-3/etcd-restored "), "{order:?}");
 }
 
 /// Clients have seen the revisions since an earlier restore, which skipped as many.
@@ -363,4 +367,73 @@ fn backup_without_a_member_follows_the_restore() {
     let order = order(&Procedure::BringUp, &(world.spec, observed));
     let backup = order.iter().find(|line| line.starts_with("cp-1/backed-up ")).unwrap();
     assert!(backup.contains("cp-1/restore-ended"), "{backup}");
+}
+
+#[test]
+fn pending_upgrade_is_no_part_of_a_restore() {
+    let (mut spec, mut observed) = survivors(&[("cp-2", 700)]);
+    spec.version.minor += 1;
+    let members = &mut facts_mut(&mut observed, "cp-2").etcd.as_mut().unwrap().members;
+    members.iter_mut().for_each(|member| member.healthy = false);
+    let desired = restore(RestoreFrom::Survivor(None), false).desired_steps(&spec, &observed);
+    let plan = planned(&desired.unwrap(), &observed, |_| Finding::Drifted(Vec::new()));
+    assert_eq!(
+        Vec::from_iter(plan.steps.iter().map(|it| it.step.goal.kind())),
+        [Kind::EtcdStopped, Kind::RestorePrepared, Kind::EtcdRestored, Kind::ServersResumed]
+    );
+    assert!(!plan.warnings.iter().any(|it| matches!(it, Warning::NoTolerance { .. })));
+}
+
+/// Its check refuses a newer kubeadm, which then blocks the restore before its first change.
+#[test]
+fn old_agent_gets_its_packages_before_etcd_stops() {
+    let mut cluster = survivors(&[("cp-2", 700)]);
+    facts_mut(&mut cluster.1, "cp-2").capabilities.clear();
+    let survivor = restore(RestoreFrom::Survivor(None), false);
+    let order = order(&survivor, &cluster);
+    let stop = order.iter().find(|line| line.starts_with("cp-2/etcd-stopped ")).unwrap();
+    assert!(stop.contains("cp-2/packages") && stop.contains("cp-2/images"), "{order:?}");
+    cluster.0.version.minor += 1;
+    assert!(!blocked(&survivor, &cluster).to_string().contains("quorate upgrade"));
+}
+
+#[test]
+fn worker_newer_than_the_backup_registers_again() {
+    let (mut spec, mut observed) = cluster();
+    spec.version.minor += 1;
+    for node in ["cp-1", "cp-2", "cp-3"] {
+        record(&mut observed, node, RestoreStage::Restored);
+        facts_mut(&mut observed, node).nodes.as_mut().unwrap().retain(|it| it.name != "worker-1");
+    }
+    assert_eq!(Recovery::runs(&spec, &observed, None), [Recovery::Nodes]);
+    let order = order(&Procedure::Recover(Recovery::Nodes), &(spec, observed));
+    assert_eq!(order[1], "cp-1/restore-ended after worker-1/node-registered");
+}
+
+#[test]
+fn old_kubelet_of_an_autoscaler_blocks_an_upgrade() {
+    for (version, blocks) in [("v1.32.9", true), ("v1.33.0", false)] {
+        let (mut spec, mut observed) = cluster();
+        let (name, kubelet_version) = ("scaled".to_owned(), version.parse().ok());
+        let nodes = facts_mut(&mut observed, "cp-1").nodes.as_mut().unwrap();
+        nodes.push(NodeFacts { name, kubelet_version, ..NodeFacts::default() });
+        Procedure::BringUp.desired_steps(&spec, &observed).unwrap();
+        spec.version.minor += 1;
+        let steps = Procedure::Upgrade(Upgrade::of(&spec)).desired_steps(&spec, &observed);
+        assert_eq!(matches!(steps, Err(Blocked::UnspecifiedKubelets { .. })), blocks);
+    }
+}
+
+#[test]
+fn old_stacked_etcd_is_a_warning_before_3_6() {
+    let (mut spec, mut observed) = cluster();
+    for (etcd, minor, warns) in
+        [("v3.5.21", 34, true), ("v3.5.21", 33, false), ("v3.5.32", 34, false)]
+    {
+        spec.version.minor = minor;
+        facts_mut(&mut observed, "cp-2").kubernetes.servers.as_mut().unwrap().etcd =
+            etcd.parse().ok();
+        let warnings = fitness_warnings(&spec, &observed);
+        assert_eq!(warnings.iter().any(|it| matches!(it, Warning::OldEtcd { .. })), warns);
+    }
 }

@@ -58,6 +58,7 @@ impl SimCluster {
             etcd: self.etcd_facts(name),
         };
         self.describe_credentials(name, &mut facts.kubernetes);
+        self.describe_restore(name, &mut facts.kubernetes);
         node.unread.hide_facts(&mut facts);
         facts
     }

@@ -20,6 +20,7 @@ mod network;
 mod node;
 mod random;
 mod reads;
+mod restore;
 mod rules;
 mod settings;
 mod spec;

@@ -11,6 +11,7 @@ use quorate_proto::{Goal, Machine, OperationId, RunId, Term};
 use super::credentials::Credentials;
 use super::network::Reply;
 use super::reads::Unread;
+use super::restore::Stopped;
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct SimNode {
@@ -47,6 +48,7 @@ pub(super) struct SimNode {
     /// Whether the static pod of etcd exists. Then etcd runs whenever the machine does.
     pub etcd_pod: bool,
     pub etcd_data: bool,
+    pub stopped: Option<Stopped>,
     /// Whether the authority of an external etcd has signed its certificate.
     pub etcd_certificate_issued: bool,
     /// The newest term that the agent accepted.

@@ -39,7 +39,8 @@ impl SimCluster {
         {
             return Finding::Refused { why: format!("node {} is Ready", removal.node) };
         }
-        let is_true = self.has_authorities(node, goal).unwrap_or_else(|| self.is_true(node, goal));
+        let special = self.has_authorities(node, goal).or_else(|| self.is_restored(node, goal));
+        let is_true = special.unwrap_or_else(|| self.is_true(node, goal));
         if is_true && !self.is_stale(node, goal) {
             return Finding::Satisfied;
         }
@@ -148,6 +149,7 @@ impl SimCluster {
         if let Goal::Host(HostGoal::FaultSurvived(injection)) = goal {
             return self.inject(node, &injection.id, operation.left);
         }
+        self.restore(node, goal);
         if operation.left == 2 {
             self.renew(node, goal)?;
             self.change_authorities(node, goal);
@@ -299,7 +301,7 @@ impl SimCluster {
             Goal::Cluster(ClusterGoal::NodeRemoved(removal)) => {
                 if let Some(node) = self.nodes.get_mut(&removal.node) {
                     node.applied.remove(&Kind::KubeletCertificate);
-                    node.registered = false;
+                    (node.registered, node.drained) = (false, false);
                 }
             }
             Goal::Cluster(ClusterGoal::NodeDrained(drain)) => {
