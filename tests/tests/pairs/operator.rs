@@ -1,10 +1,10 @@
 //! An operator who knows only which machines are lost, and does what quorate prints.
 
-use quorate::driver::Survey;
 use quorate::plan::{Blocked, Observed, Plan};
 use quorate::procedure::{
     AuthorityRotation, Procedure, Recovery, Removal, Restoration, RestoreFrom, Upgrade,
 };
+use quorate::run::driver::Survey;
 use quorate::spec::NodeSpec;
 use quorate::status::{Runs, Status};
 use quorate_proto::{NodeName, RunId, Term};
