@@ -36,3 +36,4 @@ mod scenarios;
 mod sim;
 mod timing;
 mod upgrade;
+mod workflows;

@@ -40,7 +40,7 @@ fn failing(why: &str) -> Option<Readiness> {
     Some(Readiness { problem: Some(why.to_owned()), took_ms: 3 })
 }
 
-fn evidence_of(spec: &ClusterSpec, node: &NodeSpec) -> Evidence {
+pub(crate) fn evidence_of(spec: &ClusterSpec, node: &NodeSpec) -> Evidence {
     let is_plane = node.main_role() == Role::ControlPlane;
     let pods = if is_plane { &PODS[..] } else { &[] };
     let services = if node.has_kubelet() { &["containerd", "kubelet"][..] } else { &["haproxy"] };
@@ -74,23 +74,26 @@ fn evidence_of(spec: &ClusterSpec, node: &NodeSpec) -> Evidence {
     }
 }
 
+pub(crate) fn objects_of(spec: &ClusterSpec) -> Objects {
+    let node = |it: &NodeSpec| NodeObject { name: it.name.to_string(), ..NodeObject::default() };
+    let pod = |(node, address): (&str, [u8; 4])| PodObject {
+        name: format!("kube-system/coredns-{node}"),
+        node: node.to_owned(),
+        is_dns: true,
+        is_ready: true,
+        address: Some(address.into()),
+        ..PodObject::default()
+    };
+    let (nodes, pods) = (spec.kubernetes_nodes().map(node).collect(), DNS.map(pod).into());
+    Objects { nodes, pods, budgets: Vec::new(), is_complete: true }
+}
+
 impl Examined {
     fn healthy() -> Self {
         let (SimCluster { spec, .. }, observed) = running_cluster(3, 2);
         let evidence =
             spec.nodes.iter().map(|it| (it.name.clone(), evidence_of(&spec, it))).collect();
-        let node =
-            |it: &NodeSpec| NodeObject { name: it.name.to_string(), ..NodeObject::default() };
-        let pod = |(node, address): (&str, [u8; 4])| PodObject {
-            name: format!("kube-system/coredns-{node}"),
-            node: node.to_owned(),
-            is_dns: true,
-            is_ready: true,
-            address: Some(address.into()),
-            ..PodObject::default()
-        };
-        let (nodes, pods) = (spec.kubernetes_nodes().map(node).collect(), DNS.map(pod).into());
-        let objects = Some(Objects { nodes, pods, budgets: Vec::new(), is_complete: true });
+        let objects = Some(objects_of(&spec));
         let survey = Survey { observed, ..Survey::default() };
         Self { gathered: Gathered { survey, evidence, objects, ..Gathered::default() }, spec }
     }

@@ -10,6 +10,7 @@ mod case;
 mod change;
 mod coordinator;
 mod credentials;
+mod direct;
 mod edit;
 mod etcd;
 mod facts;

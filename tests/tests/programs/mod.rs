@@ -110,3 +110,36 @@ fn unreadable_records_are_named() {
     fs::write(site.path("state/format.json"), r#"{"formatVersion":2}"#).unwrap();
     assert!(site.exits(1, "status").contains("format.json"));
 }
+
+#[test]
+fn json_output_has_no_text() {
+    let (site, _, _agent) = one_node();
+    for command in [
+        "trust push",
+        "trust renew --all",
+        "trust deny operator reader",
+        "trust rotate",
+        "audit verify",
+        "audit show cp-1",
+        "audit accept cp-1",
+        "verify",
+    ] {
+        let output = site.quorate(&format!("{command} --output json -vv"));
+        assert!(matches!(output.status.code(), Some(0 | 1)), "{command}: {output:?}");
+        for line in String::from_utf8(output.stdout).unwrap().lines() {
+            assert!(serde_json::from_str::<serde_json::Value>(line).is_ok(), "{command}: {line}");
+        }
+    }
+}
+
+#[test]
+fn log_names_the_run_of_each_call() {
+    let (site, _, _agent) = one_node();
+    let log = |command| String::from_utf8(site.quorate(command).stderr).unwrap();
+    assert_eq!(log("trust rotate"), "");
+    let brief = log("-v trust rotate");
+    assert!(brief.contains("finished") && !brief.contains("call{"), "{brief}");
+    let full = log("trust rotate -vv");
+    let run = format!("run={}", site.report("runs")["runs"][0]["run"].as_str().unwrap());
+    assert!(full.contains("call{node=cp-1") && full.lines().all(|it| it.contains(&run)), "{full}");
+}

@@ -1,0 +1,193 @@
+//! A fleet over the simulated cluster, which records the operations that it receives.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, MutexGuard};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use quorate::driver::now_ms;
+use quorate::fleet::{Fleet, FleetError};
+use quorate_proto::diagnosis::{Evidence, Objects, Probes};
+use quorate_proto::drill::{Measurement, STEADY, Sample};
+use quorate_proto::goal::{ClusterGoal, DrainPurpose, HostGoal};
+use quorate_proto::wire::OperationRequest;
+use quorate_proto::{
+    Activity, ActivityKind, Drift, Event, Facts, Finding, Goal, NodeName, Secret, StepId, Term,
+};
+use quorate_tests::sim::{Random, SimCluster};
+use tokio::sync::mpsc::UnboundedSender;
+use tokio::time::sleep;
+
+use crate::doctor::evidence_of;
+
+pub(super) struct SimFleet(Mutex<Nodes>);
+
+pub(super) struct Nodes {
+    pub world: SimCluster,
+    pub operations: Vec<(NodeName, Goal)>,
+    /// The nodes that are drained for a person, and whether they are still cordoned.
+    pub handed_over: BTreeMap<NodeName, bool>,
+    /// Goals, as in steps, whose operations fail without an effect.
+    pub failing: BTreeSet<String>,
+    /// Goals that their checks refuse.
+    pub refused: BTreeSet<String>,
+    random: Random,
+}
+
+impl Nodes {
+    fn check(&self, node: &NodeName, goal: &Goal) -> Finding {
+        if self.refused.contains(&goal.id().to_string()) {
+            return Finding::Refused { why: "the test refuses it".to_owned() };
+        }
+        match self.own_check(goal) {
+            Some(true) => Finding::Satisfied,
+            Some(false) => Finding::Drifted(vec![Drift::new("operation", "missing", "done")]),
+            None => self.world.answer_check(node, goal),
+        }
+    }
+
+    /// Checks the goals that are modelled here: those with a person, and those that happen once.
+    fn own_check(&self, goal: &Goal) -> Option<bool> {
+        if let Some((node, wanted)) = hand_over(goal) {
+            return Some(self.handed_over.contains_key(node) == wanted);
+        }
+        matches!(goal, Goal::Host(HostGoal::FaultSurvived(_) | HostGoal::Reset(_)))
+            .then(|| self.operations.iter().any(|(_, done)| done == goal))
+    }
+
+    fn start(&mut self, node: &NodeName, request: OperationRequest) {
+        let goal = request.goal.clone();
+        match hand_over(&goal) {
+            _ if self.failing.contains(&goal.id().to_string()) => {}
+            Some((node, true)) => drop(self.handed_over.insert(node.clone(), true)),
+            Some((node, false)) => drop(self.handed_over.remove(node)),
+            None if self.own_check(&goal).is_some() => {}
+            None => self.world.start_operation(node, request),
+        }
+        if let Goal::Cluster(ClusterGoal::NodeRemoved(removal)) = &goal {
+            // The simulation compares etcd and the nodes with its own specification.
+            self.world.spec.nodes.retain(|it| it.name != removal.node);
+        }
+        self.operations.push((node.clone(), goal));
+    }
+
+    fn advance(&mut self, node: &NodeName) -> bool {
+        self.world.advance_operation(node, &mut self.random)
+    }
+
+    /// Returns the steps of all operations whose step contains a text.
+    pub(super) fn sent(&self, part: &str) -> Vec<String> {
+        let steps = self
+            .operations
+            .iter()
+            .map(|(node, goal)| StepId { node: node.clone(), goal: goal.id() });
+        steps.map(|step| step.to_string()).filter(|step| step.contains(part)).collect()
+    }
+}
+
+/// Returns the node that a goal hands over to a person (`true`), or takes back.
+fn hand_over(goal: &Goal) -> Option<(&NodeName, bool)> {
+    if let Goal::Cluster(ClusterGoal::NodeDrained(drain)) = goal {
+        return (drain.purpose == DrainPurpose::Maintenance).then_some((&drain.node, true));
+    }
+    let Goal::Cluster(ClusterGoal::NodeScheduling(scheduling)) = goal else { return None };
+    Some((&scheduling.node, false))
+}
+
+impl SimFleet {
+    pub(super) fn of(world: SimCluster) -> Self {
+        let (operations, handed_over, failing, refused) = Default::default();
+        Self(Mutex::new(Nodes {
+            world,
+            operations,
+            handed_over,
+            failing,
+            refused,
+            random: Random::new(1),
+        }))
+    }
+
+    pub(super) fn nodes(&self) -> MutexGuard<'_, Nodes> {
+        self.0.lock().unwrap()
+    }
+
+    fn reach(&self, node: &NodeName) -> Result<MutexGuard<'_, Nodes>, FleetError> {
+        let nodes = Some(self.nodes()).filter(|nodes| !nodes.world.is_unreachable(node));
+        nodes.ok_or_else(|| FleetError::Unreachable {
+            node: node.clone(),
+            why: "no route to host".to_owned(),
+        })
+    }
+}
+
+#[async_trait]
+impl Fleet for SimFleet {
+    async fn describe(&self, node: &NodeName, _: Option<&Term>) -> Result<Facts, FleetError> {
+        let nodes = self.reach(node)?;
+        let mut facts = nodes.world.answer_describe(node);
+        facts.machine.clock_ms = now_ms();
+        for object in facts.nodes.iter_mut().flatten() {
+            if let Some(cordoned) = nodes.handed_over.get(&object.name.parse::<NodeName>().unwrap())
+            {
+                (object.handed_over, object.unschedulable) = (true, *cordoned);
+            }
+        }
+        Ok(facts)
+    }
+
+    async fn check(&self, node: &NodeName, goals: &[Goal]) -> Result<Vec<Finding>, FleetError> {
+        let nodes = self.reach(node)?;
+        Ok(goals.iter().map(|goal| nodes.check(node, goal)).collect())
+    }
+
+    async fn ensure(
+        &self,
+        node: &NodeName,
+        request: OperationRequest,
+        events: UnboundedSender<Event>,
+    ) -> Result<(), FleetError> {
+        let goal = request.goal.clone();
+        self.reach(node)?.start(node, request);
+        events.send(Event::Started { attached: false }).ok();
+        if let Goal::Host(HostGoal::FaultSurvived(injection)) = &goal {
+            let activity = Activity { kind: ActivityKind::Own, text: "injecting".to_owned() };
+            events.send(Event::Activity(activity)).ok();
+            sleep(Duration::from_secs(u64::from(injection.seconds) + 1) + STEADY).await;
+        }
+        while self.nodes().advance(node) {
+            sleep(Duration::from_millis(1)).await;
+        }
+        events.send(Event::Ended { finding: self.nodes().check(node, &goal), failure: None }).ok();
+        Ok(())
+    }
+
+    async fn kubeconfig(&self, _: &NodeName) -> Result<Secret, FleetError> {
+        panic!("no workflow needs a kubeconfig")
+    }
+
+    async fn examine(&self, node: &NodeName, _: &Probes) -> Result<Evidence, FleetError> {
+        let spec = &self.reach(node)?.world.spec;
+        Ok(evidence_of(spec, spec.node(node).unwrap()))
+    }
+
+    async fn objects(&self, _: &NodeName) -> Result<Objects, FleetError> {
+        Ok(crate::doctor::objects_of(&self.nodes().world.spec))
+    }
+
+    async fn measure(
+        &self,
+        _: &NodeName,
+        _: &Measurement,
+        samples: UnboundedSender<Sample>,
+    ) -> Result<(), FleetError> {
+        let mut at_ms = 0;
+        while samples
+            .send(Sample { at_ms, endpoint_ms: Some(1), service_ms: Some(1), leader: None })
+            .is_ok()
+        {
+            sleep(Duration::from_millis(100)).await;
+            at_ms += 100;
+        }
+        Ok(())
+    }
+}
