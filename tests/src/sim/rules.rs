@@ -159,11 +159,10 @@ impl Planner for RelaxedPlanner {
 fn upgrade_kubelets_early(desired: &mut DesiredSteps) {
     desired.steps.retain(|step| step.goal.kind() != Kind::NodeDrained);
     for step in &mut desired.steps {
-        let node = step.id.node.clone();
-        step.after.retain(|id| {
-            id.node == node
-                || !matches!(id.goal.kind(), Some(Kind::StaticPods | Kind::ApiServerReady))
-        });
+        let (node, is_kubelet) = (step.id.node.clone(), step.goal.kind() == Kind::KubeletStarted);
+        let is_upgrade =
+            |kind| kind == Kind::StaticPods || (is_kubelet && kind == Kind::ApiServerReady);
+        step.after.retain(|id| id.node == node || !id.goal.kind().is_some_and(is_upgrade));
     }
 }
 
