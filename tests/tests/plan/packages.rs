@@ -1,6 +1,6 @@
 //! Plans for packages with agents of different versions, and for an upgrade of containerd.
 
-use quorate::plan::{Observed, Step};
+use quorate::plan::{Blocked, Observed, Step};
 use quorate::procedure::{Procedure, Upgrade};
 use quorate::spec::ClusterSpec;
 use quorate_proto::goal::Kind;
@@ -67,8 +67,8 @@ fn unknown_list_of_nodes_skips_no_check_of_apis() {
     let (mut spec, mut observed) = cluster(None);
     observed.nodes.values_mut().flatten().for_each(|node| node.facts.nodes = None);
     spec.version = "v1.36.0".parse().unwrap();
-    let desired = Procedure::Upgrade(Upgrade::of(&spec)).desired_steps(&spec, &observed).unwrap();
-    assert!(desired.steps.iter().any(|step| step.goal.kind() == Kind::RemovedApisUnused));
+    let desired = Procedure::Upgrade(Upgrade::of(&spec)).desired_steps(&spec, &observed);
+    assert_eq!(desired.map(drop), Err(Blocked::NoApiServer));
 }
 
 #[test]

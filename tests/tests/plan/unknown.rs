@@ -32,8 +32,9 @@ fn unlisted_nodes_block_restarts_and_success() {
 
 #[test]
 fn dead_api_is_repaired_before_any_drain() {
-    let (mut world, observed) = unlisted();
+    let (mut world, mut observed) = unlisted();
     world.spec.version.minor += 1;
+    facts_mut(&mut observed, "cp-3").kubernetes.in_force.version = Some(world.spec.version);
     let desired =
         Procedure::Upgrade(Upgrade::of(&world.spec)).desired_steps(&world.spec, &observed);
     let differing = [
