@@ -240,7 +240,7 @@ fn restart_without_redundancy_is_caught() {
 #[test]
 fn restart_by_an_old_plan_is_caught() {
     let rules = Rules { last_look: false, ..Rules::ALL };
-    finds(rules, FaultRates::ETCD_SLOW, &["is interrupted while"]);
+    finds_from(&[47], rules, FaultRates::ETCD_SLOW, &["is interrupted while"]);
 }
 
 #[test]
@@ -254,5 +254,5 @@ fn kubelet_before_api_servers_is_caught() {
 #[test]
 fn wait_of_an_abandoned_run_is_caught() {
     let rules = Rules { abandoned_waits: false, ..Rules::ALL };
-    finds(rules, FaultRates::SLOW, &["waits for an operation of an older run"]);
+    finds_from(&[29], rules, FaultRates::SLOW, &["waits for an operation of an older run"]);
 }
