@@ -8,31 +8,28 @@ pub(crate) mod mounts;
 use std::time::Duration;
 
 use quorate_proto::goal::{HookPoint, kubelet_managers};
-use quorate_proto::{EtcdFacts, EtcdPki, InForce, KubernetesFacts, NodeFacts, NodeName, Version};
+use quorate_proto::{
+    EtcdFacts, EtcdPki, InForce, KubernetesFacts, NodeFacts, NodeName, Version, in_one_line,
+};
 use serde_json::Value;
 
 use crate::goal::{balancers_in_use, external_etcd_version};
-use crate::host::{ApiMethod, ApiRequest, ApiServer, Command, Host, Result};
+use crate::host::{Command, Host, Result, within};
 use crate::kubeadm::kubeconfig::Kubeconfig;
 use crate::kubeadm::{
     ADMIN_CONF, CA_KEY, ETCD_CA, ETCD_CA_KEY, ETCD_CLIENT, ETCD_CONFIG, ETCD_DATA, ETCD_ISSUED,
     ETCD_SERVER, KUBELET_CONF, KUBELET_CONFIG, KUBELET_FLAGS, KUBELET_PEM, MANIFESTS,
     SUPER_ADMIN_CONF, kubelet_flags, manifest, pki,
 };
+use crate::kubernetes::{nodes, workloads};
 use crate::{backup, drift, hosts_file, keepalived};
 
 pub(crate) use self::ca_rotation::{authority, of as ca_rotation};
-pub(crate) use self::certificates::{of as certificates, served};
+pub(crate) use self::certificates::{of as certificates, self_signed, served};
 pub(crate) use self::etcd_log::commit as etcd_commit;
 
-/// The annotation of drained nodes. Its value says who uncordons them.
-pub(crate) const DRAINED: &str = "quorate.dev/drained";
-/// quorate does, after a change.
-pub(crate) const FOR_CHANGE: &str = "true";
-/// A person does, after work on the machine.
-pub(crate) const FOR_MAINTENANCE: &str = "maintenance";
 /// Describe must be fast, so a slower API server counts as unreachable.
-const NODES_WITHIN: Duration = Duration::from_secs(2);
+const API_WITHIN: Duration = Duration::from_secs(3);
 
 /// Returns the parts of a cluster that are on the disk of the node.
 pub async fn kubernetes(host: &dyn Host) -> Result<KubernetesFacts> {
@@ -143,49 +140,23 @@ pub async fn etcd(host: &dyn Host) -> Option<EtcdFacts> {
     }
 }
 
-/// Returns the cluster's nodes from the API server on this node.
+/// Returns all nodes of the cluster from the API server on this node; `None` if they are unknown.
 pub async fn nodes(host: &dyn Host) -> Option<Vec<NodeFacts>> {
-    let pods = static_pods(host).await.ok()?;
-    if !pods.iter().any(|pod| pod == "kube-apiserver") {
-        return None;
-    }
-    let path = "/api/v1/nodes".to_owned();
-    let request = ApiRequest { method: ApiMethod::Table, path, at: ApiServer::Own };
-    let answer = tokio::select! {
-        answer = host.api(&request) => answer.ok()?,
-        () = host.pause(NODES_WITHIN) => return None,
-    };
-    (answer.status == 200).then(|| rows(&answer.body))?
+    of_api_server(host, nodes::list(host)).await
 }
 
-/// Returns the value of the annotation for drained nodes.
-pub(crate) fn drained(node: &Value) -> Option<&str> {
-    node.pointer("/metadata/annotations")?.get(DRAINED)?.as_str()
+/// Returns the workloads of others that lack ready pods; `None` if they are unknown.
+pub(crate) async fn troubled_workloads(host: &dyn Host) -> Option<Vec<String>> {
+    of_api_server(host, Box::pin(workloads::troubled(host))).await
 }
 
-/// Reads a table of nodes with the columns of `kubectl get nodes -o wide`.
-pub(crate) fn rows(table: &Value) -> Option<Vec<NodeFacts>> {
-    let columns = table.get("columnDefinitions").and_then(Value::as_array)?;
-    let column = |name: &str| columns.iter().position(|column| column["name"] == name);
-    let (name, status) = (column("Name")?, column("Status")?);
-    let (version, address) = (column("Version")?, column("Internal-IP")?);
-    let runtime = column("Container-Runtime");
-    let rows = table.get("rows").and_then(Value::as_array)?.iter().map(|row| {
-        let cell = |at: usize| row.pointer(&format!("/cells/{at}")).and_then(Value::as_str);
-        let has_status = |status: &str, wanted| status.split(',').any(|word| word == wanted);
-        let drained = row.get("object").and_then(drained);
-        Some(NodeFacts {
-            name: cell(name)?.to_owned(),
-            ready: has_status(cell(status)?, "Ready"),
-            kubelet_version: cell(version).and_then(|version| version.parse().ok()),
-            address: cell(address).and_then(|address| address.parse().ok()),
-            runtime: runtime.and_then(cell).map(str::to_owned),
-            drained: drained == Some(FOR_CHANGE),
-            handed_over: drained == Some(FOR_MAINTENANCE),
-            unschedulable: has_status(cell(status)?, "SchedulingDisabled"),
-        })
-    });
-    rows.collect()
+async fn of_api_server<T>(
+    host: &dyn Host,
+    read: impl Future<Output = Result<T>> + Send,
+) -> Option<T> {
+    static_pods(host).await.ok()?.iter().find(|pod| *pod == "kube-apiserver")?;
+    let read = within(host, API_WITHIN, read).await?;
+    read.inspect_err(|error| tracing::debug!("a fact is unknown: {}", in_one_line(error))).ok()
 }
 
 /// Returns the names of the static pods. The kubelet's package has a hidden file in their folder.
@@ -205,28 +176,4 @@ async fn kubelet_version(host: &dyn Host) -> Option<Version> {
 async fn containerd_version(host: &dyn Host) -> Option<String> {
     let output = host.run_remembered(&Command::new("containerd", &["--version"])).await.ok()?;
     output.stdout.split_whitespace().nth(2).map(str::to_owned)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn nodes_are_read_from_the_table_of_kubectl() {
-        let column = |name: &str| serde_json::json!({"name": name});
-        let columns: Vec<Value> =
-            ["Name", "Status", "Roles", "Age", "Version", "Internal-IP"].map(column).to_vec();
-        let row = |cells: [&str; 6]| serde_json::json!({"cells": cells});
-        let rows_of = |status: &str| {
-            let cells = ["cp-1", status, "control-plane", "3d", "v1.35.4", "10.0.0.11"];
-            rows(&serde_json::json!({"columnDefinitions": columns, "rows": [row(cells)]})).unwrap()
-        };
-        let ready = |status: &str| rows_of(status)[0].ready;
-        assert!(ready("Ready") && ready("Ready,SchedulingDisabled"));
-        assert!(!ready("NotReady") && !ready("NotReady,SchedulingDisabled"));
-        let node = rows_of("Ready").remove(0);
-        assert_eq!(node.kubelet_version, "v1.35.4".parse().ok());
-        assert_eq!(node.address, "10.0.0.11".parse().ok());
-        assert_eq!(rows(&serde_json::json!({"kind": "NodeList", "items": []})), None);
-    }
 }

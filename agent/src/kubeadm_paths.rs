@@ -49,3 +49,5 @@ pub const ETCD_WAL: &str = "/var/lib/etcd/member/wal";
 pub const KUBELET_PEM: &str = "/var/lib/kubelet/pki/kubelet-client-current.pem";
 /// The certificate and key with which the kubelet serves, if it requests them.
 pub const KUBELET_SERVER_PEM: &str = "/var/lib/kubelet/pki/kubelet-server-current.pem";
+/// The certificate with which the kubelet serves otherwise. It never renews it.
+pub const KUBELET_SELF_SIGNED: &str = "/var/lib/kubelet/pki/kubelet.crt";

@@ -22,6 +22,7 @@ pub mod identity;
 pub mod keepalived;
 pub mod kubeadm;
 pub mod kubeadm_paths;
+mod kubernetes;
 pub mod ledger;
 pub mod local;
 pub mod monitor;

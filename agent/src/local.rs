@@ -17,9 +17,9 @@ use crate::audit::AuditError;
 use crate::caller::Caller;
 use crate::executor::{Call, Execute, Replies, Reply, Request};
 use crate::failure::redacted;
-use crate::goal::cluster_settings;
 use crate::host::HostError;
 use crate::kubeadm::ETCD_DATA;
+use crate::kubernetes::config_maps;
 use crate::observe::{self, Collector};
 use crate::operators::{Operators, TrustedError, VerifyError};
 use crate::worker::{RequestError, Worker};
@@ -70,7 +70,7 @@ impl Local {
             }
             Call::Check { goals } => one(Reply::Findings(worker.check(&goals).await)),
             Call::Settings => {
-                reply(cluster_settings(&*host).await.map(Box::new).map(Reply::Settings))
+                reply(config_maps::settings(&*host).await.map(Box::new).map(Reply::Settings))
             }
             Call::Served => reply(facts::served(&*host).await.map(Reply::Served)),
             Call::Examine(probes) => {

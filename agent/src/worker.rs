@@ -175,8 +175,10 @@ impl Worker {
         };
         let host = &*self.host;
         let mut kubernetes = facts::kubernetes(host).await?;
-        // Both may wait for unreachable machines.
-        let (etcd, nodes) = tokio::join!(facts::etcd(host), facts::nodes(host));
+        // These may wait for unreachable machines.
+        let (etcd, nodes, troubled) =
+            tokio::join!(facts::etcd(host), facts::nodes(host), facts::troubled_workloads(host));
+        kubernetes.troubled_workloads = troubled.unwrap_or_default();
         if kubernetes.etcd_data && etcd.as_ref().is_none_or(|etcd| etcd.leader.is_none()) {
             kubernetes.etcd_commit = facts::etcd_commit(host).await;
         }
@@ -239,7 +241,7 @@ impl Worker {
         let place = (Arc::clone(&self.host), folder, None);
         let segments = stream::try_unfold(place, move |(host, folder, mut place)| async move {
             let lines = Audit::lines(&*host, &folder, after, &mut place).await?;
-            Ok(lines.map(|lines| (lines, (host, folder, place))))
+            Ok::<_, HostError>(lines.map(|lines| (lines, (host, folder, place))))
         });
         let parcels = |lines| stream::iter(audit::parcels(lines).into_iter().map(Ok));
         segments.map_ok(parcels).try_flatten().boxed()

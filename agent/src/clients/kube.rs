@@ -1,17 +1,18 @@
-//! Sends the requests of checks to the Kubernetes API, and probes the controllers of this node.
+//! Finds the address and the credentials for an API server, and probes servers of Kubernetes.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
-use std::time::Duration;
 
 use async_trait::async_trait;
 use http_body_util::{BodyExt as _, Empty, Limited};
 use hyper::body::Bytes;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
+use quorate_proto::Sha256;
 use rustls::ClientConfig;
 use serde_json::Value;
 
+use super::kube_connections::{Connections, DEADLINE, name};
 use super::tls::{self, Authority};
 use super::tls_server::unverified_config;
 use crate::host::linux::LinuxHost;
@@ -19,9 +20,7 @@ use crate::host::{ApiAnswer, ApiMethod, ApiRequest, ApiServer, HostError, KubeAp
 use crate::kubeadm::kubeconfig::{Kubeconfig, User};
 use crate::kubeadm_paths::{ADMIN_CONF, CA, CONTROLLER_MANAGER_CONF, KUBELET_CONF, KUBELET_PEM};
 
-/// A running API server answers a read within milliseconds, and a starting one may take seconds.
-const DEADLINE: Duration = Duration::from_secs(5);
-/// No answer that a check reads comes near it; a list of every pod of a large cluster might.
+/// No answer to a probe comes near it.
 const LARGEST_ANSWER: usize = 32 << 20;
 
 #[async_trait]
@@ -29,18 +28,48 @@ impl KubeApi for LinuxHost {
     /// Sends one request and reads the answer, over a connection of its own.
     async fn api(&self, request: &ApiRequest) -> Result<ApiAnswer> {
         let config = Arc::new(client_config(&request.at).await?);
-        let server = match &request.at {
-            ApiServer::At(address)
-            | ApiServer::Endpoint(address)
-            | ApiServer::Anonymous(address) => address.clone(),
-            ApiServer::Controller(address) => address.to_string(),
-            // admin.conf has the cluster's endpoint, and this file the API server of the node.
-            ApiServer::Own => server(&kubeconfig(CONTROLLER_MANAGER_CONF).await?),
-            ApiServer::OfKubelet => server(&kubeconfig(KUBELET_CONF).await?),
-        };
+        let server = address(&request.at).await?;
         let answer = talk(&server, config, request);
         self.servers.answer(&server, &name(&server), DEADLINE, answer).await
     }
+
+    async fn client(&self, at: &ApiServer) -> Result<kube::Client> {
+        let mut files = Vec::new();
+        for path in files_of(at) {
+            files.extend(tls::file(path).await?);
+        }
+        let files = Sha256::of(&files);
+        if let Some(client) = self.kube_clients.get(at, &files) {
+            return Ok(client);
+        }
+        let (config, servers) = (client_config(at).await?, Arc::clone(&self.servers));
+        let client = Connections::new(address(at).await?, config, servers).client();
+        self.kube_clients.insert(at, files, client.clone());
+        Ok(client)
+    }
+}
+
+/// Returns the files with the address and the credentials, which goals replace.
+fn files_of(at: &ApiServer) -> &'static [&'static str] {
+    match at {
+        ApiServer::Own => &[ADMIN_CONF, CONTROLLER_MANAGER_CONF],
+        ApiServer::OfKubelet => &[CA, KUBELET_PEM, KUBELET_CONF],
+        ApiServer::At(_) | ApiServer::Endpoint(_) => &[ADMIN_CONF],
+        ApiServer::Anonymous(_) => &[CA],
+        ApiServer::Controller(_) => &[],
+    }
+}
+
+async fn address(at: &ApiServer) -> Result<String> {
+    Ok(match at {
+        ApiServer::At(address) | ApiServer::Endpoint(address) | ApiServer::Anonymous(address) => {
+            address.clone()
+        }
+        ApiServer::Controller(address) => address.to_string(),
+        // admin.conf has the cluster's endpoint, and this file the API server of the node.
+        ApiServer::Own => server(&kubeconfig(CONTROLLER_MANAGER_CONF).await?),
+        ApiServer::OfKubelet => server(&kubeconfig(KUBELET_CONF).await?),
+    })
 }
 
 async fn talk(server: &str, config: Arc<ClientConfig>, request: &ApiRequest) -> Result<ApiAnswer> {
@@ -145,8 +174,4 @@ async fn kubeconfig(path: &str) -> Result<Kubeconfig> {
 
 fn server(config: &Kubeconfig) -> String {
     config.server.trim_start_matches("https://").trim_end_matches('/').to_owned()
-}
-
-fn name(server: &str) -> String {
-    format!("the Kubernetes API at {server}")
 }

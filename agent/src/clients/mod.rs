@@ -6,6 +6,7 @@ mod dns;
 mod etcd;
 mod etcd_snapshot;
 mod kube;
+mod kube_connections;
 pub(crate) mod survey;
 mod tcp;
 mod tls;

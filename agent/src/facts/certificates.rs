@@ -10,7 +10,8 @@ use crate::host::{Host, Result};
 use crate::kubeadm::kubeconfig::{Kubeconfig, User};
 use crate::kubeadm::{
     ADMIN_CONF, CONTROLLER_MANAGER_CONF, ETCD_CONFIG, KUBELET_CONFIG, KUBELET_FLAGS, KUBELET_PEM,
-    KUBELET_SERVER_PEM, PKI, SCHEDULER_CONF, SUPER_ADMIN_CONF, kubelet_flags, manifest, pki,
+    KUBELET_SELF_SIGNED, KUBELET_SERVER_PEM, PKI, SCHEDULER_CONF, SUPER_ADMIN_CONF, kubelet_flags,
+    manifest, pki,
 };
 
 const KUBELET_PORT: u16 = 10250;
@@ -41,10 +42,24 @@ pub(crate) async fn of(host: &dyn Host, kubelet: &Value) -> Result<Vec<Certifica
     if kubelet.get("serverTLSBootstrap") == Some(&Value::Bool(true)) {
         found.push((KUBELET_SERVER_PEM.to_owned(), host.read(KUBELET_SERVER_PEM).await?));
     }
+    found.push((KUBELET_SELF_SIGNED.to_owned(), self_signed(host, kubelet).await?));
     let certificates = found.into_iter().filter_map(|(path, pem)| {
         Some(CertificateFacts { path, expires_s: pki::expires_s(&pem?)? })
     });
     Ok(certificates.collect())
+}
+
+/// Returns the certificate that a kubelet with this configuration serves with, if it has signed it
+/// itself. One from an authority of the administrator is not quorate's to renew.
+pub(crate) async fn self_signed(host: &dyn Host, kubelet: &Value) -> Result<Option<Vec<u8>>> {
+    let is_used = kubelet["serverTLSBootstrap"] != true && kubelet["tlsCertFile"].is_null();
+    let is_own = |pem: &Vec<u8>| {
+        // The kubelet appends an authority `NODE-ca@TIME`, whose key it does not keep.
+        let last = pki::certificates(&String::from_utf8_lossy(pem)).pop().unwrap_or_default();
+        pki::is_issued_by(pem, pem)
+            || pki::common_name(last.as_bytes()).is_some_and(|name| name.contains("-ca@"))
+    };
+    Ok(host.read(KUBELET_SELF_SIGNED).await?.filter(|pem| is_used && is_own(pem)))
 }
 
 /// Returns the certificates with which the API server, etcd and the kubelet answer, if they do.

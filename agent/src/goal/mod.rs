@@ -6,6 +6,7 @@ mod cluster;
 mod etcd;
 mod host;
 mod kubeadm;
+mod merge;
 mod others_serve;
 mod own_file;
 mod pending_restart;
@@ -21,8 +22,6 @@ use quorate_proto::{Drift, Finding, Goal};
 pub(crate) use self::balancer::{
     answers as balancer_answers, backends, in_use as balancers_in_use,
 };
-pub(crate) use self::cluster::config::settings as cluster_settings;
-pub(crate) use self::cluster::read;
 pub(crate) use self::etcd::space::own as own_database;
 pub(crate) use self::etcd::used_version as external_etcd_version;
 use crate::host::{Host, HostError, Result};
@@ -69,7 +68,7 @@ macro_rules! modules {
             host: &dyn crate::host::Host,
             goal: &$goals,
         ) -> crate::host::Result<quorate_proto::Finding> {
-            match goal { $($goal => $module::check(host, $($data),*).await,)+ }
+            match goal { $($goal => Box::pin($module::check(host, $($data),*)).await,)+ }
         }
 
         pub(super) async fn apply(
@@ -77,7 +76,7 @@ macro_rules! modules {
             work: &crate::goal::Work<'_>,
             goal: &$goals,
         ) -> crate::host::Result<()> {
-            match goal { $($goal => $module::apply(host, work, $($data),*).await,)+ }
+            match goal { $($goal => Box::pin($module::apply(host, work, $($data),*)).await,)+ }
         }
     };
 }

@@ -7,10 +7,10 @@ use std::time::Duration;
 use quorate_proto::goal::KubeNode;
 use quorate_proto::{Drift, EtcdMember, Finding};
 
-use super::cluster::read;
 use super::kubeadm::api_server::readiness;
 use super::{Work, wait};
 use crate::host::{ApiServer, Host, Result};
+use crate::kubernetes::nodes;
 
 /// The control plane that was changed before may not be ready yet. Elections take seconds.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -62,7 +62,7 @@ async fn not_ready(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
     let planes = cluster.control_planes.iter().filter(|_| is_control_plane);
     for peer in planes.filter(|peer| peer.node != *node) {
         let has_joined = if cluster.external_etcd.is_some() {
-            read::node(host, &peer.node).await?.is_some()
+            nodes::get(host, &peer.node).await?.is_some()
         } else {
             others.iter().any(|voter| voter.is_of(&peer.node, peer.address))
         };

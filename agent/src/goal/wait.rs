@@ -6,6 +6,7 @@ use quorate_proto::{ActivityKind, Drift, Finding, in_one_line};
 
 use super::Work;
 use crate::host::{Host, HostError, Result};
+use crate::kubernetes::watch::{Changes, Watched};
 
 /// Most differences in an error.
 const MAX_IN_ERROR: usize = 10;
@@ -28,11 +29,27 @@ pub(super) async fn until<F>(
 where
     F: Future<Output = Result<Finding>> + Send,
 {
+    watching(Vec::new(), check, host, work, what, timeout).await
+}
+
+/// Like [`until`], for a check of objects in the cluster: it is repeated when these change.
+pub(super) async fn watching<F>(
+    watched: Vec<Watched>,
+    check: impl Fn() -> F + Send,
+    host: &dyn Host,
+    work: &Work<'_>,
+    what: &str,
+    timeout: Duration,
+) -> Result<()>
+where
+    F: Future<Output = Result<Finding>> + Send,
+{
     work.progress.doing(ActivityKind::Wait, format!("waiting until {what}"));
+    let mut changes = Changes::of(host, watched).await;
     let started_ms = host.uptime_ms();
     let mut reported = String::new();
     loop {
-        let found = match check().await {
+        let found = match Box::pin(check()).await {
             Ok(Finding::Satisfied) => return Ok(()),
             Ok(Finding::Drifted(drifts)) => {
                 let pending = summary(&drifts, MAX_IN_PROGRESS);
@@ -55,7 +72,7 @@ where
                 "waited {seconds} s until {what} ({found}): fix that, then run the same command again"
             )));
         }
-        host.pause(POLL_INTERVAL).await;
+        changes.next(host, POLL_INTERVAL).await;
     }
 }
 
@@ -81,7 +98,7 @@ where
 }
 
 /// Returns the first `most` differences, and the number of further ones.
-fn summary(drifts: &[Drift], most: usize) -> String {
+pub(super) fn summary(drifts: &[Drift], most: usize) -> String {
     let each = drifts.iter().map(|drift| format!("{}: {}", drift.what, drift.found));
     let more = drifts.len().saturating_sub(most);
     let more = (more > 0).then(|| format!("and {more} more"));

@@ -18,6 +18,7 @@ mod writeback;
 
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
@@ -26,6 +27,7 @@ use tokio::time;
 
 pub use self::files::lock;
 use self::place::Place;
+pub(crate) use self::servers::Servers;
 pub use self::writeback::sync_continuously;
 use super::{
     Clock, Command, Commands, Files, Host, Output, Process, REMEMBERED_FILES, Result, SELINUX,
@@ -44,7 +46,8 @@ pub struct LinuxHost {
     path: String,
     memory: memory::Memory,
     remembered_files: &'static str,
-    pub(crate) servers: servers::Servers,
+    pub(crate) servers: Arc<Servers>,
+    pub(crate) kube_clients: super::kube::Clients,
     started: Instant,
     uptime_at_start: Duration,
 }
@@ -69,7 +72,8 @@ impl LinuxHost {
             path,
             memory: memory::Memory::default(),
             remembered_files: REMEMBERED_FILES,
-            servers: servers::Servers::default(),
+            servers: Arc::default(),
+            kube_clients: super::kube::Clients::default(),
             started,
             uptime_at_start,
         }

@@ -5,6 +5,7 @@ mod command;
 mod error;
 #[cfg(any(test, feature = "fake"))]
 pub mod fake;
+pub(crate) mod kube;
 pub mod linux;
 mod services;
 pub(crate) mod stored;

@@ -14,8 +14,12 @@ use super::Result;
 /// The Kubernetes API of the cluster that the node is in.
 #[async_trait]
 pub trait KubeApi: Send + Sync {
-    /// Sends a request to an API server, as this node's administrator.
+    /// Probes a server with one request over a new connection.
     async fn api(&self, request: &ApiRequest) -> Result<ApiAnswer>;
+    /// Returns a client for the objects of an API server, with the current credentials.
+    async fn client(&self, _at: &ApiServer) -> Result<kube::Client> {
+        Err(super::HostError::unreachable("the Kubernetes API", "this host has no client"))
+    }
 }
 
 /// The Container Runtime Interface of containerd.

@@ -329,9 +329,16 @@ pub fn differences(found: &Value, wanted: &Value) -> Vec<Difference> {
 /// Returns the same for two documents of one writer. It omits the zero of a field only if that is
 /// its default, so a `false` or `0` in one of them is a setting.
 pub fn written_differences(found: &Value, wanted: &Value) -> Vec<Difference> {
-    compare(found, wanted, |missing, it| {
+    let mut differences = compare(found, wanted, |missing, it| {
         !it.is_boolean() && !it.is_number() && is_default(missing, it)
-    })
+    });
+    // The only text of the kubelet that is not its default when it is empty.
+    let path = "resolvConf".to_owned();
+    let (found, wanted) = (found[&path].clone(), wanted[&path].clone());
+    if found != wanted && differences.iter().all(|it| it.path != path) {
+        differences.push(Difference { path, found, wanted });
+    }
+    differences
 }
 
 fn compare(

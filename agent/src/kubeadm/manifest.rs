@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::MANIFESTS;
-use crate::host::{Host, Process, Result};
+use crate::host::{Host, HostError, Process, Result};
 
 /// The static pods of a control plane.
 pub const COMPONENTS: [&str; 4] =
@@ -38,9 +38,9 @@ impl StaticPod {
     /// Parses a manifest; `None` if it is not a pod.
     pub fn parse(manifest: &[u8]) -> Option<Self> {
         let pod = yaml(manifest);
-        let container = pod.pointer("/spec/containers/0")?;
-        let command = container.get("command").and_then(Value::as_array);
-        let words = command.into_iter().flatten().filter_map(Value::as_str);
+        let container = container(&pod)?;
+        let lists = ["command", "args"].into_iter().filter_map(|it| container.get(it)?.as_array());
+        let words = lists.flatten().filter_map(Value::as_str);
         let image = container.get("image").and_then(Value::as_str).unwrap_or_default().to_owned();
         let volumes = pod.pointer("/spec/volumes").and_then(Value::as_array);
         let volume = |volume: &Value| {
@@ -68,9 +68,27 @@ pub async fn read(host: &dyn Host, component: &str) -> Result<Option<StaticPod>>
     Ok(host.read(&path(component)).await?.and_then(|content| StaticPod::parse(&content)))
 }
 
+/// Returns the container of the component. A sidecar may come before it.
+pub(crate) fn container(pod: &Value) -> Option<&Value> {
+    let containers = pod.pointer("/spec/containers")?.as_array()?;
+    containers.iter().find(|it| it["name"] == name(pod)).or_else(|| containers.first())
+}
+
+/// Returns the name in a manifest; empty if it has none.
+pub(crate) fn name(pod: &Value) -> &str {
+    pod.pointer("/metadata/name").and_then(Value::as_str).unwrap_or_default()
+}
+
 /// Parses a YAML document; null if it is invalid.
 pub fn yaml(text: &[u8]) -> Value {
     serde_saphyr::from_str(&String::from_utf8_lossy(text)).unwrap_or_default()
+}
+
+/// Returns a document as YAML, with each value on one line, as kubeadm writes it.
+pub(crate) fn to_yaml(document: &Value) -> Result<String> {
+    let options = serde_saphyr::ser_options! { prefer_block_scalars: false };
+    serde_saphyr::to_string_with_options(document, options)
+        .map_err(|error| HostError::Refused(format!("a document has no form in YAML: {error}")))
 }
 
 /// Parses the arguments of a command line: `--name=value`, or `--name` for true. Different values

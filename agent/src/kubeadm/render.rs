@@ -1,6 +1,7 @@
 //! The files that kubeadm would write on a node. A dry run of kubeadm creates them, so that its
 //! defaults are not repeated here.
 
+use kube::api::DynamicObject;
 use quorate_proto::Secret;
 use quorate_proto::goal::KubeNode;
 use serde_json::Value;
@@ -9,7 +10,7 @@ use tokio::sync::Mutex;
 use super::dialect::Dialect;
 use super::manifest::{self, StaticPod};
 use super::{PKI, config};
-use crate::host::{Command, Host, Result};
+use crate::host::{Command, Host, HostError, Result};
 
 /// All phases of `kubeadm init` except those that write manifests and the kubelet's files.
 const SKIPPED: &str = "preflight,certs,kubeconfig,wait-control-plane,upload-config,upload-certs,\
@@ -29,9 +30,20 @@ const NO_CERTIFICATES: &str = "/run/quorate/dry-run/pki";
 /// # Errors
 /// If kubeadm is not installed, or rejects the configuration.
 pub async fn kube_proxy(host: &dyn Host, node: &KubeNode) -> Result<Value> {
+    let objects = addon(host, node, "kube-proxy").await?;
+    let config = objects.iter().find_map(|it| it.data.pointer("/data/config.conf")?.as_str());
+    Ok(manifest::yaml(config.unwrap_or_default().as_bytes()))
+}
+
+/// Returns the objects that kubeadm would write to the cluster for `coredns` or `kube-proxy`.
+pub(crate) async fn addon(
+    host: &dyn Host,
+    node: &KubeNode,
+    name: &str,
+) -> Result<Vec<DynamicObject>> {
     let prints = Dialect::of(node.cluster.version).prints_addons;
     let option = if prints { "--print-manifest" } else { "--dry-run" };
-    let args = ["init", "phase", "addon", "kube-proxy", option, "--config", "/dev/stdin"];
+    let args = ["init", "phase", "addon", name, option, "--config", "/dev/stdin"];
     let command = kubeadm(host, &args, config::init(node, None));
     let mut printed = host.run_remembered(&command).await?.success(&command)?;
     if !prints {
@@ -39,9 +51,12 @@ pub async fn kube_proxy(host: &dyn Host, node: &KubeNode) -> Result<Value> {
         let lines = printed.lines().map(|line| line.strip_prefix('\t').unwrap_or("---"));
         printed = lines.collect::<Vec<_>>().join("\n");
     }
-    let documents: Vec<Value> = serde_saphyr::from_multiple(&printed).unwrap_or_default();
-    let config = documents.iter().find_map(|it| it.pointer("/data/config.conf")?.as_str());
-    Ok(manifest::yaml(config.unwrap_or_default().as_bytes()))
+    let objects = serde_saphyr::from_multiple::<Value>(&printed).ok().and_then(|documents| {
+        let documents = documents.into_iter().filter(|it| !it.is_null());
+        documents.map(serde_json::from_value).collect::<Result<Vec<_>, _>>().ok()
+    });
+    let unknown = || HostError::Refused(format!("`{}` has printed no manifest", command.line()));
+    objects.filter(|objects| !objects.is_empty()).ok_or_else(unknown)
 }
 
 /// Returns the static pod of a component, such as `kube-apiserver`, that kubeadm would write.
@@ -65,7 +80,8 @@ pub async fn file(host: &dyn Host, node: &KubeNode, name: &str) -> Result<String
     let printed = host.run_remembered(&command).await?.success(&command)?;
     let folder = folder(&printed, host.remembered_files());
     remove_others(host, folder).await?;
-    let text = host.text(&format!("{folder}/{name}")).await?.unwrap_or_default();
+    let missing = || HostError::Refused(format!("the dry run of kubeadm has written no {name}"));
+    let text = host.text(&format!("{folder}/{name}")).await?.ok_or_else(missing)?;
     Ok(text.replace(NO_CERTIFICATES, PKI))
 }
 

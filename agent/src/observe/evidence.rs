@@ -19,7 +19,7 @@ use super::etcd::{self, EtcdMetrics, whole};
 use super::servers::{Servers, readiness};
 use super::{logs, needrestart, package_keys};
 use crate::failure::redacted;
-use crate::goal::{backends, read};
+use crate::goal::backends;
 use crate::host::{Command, Host, HostError, Result, within};
 use crate::kubeadm::MANIFESTS;
 use crate::kubeadm::manifest::{self, COMPONENTS};
@@ -142,7 +142,7 @@ async fn manifests(host: &dyn Host) -> Result<Vec<ManifestFile>> {
         // The kubelet skips folders.
         let Ok(Some(content)) = host.read(&format!("{MANIFESTS}/{file}")).await else { continue };
         let pod = manifest::yaml(&content);
-        let name = pod.pointer("/spec/containers/0").map(|_| read::text(&pod, "/metadata/name"));
+        let name = pod.pointer("/spec/containers/0").map(|_| manifest::name(&pod));
         let pod = name.map(|name| plain(name).into_owned());
         manifests.push(ManifestFile { file: plain(file).into_owned(), pod });
     }
@@ -179,7 +179,7 @@ async fn links(host: &dyn Host) -> Result<Vec<Link>> {
             parent: text("link"),
             is_up: list("flags").any(|flag| flag == "LOWER_UP"),
             addresses: list("addr_info")
-                .filter_map(|it| read::text(it, "/local").parse().ok())
+                .filter_map(|it| it.get("local")?.as_str()?.parse().ok())
                 .collect(),
         })
     };

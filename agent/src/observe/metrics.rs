@@ -4,16 +4,17 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use k8s_openapi::api::coordination::v1::Lease;
 use quorate_proto::metrics::{Metric, Reading, Readings};
 use quorate_proto::{NodeName, UnderWay};
-use serde_json::Value;
 use tokio::sync::Mutex;
 
 use super::etcd::{self, EtcdMetrics};
 use super::servers::{Servers, readiness};
-use crate::goal::{backends, balancer_answers, read};
+use crate::goal::{backends, balancer_answers};
 use crate::host::{Host, Result, within};
 use crate::kubeadm::{KUBELET_CONFIG, manifest};
+use crate::kubernetes::{SYSTEM, namespaced, nodes};
 use crate::{backup, drift, facts, keepalived};
 
 /// How long values are used that change slowly, and take most of the time of a scrape.
@@ -112,7 +113,7 @@ impl Slow {
         };
         let (served, own, manager, scheduler) = tokio::join!(
             facts::served(host).boxed(),
-            within(host, DEADLINE, read::own_node(host, node)),
+            within(host, DEADLINE, nodes::own(host, node).boxed()),
             leads("kube-controller-manager"),
             leads("kube-scheduler"),
         );
@@ -120,7 +121,7 @@ impl Slow {
             readings.set(Metric::ServedExpiry, &[&it.server], it.expires_s);
         }
         if let Some(Ok(object)) = own {
-            readings.set(Metric::NodeReady, &[], read::is_ready(&object));
+            readings.set(Metric::NodeReady, &[], object.as_ref().is_some_and(nodes::is_ready));
         }
         for (controller, has_leader) in [manager, scheduler].into_iter().flatten() {
             readings.set(Metric::ControllerHasLeader, &[controller], has_leader);
@@ -133,9 +134,9 @@ impl Slow {
 
 /// Returns `None` if the API server does not return the Lease.
 async fn has_leader(host: &dyn Host, controller: &str) -> Option<bool> {
-    let path = format!("/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/{controller}");
-    let lease: Value = within(host, DEADLINE, read::get(host, &path)).await?.ok()??;
-    let renewed_s = read::seconds(read::text(&lease, "/spec/renewTime"))?;
+    let leases = namespaced::<Lease>(host, SYSTEM).await.ok()?;
+    let lease = within(host, DEADLINE, leases.get(controller).boxed()).await?.ok()?;
+    let renewed_s = lease.spec?.renew_time?.0.as_second();
     Some(host.clock_s().await - renewed_s < LEASE_S)
 }
 

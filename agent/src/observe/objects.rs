@@ -1,19 +1,22 @@
 //! Reads nodes, pods and budgets from the node's API server, and keeps what a diagnosis needs.
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 
+use k8s_openapi::api::core::v1::{Container, ContainerStatus, Node, Pod};
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use kube::ResourceExt as _;
+use kube::api::ListParams;
 use quorate_proto::Redactor;
 use quorate_proto::diagnosis::{Budget, NodeObject, Objects, PodObject, Resources};
-use serde_json::Value;
+use serde::de::DeserializeOwned;
 
-use crate::goal::read::{self, text};
 use crate::host::{Host, Result};
+use crate::kubernetes::{Pages, SYSTEM, all, full_name, namespaced, nodes, pods};
 
-/// Objects of one request. As JSON values they take some 20 MiB.
-const PAGE: usize = 200;
 /// No further page is requested after this time.
 const READING_MS: u64 = 2_500;
-const DNS_PODS: &str = "/api/v1/namespaces/kube-system/pods?labelSelector=k8s-app%3Dkube-dns&";
 /// Most characters of a message.
 const MESSAGE: usize = 400;
 
@@ -24,122 +27,110 @@ const MESSAGE: usize = 400;
 pub(crate) async fn objects(host: &dyn Host) -> Result<Objects> {
     let until_ms = host.uptime_ms() + READING_MS;
     let mut it = Objects::default();
-    let mut complete = pages(host, DNS_PODS, until_ms, &mut |dns| it.pods.extend(pod(dns))).await?;
-    complete &=
-        pages(host, "/api/v1/nodes?", until_ms, &mut |one| it.nodes.push(node(one))).await?;
-    let budgets = "/apis/policy/v1/poddisruptionbudgets?";
-    complete &= pages(host, budgets, until_ms, &mut |one| it.budgets.push(budget(one))).await?;
-    let mut other = |one: &Value| it.pods.extend(pod(one).filter(|pod| !pod.is_dns));
-    complete &= pages(host, "/api/v1/pods?", until_ms, &mut other).await?;
+    let dns = Pages::of(namespaced(host, SYSTEM).await?, pods::of_dns());
+    let mut complete = read(host, dns, until_ms, |dns| it.pods.extend(pod(dns))).await?;
+    let nodes = Pages::of(all(host).await?, ListParams::default());
+    complete &= read(host, nodes, until_ms, |one| it.nodes.push(node(one))).await?;
+    let budgets = Pages::of(all(host).await?, ListParams::default());
+    complete &= read(host, budgets, until_ms, |one| it.budgets.push(budget(one))).await?;
+    let pods = Pages::of(all(host).await?, ListParams::default());
+    let other = |one: &Pod| it.pods.extend(pod(one).filter(|pod| !pod.is_dns));
+    complete &= read(host, pods, until_ms, other).await?;
     Ok(Objects { is_complete: complete, ..it })
 }
 
 /// Passes on the objects of a list, and returns whether these were all.
-async fn pages(
+async fn read<K: Clone + Debug + DeserializeOwned>(
     host: &dyn Host,
-    query: &str,
+    mut pages: Pages<K>,
     until_ms: u64,
-    take: &mut (dyn FnMut(&Value) + Send),
+    mut take: impl FnMut(&K),
 ) -> Result<bool> {
-    let mut next = String::new();
-    loop {
-        let page = read::get(host, &format!("{query}limit={PAGE}&continue={next}")).await?;
-        let page = page.unwrap_or_default();
-        items(&page, "/items").for_each(&mut *take);
-        // The token is base64 for URLs.
-        next = text(&page, "/metadata/continue").to_owned();
-        if next.is_empty() || host.uptime_ms() > until_ms {
-            return Ok(next.is_empty());
+    while let Some(page) = pages.next().await? {
+        page.iter().for_each(&mut take);
+        if host.uptime_ms() > until_ms {
+            break;
         }
     }
+    Ok(pages.is_complete())
 }
 
-fn items<'a>(object: &'a Value, pointer: &str) -> impl Iterator<Item = &'a Value> + use<'a> {
-    object.pointer(pointer).and_then(Value::as_array).into_iter().flatten()
+/// Returns the reason and the message of a condition or a state in one line.
+fn message(parts: [&Option<String>; 2]) -> String {
+    let line = Vec::from_iter(parts.into_iter().filter_map(Option::as_deref)).join(": ");
+    Redactor::default().text(&line).replace('\n', " ").chars().take(MESSAGE).collect()
 }
 
-fn texts(object: &Value, pointer: &str) -> BTreeMap<String, String> {
-    let entries = object.pointer(pointer).and_then(Value::as_object).into_iter().flatten();
-    entries.map(|(key, value)| (key.clone(), text(value, "").to_owned())).collect()
-}
-
-fn full_name(object: &Value) -> String {
-    format!("{}/{}", text(object, "/metadata/namespace"), text(object, "/metadata/name"))
-}
-
-/// Returns the reason and the message of a condition or a state.
-fn message(state: &Value) -> String {
-    let line = format!("{}: {}", text(state, "/reason"), text(state, "/message"));
-    let line = Redactor::default().text(line.trim_end_matches([':', ' '])).replace('\n', " ");
-    line.chars().take(MESSAGE).collect()
-}
-
-pub(super) fn node(node: &Value) -> NodeObject {
-    let is_pressure =
-        |it: &&Value| text(it, "/type").ends_with("Pressure") && text(it, "/status") == "True";
-    let repels = |taint: &&Value| text(taint, "/effect") != "PreferNoSchedule";
-    let ready = read::condition(node, "Ready");
-    let pressures = items(node, "/status/conditions").filter(is_pressure);
-    let taints = items(node, "/spec/taints").filter(repels);
+pub(super) fn node(node: &Node) -> NodeObject {
+    let why = nodes::readiness(node).map(|ready| message([&ready.reason, &ready.message]));
+    let pressures =
+        nodes::conditions(node).filter(|it| it.type_.ends_with("Pressure") && it.status == "True");
     NodeObject {
-        name: text(node, "/metadata/name").to_owned(),
-        not_ready: (!read::is_ready(node)).then(|| ready.map(message).unwrap_or_default()),
-        pressures: pressures.map(|it| text(it, "/type").to_owned()).collect(),
-        labels: texts(node, "/metadata/labels"),
-        taints: taints.map(|taint| text(taint, "/key").to_owned()).collect(),
-        allocatable: resources(node, "/status/allocatable"),
+        name: node.name_any(),
+        not_ready: (!nodes::is_ready(node)).then(|| why.unwrap_or_default()),
+        pressures: pressures.map(|it| it.type_.clone()).collect(),
+        labels: node.labels().clone(),
+        taints: nodes::repelling_taints(node).map(|taint| taint.key.clone()).collect(),
+        allocatable: resources(node.status.as_ref().and_then(|it| it.allocatable.as_ref())),
     }
 }
 
 /// Returns `None` for a pod that has ended.
-pub(super) fn pod(pod: &Value) -> Option<PodObject> {
-    let requests = |container| resources(container, "/resources/requests");
+pub(super) fn pod(pod: &Pod) -> Option<PodObject> {
+    let spec = pod.spec.as_ref().filter(|_| !pods::has_ended(pod))?;
+    let requests =
+        |it: &Container| resources(it.resources.as_ref().and_then(|it| it.requests.as_ref()));
     let mut running = Resources { pods: 1, ..Resources::default() };
     let mut starting = Resources::default();
-    for container in items(pod, "/spec/initContainers") {
+    for container in spec.init_containers.iter().flatten() {
         // A sidecar keeps running beside the containers.
-        if text(container, "/restartPolicy") == "Always" {
+        if container.restart_policy.as_deref() == Some("Always") {
             running = running + requests(container);
         } else {
             starting = starting.at_least(requests(container));
         }
     }
-    let running = items(pod, "/spec/containers").map(requests).fold(running, |sum, it| sum + it);
-    let states = items(pod, "/status/initContainerStatuses");
-    let mut states = states.chain(items(pod, "/status/containerStatuses"));
-    let problem = states.find_map(|container| {
-        let state = container.pointer("/state/waiting");
-        let state = state.or_else(|| container.pointer("/state/terminated"))?;
-        let is_usual = ["ContainerCreating", "PodInitializing", "Completed"];
-        (!is_usual.contains(&text(state, "/reason"))).then(|| message(state))
-    });
-    let is_deleted = pod.pointer("/metadata/deletionTimestamp").is_some();
-    let name = full_name(pod);
-    (!read::has_ended(pod)).then(|| PodObject {
-        is_dns: name.starts_with("kube-system/")
-            && text(pod, "/metadata/labels/k8s-app") == "kube-dns",
-        name,
-        node: text(pod, "/spec/nodeName").to_owned(),
-        owner: read::owners(pod).next().map(|it| text(it, "/kind").to_owned()).unwrap_or_default(),
+    let running = spec.containers.iter().map(requests).fold(running, |sum, it| sum + it);
+    let states =
+        pod.status.iter().flat_map(|it| [&it.init_container_statuses, &it.container_statuses]);
+    Some(PodObject {
+        is_dns: pod.metadata.namespace.as_deref() == Some(SYSTEM)
+            && pod.labels().get("k8s-app").is_some_and(|app| app == "kube-dns"),
+        name: full_name(pod),
+        node: spec.node_name.clone().unwrap_or_default(),
+        owner: pod.owner_references().first().map(|it| it.kind.clone()).unwrap_or_default(),
         requests: running.at_least(starting),
-        node_selector: texts(pod, "/spec/nodeSelector"),
-        tolerations: items(pod, "/spec/tolerations")
-            .map(|it| text(it, "/key").to_owned())
-            .collect(),
-        is_ready: read::is_ready(pod) && !is_deleted,
-        address: text(pod, "/status/podIP").parse().ok(),
-        problem: problem.filter(|_| !is_deleted),
+        node_selector: spec.node_selector.clone().unwrap_or_default(),
+        tolerations: pods::tolerations(pod).map(|it| it.key.clone().unwrap_or_default()).collect(),
+        is_ready: pods::is_serving(pod),
+        address: pod.status.as_ref().and_then(|status| status.pod_ip.as_ref()?.parse().ok()),
+        problem: states
+            .flatten()
+            .flatten()
+            .find_map(problem)
+            .filter(|_| !pods::is_terminating(pod)),
     })
 }
 
-fn budget(budget: &Value) -> Budget {
-    let number = |pointer| budget.pointer(pointer).and_then(Value::as_u64).unwrap_or_default();
-    let (pods, allowed) = (number("/status/expectedPods"), number("/status/disruptionsAllowed"));
+fn problem(container: &ContainerStatus) -> Option<String> {
+    let state = container.state.as_ref()?;
+    let waiting = state.waiting.as_ref().map(|it| [&it.reason, &it.message]);
+    let texts =
+        waiting.or_else(|| state.terminated.as_ref().map(|it| [&it.reason, &it.message]))?;
+    let is_usual =
+        matches!(texts[0].as_deref(), Some("ContainerCreating" | "PodInitializing" | "Completed"));
+    (!is_usual).then(|| message(texts))
+}
+
+fn budget(budget: &PodDisruptionBudget) -> Budget {
+    let status = budget.status.clone().unwrap_or_default();
+    let [pods, allowed] =
+        [status.expected_pods, status.disruptions_allowed].map(|it| it.unsigned_abs().into());
     Budget { name: full_name(budget), pods, allowed }
 }
 
-fn resources(object: &Value, pointer: &str) -> Resources {
-    let of = |name| thousandths(text(object, &format!("{pointer}/{name}"))).unwrap_or_default();
+fn resources(quantities: Option<&BTreeMap<String, Quantity>>) -> Resources {
+    let of = |name: &str| quantities.and_then(|it| thousandths(&it.get(name)?.0)).unwrap_or(0);
     Resources {
         millicores: of("cpu"),
         memory_bytes: of("memory") / 1_000,

@@ -105,20 +105,21 @@ fn requests_of_a_pod_are_those_of_the_scheduler() {
         "containers": [{"resources": needs("250m", "1Gi")}, {}],
     }});
     let expected = Resources { millicores: 2_000, memory_bytes: (1 << 30) + 1_000_000, pods: 1 };
-    assert_eq!(objects::pod(&pod).unwrap().requests, expected);
+    assert_eq!(objects::pod(&serde_json::from_value(pod).unwrap()).unwrap().requests, expected);
 }
 
 #[test]
 fn node_has_its_pressures_and_taints() {
     let condition = |kind: &str, status: &str| json!({"type": kind, "status": status});
-    let node = objects::node(&json!({
+    let node = json!({
         "spec": {"taints": [{"key": "a", "effect": "NoSchedule"}, {"key": "b", "effect": "PreferNoSchedule"}]},
         "status": {"conditions": [
             condition("DiskPressure", "True"),
             condition("MemoryPressure", "False"),
             condition("Ready", "True"),
         ]},
-    }));
+    });
+    let node = objects::node(&serde_json::from_value(node).unwrap());
     assert_eq!(node.not_ready, None);
     assert_eq!([node.pressures, node.taints], [["DiskPressure"], ["a"]]);
 }

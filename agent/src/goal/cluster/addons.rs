@@ -1,102 +1,147 @@
 //! Goal: CoreDNS and kube-proxy are installed as specified. `SystemPodsReady` checks their pods.
 //!
+//! kubeadm installs them. It would replace whole objects, so later changes are merged with the
+//! edits of administrators, and a ConfigMap records what kubeadm rendered last.
+//!
 //! In a cluster without kube-proxy an existing one is left alone: Services need it until the
 //! network plugin has taken over.
 
-use std::collections::BTreeSet;
+mod object;
 
+use std::collections::BTreeMap;
+
+use futures_util::future::try_join_all;
+use jiff::Timestamp;
 use quorate_proto::goal::KubeNode;
-use quorate_proto::{Drift, Finding};
-use serde_json::Value;
+use quorate_proto::{ActivityKind, Drift, Finding, Version, stored};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
-use super::{config, read, rollout};
+use self::object::Object;
+use super::rollout;
 use crate::goal::Work;
-use crate::host::{Host, Result};
-use crate::kubeadm::config::written_differences;
+use crate::host::{Host, HostError, Result};
 use crate::kubeadm::{phase, render};
+use crate::kubernetes::workloads::Id;
+use crate::kubernetes::{config_maps, title};
 
-const NAMESPACE: &str = "kube-system";
-/// Selects the pods of kube-proxy, as part of a URL.
-const SELECTOR: &str = "k8s-app%3Dkube-proxy";
-pub(super) const COREDNS: &str = "/apis/apps/v1/namespaces/kube-system/deployments/coredns";
-pub(super) const KUBE_PROXY: &str = "/apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy";
-pub(super) const KUBE_PROXY_CONFIG: &str = "/api/v1/namespaces/kube-system/configmaps/kube-proxy";
+const RENDERED: &str = "rendered.json";
 
 pub(super) async fn check(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
-    let missing = |what| Drift::new(what, "missing", "present");
     let mut drifts = Vec::new();
-    if read::get(host, COREDNS).await?.is_none() {
-        drifts.push(missing("Deployment coredns"));
+    for id in specified(node) {
+        if is_new(host, &id).await? {
+            drifts.push(Drift::new(format!("{:?} {}", id.kind, id.name), "missing", "present"));
+            continue;
+        }
+        let addon = Addon::read(host, node, &id).await?;
+        if let Some(refused) = Finding::refused(addon.conflicts()) {
+            return Ok(refused);
+        }
+        let found = addon.drifts(&id);
+        if found.is_empty() && id == Id::kube_proxy() {
+            drifts.extend(rollout::check(host, &id, written(host, &id).await?).await?);
+        }
+        drifts.extend(found);
     }
-    if node.cluster.without_kube_proxy {
-        return Ok(Finding::from_drifts(drifts));
-    }
-    let daemon_set = read::get(host, KUBE_PROXY).await?;
-    match &daemon_set {
-        Some(daemon_set) => drifts.extend(image_drift(node, daemon_set)),
-        None => drifts.push(missing("DaemonSet kube-proxy")),
-    }
-    let Some(map) = read::get(host, KUBE_PROXY_CONFIG).await? else {
-        drifts.push(missing("ConfigMap kube-proxy"));
-        return Ok(Finding::from_drifts(drifts));
-    };
-    let wanted = render::kube_proxy(host, node).await?;
-    let differing = written_differences(&read::embedded(&map, "config.conf"), &wanted);
-    drifts.extend(read::server_drift(&map, "kubeconfig.conf", node).map(Drift::in_use));
-    let (workload, maps) = (daemon_set.unwrap_or_default(), [map]);
-    let outdated = rollout::outdated(host, &workload, &maps, NAMESPACE, SELECTOR);
-    if differing.is_empty() && !outdated.await?.is_empty() {
-        let found = "run with an older configuration";
-        drifts.push(Drift::new("pods of kube-proxy", found, "restarted").in_use());
-    }
-    drifts.extend(config::drifts("kube-proxy", differing).into_iter().map(Drift::in_use));
     Ok(Finding::from_drifts(drifts))
 }
 
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<()> {
-    if node.cluster.without_kube_proxy {
-        return phase::init(host, work, node, "addon coredns").await;
+    for id in specified(node) {
+        if is_new(host, &id).await? {
+            phase::init(host, work, node, &format!("addon {}", id.name)).await?;
+        }
+        Addon::read(host, node, &id).await?.write(host, work, &id).await?;
+        // CoreDNS reloads its configuration, and its Deployment replaces its pods.
+        if id == Id::kube_proxy() {
+            rollout::apply(host, work, &id, written(host, &id).await?).await?;
+        }
     }
-    // kubeadm replaces the whole Deployment of CoreDNS, so a setting of kube-proxy must not.
-    let proxy = read::get(host, KUBE_PROXY).await?;
-    let is_installed = proxy.is_some_and(|it| image_drift(node, &it).is_none())
-        && read::get(host, COREDNS).await?.is_some();
-    phase::init(host, work, node, if is_installed { "addon kube-proxy" } else { "addon all" })
-        .await?;
-    let older = || older_pods(host);
-    rollout::replace(host, work, KUBE_PROXY, NAMESPACE, SELECTOR, older).await
+    Ok(())
 }
 
-/// Returns the pods of kube-proxy that run with an older configuration.
-async fn older_pods(host: &dyn Host) -> Result<BTreeSet<String>> {
-    let workload = read::get(host, KUBE_PROXY).await?.unwrap_or_default();
-    let map = read::get(host, KUBE_PROXY_CONFIG).await?.unwrap_or_default();
-    rollout::outdated(host, &workload, &[map], NAMESPACE, SELECTOR).await
+/// Returns the workloads of the add-ons. kubeadm's phase and its ConfigMap have the same name.
+fn specified(node: &KubeNode) -> Vec<Id> {
+    let kube_proxy = (!node.cluster.without_kube_proxy).then(Id::kube_proxy);
+    kube_proxy.into_iter().chain([Id::coredns()]).collect()
 }
 
-fn image_drift(node: &KubeNode, daemon_set: &Value) -> Option<Drift> {
-    let wanted = node.cluster.image("kube-proxy");
-    let found = read::text(daemon_set, "/spec/template/spec/containers/0/image");
-    (found != wanted).then(|| Drift::new("image of kube-proxy", found, wanted).in_use())
+async fn is_new(host: &dyn Host, id: &Id) -> Result<bool> {
+    Ok(config_maps::get(host, &id.name).await?.is_none() && id.get(host).await?.is_none())
 }
 
-#[cfg(test)]
-mod tests {
-    use quorate_proto::goal::Entry;
-    use serde_json::json;
+async fn written(host: &dyn Host, id: &Id) -> Result<Option<Timestamp>> {
+    Ok(config_maps::get(host, &id.name).await?.and_then(|map| rollout::written(&map.metadata)))
+}
 
-    use super::*;
-    use crate::kubeadm::sample;
+/// What kubeadm has rendered for an add-on.
+#[derive(PartialEq, Serialize, Deserialize)]
+struct Rendered {
+    kubernetes: Version,
+    /// By kind and name.
+    objects: BTreeMap<String, Value>,
+}
 
-    #[test]
-    fn other_kube_proxy_version_is_in_use() {
-        let node = sample::node(Entry::Init);
-        let drift = |image: &str| {
-            let containers = json!([{"image": image}]);
-            let set = json!({"spec": {"template": {"spec": {"containers": containers}}}});
-            image_drift(&node, &set).map(|drift| drift.in_use)
-        };
-        assert_eq!(drift("registry.k8s.io/kube-proxy:v1.35.4"), None);
-        assert_eq!(drift("registry.k8s.io/kube-proxy:v1.34.2"), Some(true));
+struct Addon {
+    /// `None` if kubeadm or an earlier release has written the objects last.
+    former: Option<Rendered>,
+    wanted: Rendered,
+    objects: Vec<Object>,
+}
+
+impl Addon {
+    async fn read(host: &dyn Host, node: &KubeNode, id: &Id) -> Result<Self> {
+        let former = config_maps::value(host, &record(id), RENDERED).await?;
+        let name = format!("ConfigMap {}", record(id));
+        let former = former.map(|json| stored::read::<Rendered>(&name, json.as_bytes()));
+        let former = former.transpose().map_err(|error| HostError::of_format(&error))?;
+        let mut rendered = render::addon(host, node, &id.name).await?;
+        // The new pods of the workload need the other objects.
+        rendered.sort_by_key(|it| title(it).starts_with(&format!("{:?}", id.kind)));
+        let reads = Vec::from_iter(rendered.into_iter().map(|rendered| {
+            let base = former.as_ref().and_then(|former| former.objects.get(&title(&rendered)));
+            Object::read(host, &node.cluster, base, rendered)
+        }));
+        let objects = try_join_all(reads).await?;
+        let wanted = objects.iter().map(|it| (it.title.clone(), it.wanted.clone())).collect();
+        let wanted = Rendered { kubernetes: node.cluster.version, objects: wanted };
+        Ok(Self { former, wanted, objects })
     }
+
+    fn conflicts(&self) -> Vec<String> {
+        self.objects.iter().flat_map(Object::conflicts).collect()
+    }
+
+    fn drifts(&self, id: &Id) -> Vec<Drift> {
+        let drifts: Vec<Drift> = self.objects.iter().flat_map(Object::drifts).collect();
+        let outdated = self.former.as_ref().filter(|it| drifts.is_empty() && **it != self.wanted);
+        let Some(former) = outdated else { return drifts };
+        if former.kubernetes == self.wanted.kubernetes {
+            return vec![Drift::new(format!("ConfigMap {}", record(id)), "outdated", "current")];
+        }
+        // The installed kubeadm does not know the CoreDNS of the next version.
+        let [found, wanted] = [former, &self.wanted].map(|it| format!("that of {}", it.kubernetes));
+        vec![Drift::new(&id.name, found, wanted).in_use()]
+    }
+
+    async fn write(self, host: &dyn Host, work: &Work<'_>, id: &Id) -> Result<()> {
+        if let Some(why) = self.conflicts().into_iter().next() {
+            return Err(HostError::Refused(why));
+        }
+        let changed = Vec::from_iter(self.objects.iter().filter(|it| !it.drifts().is_empty()));
+        if !changed.is_empty() {
+            rollout::require_admission(host, id).await?;
+        }
+        for object in changed {
+            work.progress.doing(ActivityKind::Own, format!("writing {}", object.title));
+            object.write(host).await?;
+        }
+        let rendered = stored::document(&self.wanted).to_string();
+        config_maps::record(host, &record(id), json!({RENDERED: rendered})).await
+    }
+}
+
+fn record(id: &Id) -> String {
+    format!("quorate-{}", id.name)
 }

@@ -3,19 +3,19 @@
 //!
 //! Each run creates them from its join material, and deletes them at its end.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Secret;
+use kube::ResourceExt as _;
+use kube::api::{DeleteParams, ListParams};
 use quorate_proto::goal::Offer;
 use quorate_proto::{Drift, Finding};
-use serde_json::Value;
 
-use super::read;
 use crate::goal::Work;
 use crate::host::{Host, Result};
 use crate::kubeadm::{config, phase};
+use crate::kubernetes::{SYSTEM, list, namespaced};
 
-const SECRETS: &str = "/api/v1/namespaces/kube-system/secrets";
-pub(super) const CERTIFICATES: &str = "/api/v1/namespaces/kube-system/secrets/kubeadm-certs";
+pub(super) const CERTIFICATES: &str = "kubeadm-certs";
 /// A token must be valid for at least this long, so that it does not expire during a join.
 const MIN_VALIDITY_S: i64 = 600;
 
@@ -31,7 +31,7 @@ pub(super) async fn check(host: &dyn Host, offer: &Offer) -> Result<Finding> {
     };
     let mut drifts: Vec<Drift> =
         found.map(|found| Drift::new("bootstrap token", found, wanted)).into_iter().collect();
-    if offer.certificates && read::get(host, CERTIFICATES).await?.is_none() {
+    if offer.certificates && !has_certificates(host).await? {
         drifts.push(Drift::new("Secret kubeadm-certs", "missing", "present"));
     }
     Ok(Finding::from_drifts(drifts))
@@ -54,51 +54,58 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, offer: &Offer) -> Re
 /// is valid for long enough.
 pub(super) async fn delete_tokens(host: &dyn Host, keep: Option<&str>) -> Result<bool> {
     let now_s = host.clock_s().await;
+    let secrets = namespaced::<Secret>(host, SYSTEM).await?;
     let mut is_valid = false;
     for secret in own_tokens(host).await? {
-        let name = read::text(&secret, "/metadata/name");
-        if keep == Some(name) {
+        let name = secret.name_any();
+        if keep == Some(&name) {
             is_valid = expires_after(&secret, now_s + MIN_VALIDITY_S);
         } else {
-            read::delete(host, &format!("{SECRETS}/{name}")).await?;
+            secrets.delete_opt(&name, &DeleteParams::default()).await?;
         }
     }
-    read::delete(host, CERTIFICATES).await?;
+    secrets.delete_opt(CERTIFICATES, &DeleteParams::default()).await?;
     Ok(is_valid)
 }
 
 /// Returns the bootstrap tokens that quorate created. That by which kubeadm limits the lifetime of
 /// kubeadm-certs is not one of them: it authenticates no node, and expires with the certificates.
-pub(super) async fn own_tokens(host: &dyn Host) -> Result<Vec<Value>> {
-    let path = format!("{SECRETS}?fieldSelector=type%3Dbootstrap.kubernetes.io%2Ftoken");
-    let mut tokens = read::list(host, &path).await?;
-    tokens.retain(|secret| field(secret, "description") == config::TOKEN_DESCRIPTION);
-    Ok(tokens)
+pub(super) async fn own_tokens(host: &dyn Host) -> Result<Vec<Secret>> {
+    let tokens = ListParams::default().fields("type=bootstrap.kubernetes.io/token");
+    let own = |it| (field(&it, "description")? == config::TOKEN_DESCRIPTION).then_some(it);
+    list(namespaced(host, SYSTEM).await?, tokens, own).await
+}
+
+pub(super) async fn has_certificates(host: &dyn Host) -> Result<bool> {
+    Ok(namespaced::<Secret>(host, SYSTEM).await?.get_metadata_opt(CERTIFICATES).await?.is_some())
 }
 
 /// Returns whether a token is valid at a time, in seconds since 1970.
-fn expires_after(secret: &Value, seconds: i64) -> bool {
-    read::seconds(&field(secret, "expiration")).is_some_and(|expiration| expiration > seconds)
+fn expires_after(secret: &Secret, seconds: i64) -> bool {
+    let expiration = field(secret, "expiration").and_then(|text| text.parse::<Timestamp>().ok());
+    expiration.is_some_and(|expiration| expiration.as_second() > seconds)
 }
 
-fn field(secret: &Value, key: &str) -> String {
-    let bytes = STANDARD.decode(read::text(secret, &format!("/data/{key}")));
-    bytes.ok().and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or_default()
+fn field<'a>(secret: &'a Secret, key: &str) -> Option<&'a str> {
+    str::from_utf8(&secret.data.as_ref()?.get(key)?.0).ok()
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use k8s_openapi::ByteString;
 
     use super::*;
 
     #[test]
     fn token_is_valid_until_its_expiration() {
-        let data = STANDARD.encode("2026-11-23T10:00:00Z");
-        let secret = json!({"data": {"expiration": data}});
+        let data = [("expiration".to_owned(), ByteString("2026-11-23T10:00:00Z".into()))];
+        let secret = Secret { data: Some(data.into()), ..Secret::default() };
         let ten = 1_795_428_000; // 2026-11-23T10:00:00Z
         assert!(expires_after(&secret, ten - 1));
         assert!(!expires_after(&secret, ten));
-        assert!(!expires_after(&json!({}), 0), "a token without expiration is not of quorate");
+        assert!(
+            !expires_after(&Secret::default(), 0),
+            "a token without expiration is not of quorate"
+        );
     }
 }

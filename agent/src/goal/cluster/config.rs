@@ -1,53 +1,34 @@
 //! Goal: the cluster has its configuration in ConfigMaps, which joining nodes read.
 
 use quorate_proto::goal::{KubeNode, Subnets};
-use quorate_proto::{ClusterSettings, Drift, Finding};
+use quorate_proto::{Drift, Finding};
 use serde_json::Value;
 
-use super::addons::KUBE_PROXY_CONFIG;
-use super::read;
 use crate::goal::Work;
 use crate::host::{Host, HostError, Result};
 use crate::kubeadm::config::{Difference, cluster_configuration, differences, written_differences};
 use crate::kubeadm::{manifest, phase, render};
+use crate::kubernetes::config_maps::{self, embedded};
 
-const KUBEADM: &str = "/api/v1/namespaces/kube-system/configmaps/kubeadm-config";
-const KUBELET: &str = "/api/v1/namespaces/kube-system/configmaps/kubelet-config";
+const KUBEADM: &str = "kubeadm-config";
+const CLUSTER: &str = "ClusterConfiguration";
+const KUBELET: &str = "kubelet-config";
 /// kubeadm does not change these settings after the initialisation.
 const FIXED: [&str; 3] =
     ["networking.podSubnet", "networking.serviceSubnet", "networking.dnsDomain"];
 /// kubeadm sets these in the file of each node.
 const OF_EACH_NODE: [&str; 2] = ["containerRuntimeEndpoint", "resolvConf"];
 
-/// Returns the settings with which kubeadm manages the cluster.
-///
-/// # Errors
-/// If the API server on this node is unreachable, or the cluster has no configuration of kubeadm.
-pub(crate) async fn settings(host: &dyn Host) -> Result<ClusterSettings> {
-    let maps = [KUBEADM, KUBELET, KUBE_PROXY_CONFIG].map(|path| read::get(host, path));
-    let [kubeadm, kubelet, kube_proxy] = maps;
-    let (Some(kubeadm), Some(kubelet)) = (kubeadm.await?, kubelet.await?) else {
-        let why = "the cluster has no ConfigMaps kubeadm-config and kubelet-config: kubeadm did not \
-                   create it";
-        return Err(HostError::Refused(why.to_owned()));
-    };
-    Ok(ClusterSettings {
-        kubeadm: read::embedded(&kubeadm, "ClusterConfiguration"),
-        kubelet: read::embedded(&kubelet, "kubelet"),
-        kube_proxy: read::embedded(&kube_proxy.await?.unwrap_or_default(), "config.conf"),
-    })
-}
-
 pub(super) async fn check(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
     let missing = |what| vec![Drift::new(what, "missing", "present")];
-    let mut found = match read::get(host, KUBEADM).await? {
-        Some(map) => drifts("kubeadm-config", kubeadm_differences(node, &map)),
+    let mut found = match config_maps::get(host, KUBEADM).await? {
+        Some(map) => drifts(KUBEADM, kubeadm_differences(node, embedded(&map, CLUSTER)?)),
         None => missing("ConfigMap kubeadm-config"),
     };
-    found.extend(match read::get(host, KUBELET).await? {
+    found.extend(match config_maps::get(host, KUBELET).await? {
         Some(map) => {
             let wanted = render::file(host, node, "config.yaml").await?;
-            drifts("kubelet-config", kubelet_differences(&map, &wanted))
+            drifts(KUBELET, kubelet_differences(&embedded(&map, "kubelet")?, &wanted))
         }
         None => missing("ConfigMap kubelet-config"),
     });
@@ -55,12 +36,13 @@ pub(super) async fn check(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
 }
 
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<()> {
-    let map = match read::get(host, KUBEADM).await {
+    let map = match config_maps::get(host, KUBEADM).await {
         // This phase is the first that writes to the cluster.
         Err(HostError::NoRights) => None,
         map => map?,
     };
-    let differences = map.map(|map| kubeadm_differences(node, &map)).unwrap_or_default();
+    let found = map.map(|map| embedded(&map, CLUSTER)).transpose()?;
+    let differences = found.map(|found| kubeadm_differences(node, found)).unwrap_or_default();
     if let Some(it) = differences.iter().find(|it| FIXED.contains(&it.path.as_str())) {
         return Err(HostError::Refused(format!(
             "the cluster was initialised with {} {}, and cluster.yaml has {}: `quorate apply` \
@@ -72,15 +54,14 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> 
 }
 
 /// Returns the drifts of a ConfigMap whose document has these differences.
-pub(super) fn drifts(map: &str, differences: Vec<Difference>) -> Vec<Drift> {
+fn drifts(map: &str, differences: Vec<Difference>) -> Vec<Drift> {
     let what = |path| format!("{path} in ConfigMap {map}");
     let drift = |it: Difference| Drift::new(what(it.path), "different", "as specified");
     differences.into_iter().map(drift).collect()
 }
 
 /// Returns the differences in the settings that quorate gives to kubeadm, which adds others.
-fn kubeadm_differences(node: &KubeNode, map: &Value) -> Vec<Difference> {
-    let mut found = read::embedded(map, "ClusterConfiguration");
+fn kubeadm_differences(node: &KubeNode, mut found: Value) -> Vec<Difference> {
     for path in ["/networking/podSubnet", "/networking/serviceSubnet"] {
         let Some(text) = found.pointer_mut(path) else { continue };
         // quorate may write an IPv6 subnet in another form.
@@ -96,9 +77,8 @@ fn kubeadm_differences(node: &KubeNode, map: &Value) -> Vec<Difference> {
 
 /// Returns the differences between the kubelets' configuration in the cluster and the one that
 /// kubeadm would write.
-fn kubelet_differences(map: &Value, wanted: &str) -> Vec<Difference> {
-    let found = read::embedded(map, "kubelet");
-    let mut differences = written_differences(&found, &manifest::yaml(wanted.as_bytes()));
+fn kubelet_differences(found: &Value, wanted: &str) -> Vec<Difference> {
+    let mut differences = written_differences(found, &manifest::yaml(wanted.as_bytes()));
     differences.retain(|it| !OF_EACH_NODE.contains(&it.path.as_str()));
     differences
 }
@@ -114,7 +94,7 @@ mod tests {
     #[test]
     fn removed_kubelet_setting_is_a_drift() {
         let paths = |yaml: &str| {
-            let map = json!({"data": {"kubelet": yaml}});
+            let map = manifest::yaml(yaml.as_bytes());
             let wanted = "containerRuntimeEndpoint: unix:///run/containerd/containerd.sock\n";
             kubelet_differences(&map, wanted).into_iter().map(|it| it.path).collect::<Vec<_>>()
         };
@@ -129,8 +109,7 @@ mod tests {
         let mut stored = cluster_configuration(&node.cluster);
         stored["certificatesDir"] = "/etc/kubernetes/pki".into();
         let paths = |config: &Value| {
-            let map = json!({"data": {"ClusterConfiguration": config.to_string()}});
-            let differences = kubeadm_differences(&node, &map);
+            let differences = kubeadm_differences(&node, config.clone());
             differences.into_iter().map(|it| it.path).collect::<Vec<_>>()
         };
         assert_eq!(paths(&stored), [""; 0]);
@@ -147,8 +126,7 @@ mod tests {
         older.cluster.version = "v1.30.14".parse().unwrap();
         let mut stored = cluster_configuration(&older.cluster);
         stored["scheduler"]["extraArgs"] = json!({"v": "4"});
-        let map = json!({"data": {"ClusterConfiguration": stored.to_string()}});
-        let removed = kubeadm_differences(&older, &map);
+        let removed = kubeadm_differences(&older, stored);
         assert_eq!(removed.len(), 1, "{removed:?}");
     }
 }

@@ -5,14 +5,16 @@
 
 use std::time::Duration;
 
+use k8s_openapi::api::core::v1::{Node, Pod, PodSpec};
+use kube::ResourceExt as _;
+use kube::api::ListParams;
 use quorate_proto::{ActivityKind, Drift, Finding};
-use serde_json::Value;
 
-use super::read;
 use crate::goal::{Work, wait};
 use crate::host::{Host, Result};
+use crate::kubernetes::watch::Watched;
+use crate::kubernetes::{Pages, SYSTEM, all, list, namespaced, nodes, pods};
 
-const PODS: &str = "/api/v1/namespaces/kube-system/pods";
 /// Scheduling takes a second, and every node has the image.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Taints that kubeadm's CoreDNS tolerates.
@@ -43,7 +45,8 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>) -> Result<()> {
         let drift = Drift::new("other nodes", format!("tainted with {NOT_READY}"), "schedulable");
         Ok(Finding::from_drifts((!found).then_some(drift)))
     };
-    wait::until(schedulable, host, work, "another node accepts pods", TIMEOUT).await?;
+    let watched = vec![Watched::all::<Node>(ListParams::default())];
+    wait::watching(watched, schedulable, host, work, "another node accepts pods", TIMEOUT).await?;
     // The pod that is to remain may have failed during the wait.
     let shared = pods(host).await?;
     if common_node(&shared) != Some(node) {
@@ -51,65 +54,56 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>) -> Result<()> {
     }
     // kubeadm's Deployment prefers a node that has no such pod.
     for pod in shared.iter().skip(1) {
-        let name = read::text(pod, "/metadata/name");
-        work.progress.doing(ActivityKind::Own, format!("deleting pod {name}"));
-        read::delete(host, &format!("{PODS}/{name}")).await?;
+        let name = pod.name_any();
+        work.progress.doing(ActivityKind::Own, format!("evicting pod {name}"));
+        pods::evict(host, SYSTEM, &name).await?;
     }
     let elsewhere = async || {
-        let other = |pod: &Value| is_serving(pod) && read::text(pod, "/spec/nodeName") != node;
+        let other = |pod: &Pod| pods::is_serving(pod) && pods::node(pod) != Some(node);
         let found = pods(host).await?.iter().any(other);
         let drift = Drift::new("pods of CoreDNS on other nodes", "none ready", "one");
         Ok(Finding::from_drifts((!found).then_some(drift)))
     };
     let what = "CoreDNS runs on more than one node";
-    wait::until(elsewhere, host, work, what, TIMEOUT).await
+    let watched = vec![Watched::all::<Pod>(pods::of_dns()).within(SYSTEM)];
+    wait::watching(watched, elsewhere, host, work, what, TIMEOUT).await
 }
 
-async fn pods(host: &dyn Host) -> Result<Vec<Value>> {
-    read::pods(host, "kube-system", "k8s-app%3Dkube-dns").await
+async fn pods(host: &dyn Host) -> Result<Vec<Pod>> {
+    let running = |pod| (!pods::has_ended(&pod)).then_some(pod);
+    list(namespaced(host, SYSTEM).await?, pods::of_dns(), running).await
 }
 
 /// Returns the node of the pods if there are several and all of them are on the same node.
 ///
 /// Returns `None` while a pod starts or terminates, so that one ready pod always remains, and if a
 /// node selector or node affinity binds the pods.
-fn common_node(pods: &[Value]) -> Option<&str> {
-    let is_pinned = |pod: &Value| {
-        let selector = pod.pointer("/spec/nodeSelector").and_then(Value::as_object);
-        selector.is_some_and(|labels| labels.keys().any(|label| label != "kubernetes.io/os"))
-            || pod.pointer("/spec/affinity/nodeAffinity").is_some()
+fn common_node(pods: &[Pod]) -> Option<&str> {
+    let is_pinned = |spec: &PodSpec| {
+        spec.node_selector.iter().flatten().any(|(label, _)| label != "kubernetes.io/os")
+            || spec.affinity.as_ref().is_some_and(|affinity| affinity.node_affinity.is_some())
     };
-    let node = read::text(pods.first()?, "/spec/nodeName");
-    let is_settled = |pod: &Value| {
-        read::text(pod, "/spec/nodeName") == node && is_serving(pod) && !is_pinned(pod)
+    let node = pods::node(pods.first()?)?;
+    let is_settled = |pod: &Pod| {
+        pods::node(pod) == Some(node) && pods::is_serving(pod) && !pod.spec.iter().any(is_pinned)
     };
     (pods.len() > 1 && pods.iter().all(is_settled)).then_some(node)
 }
 
-fn is_serving(pod: &Value) -> bool {
-    read::is_ready(pod) && pod.pointer("/metadata/deletionTimestamp").is_none()
-}
-
 /// Returns whether another node can run a pod of CoreDNS, apart from the taint `ignored`.
 async fn has_other_node(host: &dyn Host, node: &str, ignored: Option<&str>) -> Result<bool> {
-    let nodes = read::nodes(host).await?;
-    for other in nodes.iter().filter(|other| other.ready && other.name != node) {
-        let object = read::node(host, &other.name).await?;
-        if object.is_some_and(|object| is_schedulable(&object, ignored)) {
+    let mut pages = Pages::<Node>::of(all(host).await?, ListParams::default());
+    while let Some(page) = pages.next().await? {
+        if page.iter().any(|other| other.name_any() != node && is_schedulable(other, ignored)) {
             return Ok(true);
         }
     }
     Ok(false)
 }
 
-fn is_schedulable(node: &Value, ignored: Option<&str>) -> bool {
-    let taints = node.pointer("/spec/taints").and_then(Value::as_array);
-    let repels = |taint: &Value| {
-        let key = read::text(taint, "/key");
-        read::text(taint, "/effect") != "PreferNoSchedule"
-            && !TOLERATED.contains(&key)
-            && ignored != Some(key)
-    };
-    node.pointer("/spec/unschedulable") != Some(&Value::Bool(true))
-        && !taints.into_iter().flatten().any(repels)
+fn is_schedulable(node: &Node, ignored: Option<&str>) -> bool {
+    let mut taints = nodes::repelling_taints(node).map(|taint| taint.key.as_str());
+    nodes::is_ready(node)
+        && !nodes::is_cordoned(node)
+        && taints.all(|key| TOLERATED.contains(&key) || ignored == Some(key))
 }

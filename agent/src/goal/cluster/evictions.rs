@@ -1,13 +1,16 @@
 //! What `kubectl drain` will meet when it evicts pods.
 
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use kube::ResourceExt as _;
+use kube::api::ListParams;
+use kube::core::{Selector, SelectorExt as _};
 use quorate_proto::Drift;
 use quorate_proto::goal::Drain;
-use serde_json::Value;
 
-use super::read;
 use crate::host::{Host, Result};
+use crate::kubernetes::{all, full_name, list, pods};
 
-const BUDGETS: &str = "/apis/policy/v1/poddisruptionbudgets";
 /// Most pods in one message.
 const PODS: usize = 5;
 
@@ -16,37 +19,46 @@ const PODS: usize = 5;
 pub(super) struct Obstacles {
     /// Why the drain would fail, before anything is changed.
     pub(super) objection: Option<String>,
-    /// PodDisruptionBudgets that allow no eviction at the moment. The drain waits for them.
+    /// The pods that the drain waits for, each with what holds it.
     pub(super) waits: Vec<Drift>,
 }
 
 /// Judges the pods that a drain evicts.
-pub(super) async fn judge(host: &dyn Host, drain: &Drain, pods: &[&Value]) -> Result<Obstacles> {
-    if pods.is_empty() {
-        return Ok(Obstacles::default());
-    }
-    let evictions = &drain.evictions;
-    let budgets =
-        if evictions.disable_eviction { Vec::new() } else { read::list(host, BUDGETS).await? };
-    let mut reasons = Vec::new();
-    for pod in pods.iter().copied() {
-        if !evictions.force && !has_controller(pod) {
-            reasons.push(format!("{} has no controller that replaces it", full_name(pod)));
-        } else if is_evictable(pod) && budgets.iter().filter(|it| protects(it, pod)).count() > 1 {
+pub(super) async fn judge(host: &dyn Host, drain: &Drain, pods: &[Pod]) -> Result<Obstacles> {
+    let budgets = if drain.evictions.disable_eviction || pods.is_empty() {
+        Vec::new()
+    } else {
+        let relevant = |budget| pods.iter().any(|pod| protects(&budget, pod)).then_some(budget);
+        list(all(host).await?, ListParams::default(), relevant).await?
+    };
+    let (mut reasons, mut waits) = (Vec::new(), Vec::new());
+    for pod in pods {
+        let name = full_name(pod);
+        let budgets = Vec::from_iter(budgets.iter().filter(|budget| protects(budget, pod)));
+        if !drain.evictions.force && !has_controller(pod) && !pods::has_ended(pod) {
+            reasons.push(format!("{name} has no controller that replaces it"));
+        } else if budgets.len() > 1 {
             let why = "has several PodDisruptionBudgets, which Kubernetes does not support";
-            reasons.push(format!("{} {why}", full_name(pod)));
+            reasons.push(format!("{name} {why}"));
         }
+        waits.extend(hold(pod, &budgets).map(|by| Drift::new(format!("pod {name}"), by, "moved")));
     }
-    let is_full = |budget: &&Value| {
-        let allowed = budget.pointer("/status/disruptionsAllowed").and_then(Value::as_u64);
-        allowed == Some(0) && pods.iter().any(|pod| protects(budget, pod))
-    };
-    let wait = |budget| {
-        let what = format!("evictions that PodDisruptionBudget {} allows", full_name(budget));
-        Drift::new(what, "0", "1")
-    };
-    let waits = budgets.iter().filter(is_full).map(wait).collect();
+    // Progress shows the first ones, and those that are held sort before the others.
+    waits.sort_by(|one, other| one.found.cmp(&other.found));
     Ok(Obstacles { objection: objection(drain, reasons), waits })
+}
+
+/// Returns what keeps a pod on its node.
+fn hold(pod: &Pod, budgets: &[&PodDisruptionBudget]) -> Option<String> {
+    if !pods::is_terminating(pod) {
+        let full = budgets.iter().find(|it| it.status.iter().all(|it| it.disruptions_allowed == 0));
+        return Some(format!("held by PodDisruptionBudget {}", full?.name_any()));
+    }
+    let grace_s = pod.metadata.deletion_grace_period_seconds.unwrap_or(0);
+    Some(match pod.finalizers() {
+        [] => format!("terminating within {grace_s} s"),
+        finalizers => format!("held by the finalizer {}", finalizers.join(", ")),
+    })
 }
 
 fn objection(drain: &Drain, mut reasons: Vec<String>) -> Option<String> {
@@ -64,46 +76,16 @@ fn objection(drain: &Drain, mut reasons: Vec<String>) -> Option<String> {
     })
 }
 
-fn has_controller(pod: &Value) -> bool {
-    read::owners(pod).any(|owner| owner.get("controller") == Some(&Value::Bool(true)))
+fn has_controller(pod: &Pod) -> bool {
+    pod.owner_references().iter().any(|owner| owner.controller == Some(true))
 }
 
-/// Returns whether budgets matter: Kubernetes deletes pods without them that have not started or
-/// are ending.
-fn is_evictable(pod: &Value) -> bool {
-    read::text(pod, "/status/phase") != "Pending"
-        && pod.pointer("/metadata/deletionTimestamp").is_none()
-}
-
-fn protects(budget: &Value, pod: &Value) -> bool {
-    let namespace = |object| read::text(object, "/metadata/namespace");
-    namespace(budget) == namespace(pod)
-        && budget.pointer("/spec/selector").is_some_and(|selector| selects(selector, pod))
-}
-
-/// Returns whether a label selector selects a pod. An empty one selects all.
-fn selects(selector: &Value, pod: &Value) -> bool {
-    let label = |key: &str| pod.pointer("/metadata/labels").and_then(|labels| labels.get(key));
-    let mut equal = selector.get("matchLabels").and_then(Value::as_object).into_iter().flatten();
-    let expressions = selector.get("matchExpressions").and_then(Value::as_array);
-    equal.all(|(key, value)| label(key) == Some(value))
-        && expressions.into_iter().flatten().all(|expression| {
-            let found = label(read::text(expression, "/key"));
-            let values = expression.get("values").and_then(Value::as_array);
-            let is_listed =
-                found.is_some_and(|found| values.is_some_and(|values| values.contains(found)));
-            match read::text(expression, "/operator") {
-                "In" => is_listed,
-                "NotIn" => !is_listed,
-                "Exists" => found.is_some(),
-                "DoesNotExist" => found.is_none(),
-                _ => false,
-            }
-        })
-}
-
-fn full_name(object: &Value) -> String {
-    let [namespace, name] =
-        ["/metadata/namespace", "/metadata/name"].map(|at| read::text(object, at));
-    format!("{namespace}/{name}")
+/// Kubernetes evicts a pod without its budget if it has not started, or is ending.
+fn protects(budget: &PodDisruptionBudget, pod: &Pod) -> bool {
+    let selector = || Selector::try_from(budget.spec.as_ref()?.selector.clone()?).ok();
+    budget.metadata.namespace == pod.metadata.namespace
+        && !(pods::phase(pod) == Some("Pending")
+            || pods::is_terminating(pod)
+            || pods::has_ended(pod))
+        && selector().is_some_and(|selector| selector.matches(pod.labels()))
 }

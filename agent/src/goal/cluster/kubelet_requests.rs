@@ -4,27 +4,25 @@
 //! names and addresses a node has.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use k8s_openapi::api::certificates::v1::CertificateSigningRequest as Request;
+use kube::ResourceExt as _;
+use kube::api::{ListParams, Patch};
 use quorate_proto::goal::Kubelet;
 use quorate_proto::{ActivityKind, Drift, Finding};
-use serde_json::Value;
+use serde_json::json;
 
-use super::{kubectl, read};
 use crate::goal::Work;
 use crate::host::{Host, HostError, Result};
 use crate::kubeadm::pki;
+use crate::kubernetes::{Pages, all, by_quorate, unless_gone};
 
 /// Each kubelet adds a request every quarter of an hour while none is approved, and Kubernetes
 /// deletes them after a day: a large cluster may have a hundred thousand.
-const REQUESTS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests\
-                        ?fieldSelector=spec.signerName%3Dkubernetes.io%2Fkubelet-serving&limit=1000";
+const REQUESTS: &str = "spec.signerName=kubernetes.io/kubelet-serving";
+const PAGE: u32 = 1_000;
 /// A kubelet waits that long for its certificate. Then it sends another request, for another key.
 const VALID_S: i64 = 15 * 60;
-/// kubectl approves two or three requests in a second.
-const TIMEOUT: Duration = Duration::from_secs(3_600);
 /// Most requests in an error.
 const MAX_IN_ERROR: usize = 3;
 
@@ -61,9 +59,12 @@ pub(super) async fn approve(host: &dyn Host, work: &Work<'_>, kubelets: &[Kubele
         let others = if others > 0 { format!(" and {others} others") } else { String::new() };
         let doing = format!("approving the serving certificate of {}{others}", first.kubelet.node);
         work.progress.doing(ActivityKind::Own, doing);
-        let names = right.iter().map(|it| it.name.as_str());
-        let args: Vec<&str> = ["certificate", "approve"].into_iter().chain(names).collect();
-        kubectl::run(host, work, &args, Vec::new(), TIMEOUT).await?;
+        let requests = all::<Request>(host).await?;
+        let approved = json!({"type": "Approved", "status": "True", "reason": "QuorateApprove"});
+        let approval = Patch::Merge(json!({"status": {"conditions": [approved]}}));
+        for Pending { name, .. } in right {
+            unless_gone(requests.patch_approval(name, &by_quorate(), &approval).await)?;
+        }
     }
     if wrong.is_empty() { Ok(()) } else { Err(refusal(&wrong)) }
 }
@@ -90,10 +91,10 @@ async fn pending<'a>(
     let users: BTreeMap<String, &Kubelet> = kubelets.iter().map(|it| (user(it), it)).collect();
     let latest = latest(host, &users, pages).await?;
     // It has a condition once it is approved, denied or failed.
-    let open = latest.iter().filter(|(_, it)| it.pointer("/status/conditions").is_none());
+    let open = latest.iter().filter(|(_, it)| it.status.iter().all(|it| it.conditions.is_none()));
     let pending = open.filter_map(|(user, request)| {
         let kubelet = *users.get(user)?;
-        let name = read::text(request, "/metadata/name").to_owned();
+        let name = request.name_any();
         Some(Pending { kubelet, name, flaw: flaw(request, kubelet) })
     });
     Ok(pending.collect())
@@ -104,23 +105,19 @@ async fn latest(
     host: &dyn Host,
     users: &BTreeMap<String, &Kubelet>,
     pages: usize,
-) -> Result<BTreeMap<String, Value>> {
+) -> Result<BTreeMap<String, Request>> {
     let oldest_s = host.clock_s().await - VALID_S;
-    let mut latest: BTreeMap<String, Value> = BTreeMap::new();
-    let mut next = String::new();
+    let mut latest: BTreeMap<String, Request> = BTreeMap::new();
+    let selection = ListParams::default().fields(REQUESTS).limit(PAGE);
+    let mut list = Pages::<Request>::of(all(host).await?, selection);
     for _ in 0..pages {
-        let list = read::get(host, &format!("{REQUESTS}&continue={next}")).await?;
-        let list = list.unwrap_or_default();
-        for request in list.get("items").and_then(Value::as_array).into_iter().flatten() {
-            let user = read::text(request, "/spec/username");
-            let former_s = latest.get(user).map_or(oldest_s, created_s);
-            if users.contains_key(user) && created_s(request) >= former_s {
-                latest.insert(user.to_owned(), request.clone());
+        let Some(page) = list.next().await? else { break };
+        for request in page {
+            let Some(user) = request.spec.username.clone() else { continue };
+            let former_s = latest.get(&user).map_or(oldest_s, created_s);
+            if users.contains_key(&user) && created_s(&request) >= former_s {
+                latest.insert(user, request);
             }
-        }
-        next = read::text(&list, "/metadata/continue").to_owned();
-        if next.is_empty() {
-            break;
         }
     }
     Ok(latest)
@@ -131,27 +128,22 @@ pub(super) fn user(kubelet: &Kubelet) -> String {
     format!("system:node:{}", kubelet.node)
 }
 
-fn created_s(request: &Value) -> i64 {
-    read::seconds(read::text(request, "/metadata/creationTimestamp")).unwrap_or_default()
+fn created_s(request: &Request) -> i64 {
+    request.creation_timestamp().map_or(0, |time| time.0.as_second())
 }
 
 /// Returns how a request differs from the one that this kubelet sends
 /// (pkg/kubelet/certificate/kubelet.go). The text quotes nothing from it.
-fn flaw(request: &Value, kubelet: &Kubelet) -> Option<&'static str> {
-    let list = |pointer: &str| -> BTreeSet<&str> {
-        let list = request.pointer(pointer).and_then(Value::as_array);
-        list.into_iter().flatten().filter_map(Value::as_str).collect()
-    };
-    if !list("/spec/groups").contains("system:nodes") {
+fn flaw(request: &Request, kubelet: &Kubelet) -> Option<&'static str> {
+    if !request.spec.groups.iter().flatten().any(|group| group == "system:nodes") {
         return Some("is not from a node");
     }
-    let mut usages = list("/spec/usages");
+    let mut usages = BTreeSet::from_iter(request.spec.usages.iter().flatten().map(String::as_str));
     usages.remove("key encipherment"); // only with RSA keys
     if usages != ["digital signature", "server auth"].into() {
         return Some("is not for a server");
     }
-    let pem = STANDARD.decode(read::text(request, "/spec/request")).unwrap_or_default();
-    let Some(found) = pki::request(&String::from_utf8_lossy(&pem)) else {
+    let Some(found) = pki::request(&String::from_utf8_lossy(&request.spec.request.0)) else {
         return Some("is not as a kubelet writes it");
     };
     if found.common_names != [user(kubelet)] || found.organizations != ["system:nodes"] {

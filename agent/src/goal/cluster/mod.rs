@@ -4,13 +4,12 @@
 mod addons;
 mod bootstrap_token;
 mod bootstrap_token_deleted;
-pub(in crate::goal) mod config;
+mod config;
 mod dns;
 mod dns_spread;
 mod endpoint;
 mod evictions;
 mod join_access;
-mod kubectl;
 mod kubelet_requests;
 mod kubelet_serving;
 mod network;
@@ -21,13 +20,13 @@ mod node_returned;
 mod node_scheduling;
 mod nodes_ready;
 mod pod_network;
-pub(crate) mod read;
 mod removed_apis;
 mod rollout;
 mod secrets_encrypted;
 mod system_pods;
 #[cfg(test)]
 pub(super) mod tests;
+mod volumes;
 
 use quorate_proto::goal::ClusterGoal;
 

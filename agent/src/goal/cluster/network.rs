@@ -5,114 +5,134 @@
 
 use std::collections::BTreeSet;
 
+use jiff::Timestamp;
+use kube::ResourceExt as _;
+use kube::api::{DynamicObject, Patch};
 use quorate_proto::goal::Manifest;
 use quorate_proto::{ActivityKind, Drift, Finding};
 use serde_json::{Value, json};
 
-use super::{kubectl, read, rollout};
+use super::rollout;
 use crate::goal::Work;
-use crate::host::{Host, Result};
-
-/// The ConfigMap with the manifest's name, its digest, its workloads and their namespaces.
-pub(super) const RECORD: &str = "/api/v1/namespaces/kube-system/configmaps/quorate-network";
+use crate::goal::merge::{self, Owner};
+use crate::host::{Host, HostError, Result};
+use crate::kubernetes::workloads::{self, Id, Kind, NETWORK_RECORD};
+use crate::kubernetes::{by_quorate, config_maps, kubectl, like, title};
 
 pub(super) async fn check(host: &dyn Host, manifest: &Manifest) -> Result<Finding> {
-    let what = format!("the manifest of {}", manifest.name);
-    let wanted = manifest.sha256.as_str();
-    let Some(record) = read::get(host, RECORD).await? else {
-        return Ok(Finding::from_drifts([Drift::new(what, "not applied", short(wanted))]));
-    };
-    let found = read::text(&record, "/data/sha256");
-    let (workloads, maps) = objects(manifest);
-    if found != wanted {
-        if let Some(why) = conflict(host, &record, &manifest.name, &workloads, &maps).await? {
+    let objects = objects(manifest)?;
+    let mut drifts = unapplied(host, manifest, &objects).await?;
+    if drifts.is_empty() {
+        for id in workloads_of(&objects) {
+            drifts.extend(rollout::check(host, &id, written(host, &objects, &id).await?).await?);
+        }
+        return Ok(Finding::from_drifts(drifts));
+    }
+    if let Some(why) = second_network(host, &manifest.name, &objects).await? {
+        return Ok(Finding::Refused { why });
+    }
+    for object in &objects {
+        let (api, name) = (like(host, object).await?, object.name_any());
+        let Some(found) = api.get_opt(&name).await? else { continue };
+        if let Some(why) = other_backend(&manifest.name, &found, object) {
             return Ok(Finding::Refused { why });
         }
-        let drift = Drift::new(what, short(found), short(wanted)).in_use();
-        return Ok(Finding::from_drifts([drift]));
+        // The manifest owns its fields, and the plan shows each one that it overwrites.
+        let dry_run = by_quorate().force().dry_run();
+        let wanted = api.patch(&name, &dry_run, &Patch::Apply(object)).await?;
+        let owner =
+            |path: &[String]| if path == ["status"] { Owner::Other } else { Owner::Quorate };
+        let merged = merge::three_way(&found.data, &found.data, &wanted.data, &owner);
+        drifts.extend(merged.drifts(&title(object)).map(Drift::in_use));
     }
-    let mut drifts = Vec::new();
-    for workload in &workloads {
-        if read::get(host, &workload.path).await?.is_none() {
-            let what = format!("{} in {}", workload.name, workload.namespace);
-            drifts.push(Drift::new(what, "missing", "present"));
-        }
-    }
-    for workload in &workloads {
-        if drifts.is_empty() && !older_pods(host, &maps, workload).await?.is_empty() {
-            let what = format!("pods of {}", workload.name);
-            let found = "run with an older configuration";
-            drifts.push(Drift::new(what, found, "restarted").in_use());
-        }
-    }
-    Ok(Finding::from_drifts(drifts))
+    Ok(Finding::Drifted(drifts))
 }
 
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, manifest: &Manifest) -> Result<()> {
     let Manifest { name, yaml, sha256 } = manifest;
-    work.progress.doing(ActivityKind::Own, format!("kubectl apply of {name}"));
-    kubectl::apply(host, work, "manifest.yaml", yaml.clone()).await?;
-    let (workloads, maps) = objects(manifest);
-    for workload in &workloads {
-        let Object { namespace, path, selector, .. } = workload;
-        let older = || older_pods(host, &maps, workload);
-        rollout::replace(host, work, path, namespace, selector, older).await?;
+    let objects = objects(manifest)?;
+    let workloads = workloads_of(&objects);
+    // A restart for an administrator's edit of a ConfigMap must not undo that edit.
+    if !unapplied(host, manifest, &objects).await?.is_empty() {
+        for id in &workloads {
+            rollout::require_admission(host, id).await?;
+        }
+        work.progress.doing(ActivityKind::Own, format!("kubectl apply of {name}"));
+        kubectl::apply(host, work, "manifest.yaml", yaml.clone()).await?;
+        let paths = Vec::from_iter(workloads.iter().map(Id::path)).join(",");
+        let namespaces: BTreeSet<&str> = workloads.iter().map(|it| it.namespace.as_str()).collect();
+        let namespaces = Vec::from_iter(namespaces).join(",");
+        let record =
+            json!({"name": name, "sha256": sha256, "namespaces": namespaces, "workloads": paths});
+        // Before the roll-out: if that fails, the former manifest has to differ from the record.
+        config_maps::record(host, NETWORK_RECORD, record).await?;
     }
-    let paths = workloads.iter().map(|workload| workload.path.as_str());
-    let paths = Vec::from_iter(paths).join(",");
-    let namespaces: BTreeSet<&str> = workloads.iter().map(|it| it.namespace.as_str()).collect();
-    let namespaces = Vec::from_iter(namespaces).join(",");
-    let record = json!({
-        "apiVersion": "v1",
-        "kind": "ConfigMap",
-        "metadata": {"name": "quorate-network", "namespace": "kube-system"},
-        "data": {"name": name, "sha256": sha256, "namespaces": namespaces, "workloads": paths},
-    });
-    // Written last, so that it never records a manifest that was not applied.
-    kubectl::apply(host, work, "record.yaml", record.to_string()).await
+    for id in &workloads {
+        rollout::apply(host, work, id, written(host, &objects, id).await?).await?;
+    }
+    Ok(())
+}
+
+/// Returns the reasons to apply the manifest.
+async fn unapplied(
+    host: &dyn Host,
+    manifest: &Manifest,
+    objects: &[DynamicObject],
+) -> Result<Vec<Drift>> {
+    let (what, wanted) = (format!("the manifest of {}", manifest.name), manifest.sha256.as_str());
+    let Some(found) = config_maps::value(host, NETWORK_RECORD, "sha256").await? else {
+        return Ok(vec![Drift::new(what, "not applied", short(wanted))]);
+    };
+    if found != wanted {
+        return Ok(vec![Drift::new(what, short(&found), short(wanted)).in_use()]);
+    }
+    let mut drifts = Vec::new();
+    for id in workloads_of(objects) {
+        if id.get(host).await?.is_none() {
+            drifts.push(Drift::new(id.to_string(), "missing", "present"));
+        }
+    }
+    Ok(drifts)
 }
 
 /// Returns the reason why the manifest must not replace the applied one on a running cluster: pods
 /// of different networks do not reach each other.
-async fn conflict(
+async fn second_network(
     host: &dyn Host,
-    record: &Value,
     name: &str,
-    workloads: &[Object],
-    config_maps: &[Object],
+    objects: &[DynamicObject],
 ) -> Result<Option<String>> {
-    let former = read::text(record, "/data/workloads").split(',');
-    for path in former.filter(|path| path.contains("/daemonsets/")) {
-        if !workloads.iter().any(|it| it.path == path) && read::get(host, path).await?.is_some() {
-            let daemon_set = path.rsplit('/').next().unwrap_or_default();
+    let kept = workloads_of(objects);
+    for former in workloads::of_network(host).await? {
+        if former.kind == Kind::DaemonSet
+            && !kept.contains(&former)
+            && former.get(host).await?.is_some()
+        {
             return Ok(Some(format!(
-                "DaemonSet {daemon_set} belongs to the network of the cluster, and the manifest of \
-                 {name} does not have it: two networks would run side by side. Set the former plugin \
-                 in spec.network.plugin; to change the network, delete that DaemonSet first, which \
-                 interrupts all pods"
-            )));
-        }
-    }
-    for map in config_maps.iter().filter(|map| map.backend.is_some()) {
-        let found = read::get(host, &map.path).await?.and_then(|found| backend(&found));
-        if found.is_some() && found != map.backend {
-            let text = |backend: &Option<Value>| backend.clone().unwrap_or_default().to_string();
-            return Ok(Some(format!(
-                "the backend of {name} is {}, and {} in cluster.yaml: nodes with different backends \
-                 do not reach each other's pods. Set the former one in spec.network.plugin",
-                text(&found),
-                text(&map.backend)
+                "DaemonSet {} belongs to the network of the cluster, and the manifest of {name} \
+                 does not have it: two networks would run side by side. Set the former plugin in \
+                 spec.network.plugin; to change the network, delete that DaemonSet first, which \
+                 interrupts all pods",
+                former.name
             )));
         }
     }
     Ok(None)
 }
 
-/// Returns the backend in a ConfigMap of flannel.
-fn backend(config_map: &Value) -> Option<Value> {
-    let network: Value =
-        serde_json::from_str(read::text(config_map, "/data/net-conf.json")).ok()?;
-    network.get("Backend").cloned()
+/// Returns the same for the backend in a ConfigMap of flannel.
+fn other_backend(name: &str, found: &DynamicObject, wanted: &DynamicObject) -> Option<String> {
+    let backend = |map: &DynamicObject| {
+        let network = map.data.get("data")?.get("net-conf.json")?.as_str()?;
+        serde_json::from_str::<Value>(network).ok()?.get("Backend").cloned()
+    };
+    let (found, wanted) = (backend(found)?, backend(wanted)?);
+    (found != wanted).then(|| {
+        format!(
+            "the backend of {name} is {found}, and {wanted} in cluster.yaml: nodes with different \
+             backends do not reach each other's pods. Set the former one in spec.network.plugin"
+        )
+    })
 }
 
 /// Returns the start of a digest. The filter for secrets would hide a whole digest like a key.
@@ -120,70 +140,50 @@ fn short(sha256: &str) -> String {
     format!("sha256 {}", sha256.get(..12).unwrap_or(sha256))
 }
 
-/// Returns the pods of a workload with an older template or older ConfigMaps of its namespace.
-/// Others of the namespace do not matter: in kube-system they are older than the network.
-async fn older_pods(
-    host: &dyn Host,
-    config_maps: &[Object],
-    Object { namespace, path, selector, .. }: &Object,
-) -> Result<BTreeSet<String>> {
-    if selector.is_empty() {
-        // It would select all pods.
-        return Ok(BTreeSet::new());
-    }
-    let workload = read::get(host, path).await?.unwrap_or_default();
-    let mut maps = Vec::new();
-    for map in config_maps.iter().filter(|map| map.namespace == *namespace) {
-        maps.extend(read::get(host, &map.path).await?);
-    }
-    rollout::outdated(host, &workload, &maps, namespace, selector).await
-}
-
-/// A workload or ConfigMap of the manifest.
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct Object {
-    namespace: String,
-    /// As kubectl takes it, such as `daemonsets/kube-flannel-ds`.
-    name: String,
-    /// Its path in the API.
-    path: String,
-    /// Selects the pods of a workload, as part of a URL.
-    selector: String,
-    /// The backend, in the ConfigMap of flannel.
-    backend: Option<Value>,
-}
-
-/// Returns the workloads of a manifest, and its ConfigMaps.
-fn objects(manifest: &Manifest) -> (Vec<Object>, Vec<Object>) {
-    let documents: Vec<Value> = serde_saphyr::from_multiple(&manifest.yaml).unwrap_or_default();
-    let object = |document: &Value| {
-        let (group, kind) = match read::text(document, "/kind") {
-            "DaemonSet" => ("apis/apps/v1", "daemonsets"),
-            "Deployment" => ("apis/apps/v1", "deployments"),
-            "ConfigMap" => ("api/v1", "configmaps"),
-            _ => return None,
-        };
-        let namespace = match read::text(document, "/metadata/namespace") {
-            "" => "default",
-            namespace => namespace,
-        };
-        let name = read::text(document, "/metadata/name");
-        // Other characters would change the path.
-        let plain = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.';
-        if !namespace.chars().chain(name.chars()).all(plain) {
-            return None;
+/// Returns when a ConfigMap of the manifest in the namespace of a workload was last written.
+async fn written(host: &dyn Host, objects: &[DynamicObject], id: &Id) -> Result<Option<Timestamp>> {
+    let mut latest = None;
+    for map in objects {
+        if workload(map).is_none() && map.metadata.namespace.as_ref() == Some(&id.namespace) {
+            let found = like(host, map).await?.get_opt(&map.name_any()).await?;
+            latest = latest.max(found.and_then(|map| rollout::written(&map.metadata)));
         }
-        let name = format!("{kind}/{name}");
-        let path = format!("/{group}/namespaces/{namespace}/{name}");
-        let labels = document.pointer("/spec/selector/matchLabels").and_then(Value::as_object);
-        let labels = labels.into_iter().flatten();
-        let labels = labels.filter_map(|(key, value)| Some(format!("{key}%3D{}", value.as_str()?)));
-        let selector = Vec::from_iter(labels).join("%2C");
-        let backend = backend(document);
-        Some(Object { namespace: namespace.to_owned(), name, path, selector, backend })
+    }
+    Ok(latest)
+}
+
+/// Returns the workloads and the ConfigMaps of a manifest.
+fn objects(Manifest { name, yaml, .. }: &Manifest) -> Result<Vec<DynamicObject>> {
+    let invalid =
+        |why: String| HostError::Refused(format!("the manifest of {name} is invalid: {why}"));
+    let documents: Vec<Value> =
+        serde_saphyr::from_multiple(yaml).map_err(|it| invalid(it.to_string()))?;
+    let kinds = ["DaemonSet", "Deployment", "ConfigMap"];
+    let relevant = documents.into_iter().filter(|it| kinds.iter().any(|kind| it["kind"] == *kind));
+    let objects = relevant.map(|document| {
+        let mut object: DynamicObject =
+            serde_json::from_value(document).map_err(|it| invalid(it.to_string()))?;
+        let namespace = object.metadata.namespace.get_or_insert_with(|| "default".to_owned());
+        // Other characters would change the path of a request.
+        if !namespace.chars().all(|c| c.is_ascii_alphanumeric() || c == '-') {
+            return Err(invalid(format!("{namespace:?} is not a namespace")));
+        }
+        Ok(object)
+    });
+    objects.collect()
+}
+
+fn workloads_of(objects: &[DynamicObject]) -> Vec<Id> {
+    objects.iter().filter_map(workload).collect()
+}
+
+fn workload(object: &DynamicObject) -> Option<Id> {
+    let kind = match object.types.as_ref()?.kind.as_str() {
+        "DaemonSet" => Kind::DaemonSet,
+        "Deployment" => Kind::Deployment,
+        _ => return None,
     };
-    let objects = documents.iter().filter_map(object);
-    objects.partition(|object| !object.name.starts_with("configmaps/"))
+    Some(Id { kind, namespace: object.namespace()?, name: object.name_any() })
 }
 
 #[cfg(test)]
@@ -196,14 +196,12 @@ mod tests {
     fn workloads_are_found_in_manifest() {
         let yaml = "kind: Namespace\nmetadata: {name: kube-flannel}\n---\nkind: DaemonSet\n\
                     metadata: {name: kube-flannel-ds, namespace: kube-flannel}\n\
-                    spec: {selector: {matchLabels: {app: flannel, k8s-app: flannel}}}\n---\n\
+                    apiVersion: apps/v1\n---\n\
                     kind: ConfigMap\nmetadata: {name: config}\n";
         let (name, sha256) = ("flannel".to_owned(), Sha256::of(b""));
-        let (workloads, maps) = objects(&Manifest { name, yaml: yaml.to_owned(), sha256 });
+        let objects = objects(&Manifest { name, yaml: yaml.to_owned(), sha256 }).unwrap();
         let path = "/apis/apps/v1/namespaces/kube-flannel/daemonsets/kube-flannel-ds";
-        assert_eq!(workloads.iter().map(|it| &it.path).collect::<Vec<_>>(), [path]);
-        assert_eq!(workloads[0].selector, "app%3Dflannel%2Ck8s-app%3Dflannel");
-        let path = "/api/v1/namespaces/default/configmaps/config";
-        assert_eq!(maps.iter().map(|it| &it.path).collect::<Vec<_>>(), [path]);
+        assert_eq!(Vec::from_iter(workloads_of(&objects).iter().map(Id::path)), [path]);
+        assert_eq!(crate::kubernetes::full_name(&objects[1]), "default/config");
     }
 }

@@ -1,48 +1,63 @@
-//! Goal: Kubernetes schedules no pods on a node, and those that can run elsewhere do.
+//! Goal: Kubernetes schedules no pods on a node, those that can run elsewhere have left, and their
+//! volumes are detached.
 
+use std::convert::Infallible;
 use std::time::Duration;
 
+use k8s_openapi::api::core::v1::{Node, Pod};
+use kube::ResourceExt as _;
+use kube::api::ListParams;
 use quorate_proto::goal::{Drain, DrainPurpose, Evictions};
-use quorate_proto::{ActivityKind, Drift, Finding};
-use serde_json::{Value, json};
+use quorate_proto::{ActivityKind, Drift, Finding, Sha256};
+use serde_json::json;
 
 use super::evictions::{self, Obstacles};
-use super::node_scheduling::{EVICTING, annotation, is_cordoned, maintained, set, unknown_node};
-use super::{kubectl, read};
-use crate::facts::{FOR_CHANGE, FOR_MAINTENANCE};
+use super::node_scheduling::{EVICTED, annotation, maintained, set, unknown_node};
+use super::volumes;
 use crate::goal::{Work, wait};
 use crate::host::{Host, HostError, Result};
+use crate::kubernetes::nodes::{self, FOR_CHANGE, FOR_MAINTENANCE, is_cordoned};
+use crate::kubernetes::watch::Watched;
+use crate::kubernetes::{kubectl, pods};
 
 /// How much longer kubectl may run.
 const MARGIN: Duration = Duration::from_secs(60);
 /// Most drains end earlier.
-const REPORT_INTERVAL: Duration = Duration::from_secs(5);
+const REPORT_INTERVAL: Duration = Duration::from_secs(3);
+/// The grace period of pods that are deleted after the timeout, without `--grace-period`.
+const LAST_GRACE_S: u32 = 30;
 /// Ends the wait for a pod soon after its grace period, because a finalizer may keep its object.
 const SKIP_DELETED: &str = "--skip-wait-for-delete-timeout=15";
 /// The taint of an unschedulable node.
 const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
+/// For so long after a drain, pods that tolerate the cordon count as successors of evicted ones,
+/// which kubectl leaves too. A later command evicts them again.
+const SUCCESSORS_S: u64 = 120;
 
 pub(super) async fn check(host: &dyn Host, drain: &Drain) -> Result<Finding> {
     let Drain { node, purpose, .. } = drain;
     let returns = *purpose == DrainPurpose::Change;
-    let Some(object) = read::node(host, node).await? else {
+    let Some(object) = nodes::get(host, node).await? else {
         // Its kubelet registers it again after the change.
         return if returns { Ok(Finding::Satisfied) } else { unknown_node(host, node).await };
     };
-    let pods = pods_of(host, drain).await?;
-    let evicted: Vec<&Value> = pods.iter().filter(|pod| is_evicted(pod)).collect();
-    let Obstacles { objection, waits } = evictions::judge(host, drain, &evicted).await?;
+    let is_evicted = has_just_ended(drain, &object, host.clock_s().await);
+    let mut pods = movable(host, drain).await?;
+    pods.retain(|pod| !(pods::has_ended(pod) || (is_evicted && may_be_successor(pod))));
+    let Obstacles { objection, waits } = evictions::judge(host, drain, &pods).await?;
     if let Some(why) = objection {
         return Ok(Finding::Refused { why });
     }
-    let pods = evicted.into_iter().filter(|pod| !has_returned(pod, &object)).count();
     let mut drifts = Vec::new();
     if !is_cordoned(&object) {
         drifts.push(Drift::new(format!("unschedulable of node {node}"), "false", "true"));
     }
-    if pods > 0 {
-        drifts.push(Drift::new(format!("pods on {node} that can move"), pods.to_string(), "0"));
+    if !pods.is_empty() {
+        let what = format!("pods on {node} that can move");
+        drifts.push(Drift::new(what, pods.len().to_string(), "0"));
         drifts.extend(waits);
+    } else if !is_evicted {
+        drifts.extend(volumes::detaching(host, node, &object).await?);
     }
     drifts.extend(annotation(&object, node, value(drain, &object)).filter(|_| !returns));
     Ok(Finding::from_drifts(drifts))
@@ -50,38 +65,36 @@ pub(super) async fn check(host: &dyn Host, drain: &Drain) -> Result<Finding> {
 
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, drain: &Drain) -> Result<()> {
     let Drain { node, purpose, evictions, .. } = drain;
-    let Some(object) = read::node(host, node).await? else {
+    let Some(object) = nodes::get(host, node).await? else {
         return Ok(());
     };
     // A node that a person has cordoned stays so.
     if !is_cordoned(&object) || *purpose != DrainPurpose::Change {
         set(host, work, node, true, value(drain, &object)).await?;
     }
-    let pods = pods_of(host, drain).await?;
-    let tolerant = pods.iter().filter(|pod| is_evicted(pod) && returns_to_drained(pod));
-    let tolerant = Vec::from_iter(tolerant.map(|pod| read::text(pod, "/metadata/uid"))).join(",");
-    let patch = json!({"metadata": {"annotations": {EVICTING: tolerant}}});
-    kubectl::patch_node(host, work, node, &patch).await?;
-    match move_pods(host, work, drain, *evictions, None).await {
-        Err(HostError::Failed { output, .. })
-            if evictions.delete_after_timeout && has_timed_out(&output) =>
-        {
-            let deletion = Evictions { force: evictions.force, ..Evictions::DEFAULT };
-            move_pods(
-                host,
-                work,
-                drain,
-                Evictions { disable_eviction: true, ..deletion },
-                Some(SKIP_DELETED),
-            )
-            .await
+    let started_ms = host.uptime_ms();
+    match move_pods(host, work, drain, None).await {
+        Err(HostError::Failed { output, .. }) if has_timed_out(&output) => {
+            if !evictions.delete_after_timeout {
+                return Err(timed_out(drain, &held(host, drain).await?));
+            }
+            move_pods(host, work, &deletion(drain), Some(SKIP_DELETED)).await?;
         }
-        moved => moved,
+        moved => moved?,
     }
+    let spent = Duration::from_millis(host.uptime_ms() - started_ms);
+    detach(host, work, drain, Duration::from_secs(evictions.timeout_s).saturating_sub(spent))
+        .await?;
+    let end = format!("{}{}", stamp(drain), host.clock_s().await);
+    nodes::patch(host, node, json!({"metadata": {"annotations": {EVICTED: end}}})).await
 }
 
-async fn pods_of(host: &dyn Host, Drain { node, .. }: &Drain) -> Result<Vec<Value>> {
-    read::list(host, &format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{node}")).await
+/// Returns the drain that deletes the pods that are left after the timeout of this one.
+fn deletion(drain: &Drain) -> Drain {
+    let mut drain = drain.clone();
+    let grace_s = *drain.pods.grace_period_s.get_or_insert(LAST_GRACE_S);
+    let timeout_s = u64::from(grace_s) + MARGIN.as_secs();
+    Drain { evictions: Evictions { disable_eviction: true, timeout_s, ..drain.evictions }, ..drain }
 }
 
 /// Runs `kubectl drain`.
@@ -89,18 +102,24 @@ async fn move_pods(
     host: &dyn Host,
     work: &Work<'_>,
     drain: &Drain,
-    evictions: Evictions,
     option: Option<&str>,
 ) -> Result<()> {
-    let node = drain.node.as_str();
+    let Drain { node, evictions, pods, .. } = drain;
     work.progress.doing(ActivityKind::Own, format!("kubectl drain {node}"));
-    let timeout = format!("--timeout={}s", evictions.timeout_s);
+    let values = [
+        Some(format!("--timeout={}s", evictions.timeout_s)),
+        pods.selector.as_ref().map(|selector| format!("--pod-selector={selector}")),
+        pods.grace_period_s.map(|seconds| format!("--grace-period={seconds}")),
+    ];
     let deadline = Duration::from_secs(evictions.timeout_s).saturating_add(MARGIN);
-    let mut args = vec!["drain", node, "--ignore-daemonsets", "--delete-emptydir-data", &timeout];
-    args.extend(evictions.options().chain(option));
+    let mut args = vec!["drain", node.as_str(), "--ignore-daemonsets", "--delete-emptydir-data"];
+    args.extend(
+        values.iter().flatten().map(String::as_str).chain(evictions.options()).chain(option),
+    );
     tokio::select! {
+        biased;
         drained = kubectl::run(host, work, &args, Vec::new(), deadline) => drained,
-        () = report_obstacles(host, work, drain, deadline) => Ok(()),
+        never = report_obstacles(host, work, drain, deadline) => match never {},
     }
 }
 
@@ -110,8 +129,62 @@ fn has_timed_out(output: &[String]) -> bool {
     output.iter().any(|line| reasons.iter().any(|reason| line.contains(reason)))
 }
 
+fn timed_out(Drain { node, evictions, .. }: &Drain, held: &[Drift]) -> HostError {
+    let why = if held.is_empty() { "pods are left".to_owned() } else { wait::summary(held, 5) };
+    HostError::Refused(format!(
+        "node {node} was not drained within {} s ({why}): let these pods move, allow more time with \
+         --drain-timeout, or delete them with --delete-after-timeout",
+        evictions.timeout_s
+    ))
+}
+
+/// Reports the pods that have not moved yet, and what holds them. The result of kubectl counts.
+async fn report_obstacles(
+    host: &dyn Host,
+    work: &Work<'_>,
+    drain: &Drain,
+    deadline: Duration,
+) -> Infallible {
+    let what = format!("the pods of {} have moved", drain.node);
+    let found = async || match held(host, drain).await? {
+        held if held.is_empty() => Ok(Finding::Unknown { why: "kubectl is running".to_owned() }),
+        held => Ok(Finding::Drifted(held)),
+    };
+    host.pause(REPORT_INTERVAL).await;
+    let watched = vec![Watched::all::<Pod>(selection(drain))];
+    wait::watching(watched, found, host, work, &what, deadline).await.ok();
+    std::future::pending().await
+}
+
+async fn held(host: &dyn Host, drain: &Drain) -> Result<Vec<Drift>> {
+    Ok(evictions::judge(host, drain, &movable(host, drain).await?).await?.waits)
+}
+
+/// Waits for the volumes of the evicted pods.
+async fn detach(host: &dyn Host, work: &Work<'_>, drain: &Drain, timeout: Duration) -> Result<()> {
+    let node = &drain.node;
+    let attached = async || {
+        let object = nodes::get(host, node).await?.unwrap_or_default();
+        Ok(Finding::from_drifts(volumes::detaching(host, node, &object).await?))
+    };
+    if attached().await?.is_satisfied() {
+        return Ok(());
+    }
+    let (watched, what) = (vec![Watched::named::<Node>(node.as_str())], "volumes are detached");
+    let is_forced = drain.evictions.delete_after_timeout;
+    let timeout = if is_forced { timeout.max(MARGIN) } else { timeout };
+    match wait::watching(watched, attached, host, work, what, timeout).await {
+        Err(HostError::WaitTimeout(_)) if is_forced => {
+            let warning = format!("warning: volumes are still attached to {node}");
+            work.progress.doing(ActivityKind::Wait, warning);
+            Ok(())
+        }
+        detached => detached,
+    }
+}
+
 /// Returns the value of the annotation, which says who uncordons the node.
-fn value<'a>(drain: &Drain, object: &'a Value) -> Option<&'a str> {
+fn value<'a>(drain: &Drain, object: &'a Node) -> Option<&'a str> {
     match drain.purpose {
         DrainPurpose::Request => maintained(object),
         DrainPurpose::Change => Some(FOR_CHANGE),
@@ -119,40 +192,34 @@ fn value<'a>(drain: &Drain, object: &'a Value) -> Option<&'a str> {
     }
 }
 
-/// Reports the pods that have not moved yet, and the budgets that prevent it. Never ends.
-async fn report_obstacles(host: &dyn Host, work: &Work<'_>, drain: &Drain, deadline: Duration) {
-    let found = async || {
-        host.pause(REPORT_INTERVAL).await;
-        check(host, drain).await
-    };
-    let what = format!("the pods of {} have moved", drain.node);
-    // The result of kubectl counts.
-    wait::until(found, host, work, &what, deadline).await.ok();
-    std::future::pending::<()>().await;
+fn selection(drain: &Drain) -> ListParams {
+    ListParams { label_selector: drain.pods.selector.clone(), ..pods::of_node(&drain.node) }
 }
 
-/// Returns whether `kubectl drain --ignore-daemonsets` evicts a pod.
-fn is_evicted(pod: &Value) -> bool {
-    let is_static = pod.pointer("/metadata/annotations/kubernetes.io~1config.mirror").is_some();
-    !is_static
-        && !read::has_ended(pod)
-        && !read::owners(pod).any(|owner| read::text(owner, "/kind") == "DaemonSet")
+/// Returns the pods that `kubectl drain --ignore-daemonsets` evicts.
+async fn movable(host: &dyn Host, drain: &Drain) -> Result<Vec<Pod>> {
+    let mut pods = pods::selected(host, selection(drain)).await?;
+    let is_static = |pod: &Pod| pod.annotations().contains_key("kubernetes.io/config.mirror");
+    pods.retain(|pod| !is_static(pod) && !pods::is_of_daemon_set(pod));
+    Ok(pods)
 }
 
-/// Returns whether a pod came to the node after its drain began. kubectl leaves it, too.
-fn has_returned(pod: &Value, node: &Value) -> bool {
-    let before = node.pointer("/metadata/annotations").and_then(|all| all.get(EVICTING)?.as_str());
-    let uid = read::text(pod, "/metadata/uid");
-    returns_to_drained(pod)
-        && is_cordoned(node)
-        && before.is_some_and(|uids| uids.split(',').all(|it| it != uid))
+/// Returns the text before the time in the annotation, which differs for other options.
+fn stamp(drain: &Drain) -> String {
+    format!("{:.12} ", Sha256::of(json!(drain).to_string().as_bytes()).as_str())
 }
 
-/// Returns whether Kubernetes may create an evicted pod again on the drained node.
-fn returns_to_drained(pod: &Value) -> bool {
-    let tolerations = pod.pointer("/spec/tolerations").and_then(Value::as_array);
-    tolerations.into_iter().flatten().any(|toleration| {
-        let [key, effect] = ["/key", "/effect"].map(|path| read::text(toleration, path));
-        ["", UNSCHEDULABLE].contains(&key) && ["", "NoSchedule"].contains(&effect)
-    })
+fn has_just_ended(drain: &Drain, node: &Node, now_s: i64) -> bool {
+    let end = node.annotations().get(EVICTED).filter(|_| is_cordoned(node));
+    let end_s = end.and_then(|end| end.strip_prefix(&stamp(drain))?.parse().ok());
+    end_s.is_some_and(|end_s| now_s.abs_diff(end_s) < SUCCESSORS_S)
+}
+
+/// Returns whether Kubernetes can have created a pod on a node that is cordoned.
+fn may_be_successor(pod: &Pod) -> bool {
+    !pods::is_terminating(pod)
+        && pods::tolerations(pod).any(|it| {
+            matches!(it.key.as_deref(), None | Some(UNSCHEDULABLE))
+                && matches!(it.effect.as_deref(), None | Some("NoSchedule"))
+        })
 }

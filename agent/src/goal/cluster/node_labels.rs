@@ -5,18 +5,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use k8s_openapi::api::core::v1::{Node, Taint as NodeTaint};
+use kube::api::{ListParams, ObjectMeta};
+use kube::core::PartialObjectMeta;
 use quorate_proto::goal::{NodeLabels, Taint};
-use quorate_proto::{Drift, Finding, NodeName};
+use quorate_proto::{ActivityKind, Drift, Finding, NodeName};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::{kubectl, read};
 use crate::goal::Work;
 use crate::host::{Host, Result};
 use crate::kubeadm::config::CONTROL_PLANE_TAINT;
+use crate::kubernetes::{all, list, nodes};
 
 const MANAGED: &str = "quorate.dev/managed";
 
+type Texts = BTreeMap<String, String>;
 type Wanted = BTreeMap<NodeName, NodeLabels>;
 
 pub(super) async fn check(host: &dyn Host, wanted: &Wanted) -> Result<Finding> {
@@ -26,7 +30,8 @@ pub(super) async fn check(host: &dyn Host, wanted: &Wanted) -> Result<Finding> {
 
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, wanted: &Wanted) -> Result<()> {
     for Change { node, patch, .. } in changes(host, wanted).await? {
-        kubectl::patch_node(host, work, &node, &patch).await?;
+        work.progress.doing(ActivityKind::Own, format!("patching node {node}"));
+        nodes::patch(host, &node, patch).await?;
     }
     Ok(())
 }
@@ -62,8 +67,8 @@ impl Managed {
         }
     }
 
-    fn read(metadata: &Value) -> Self {
-        let text = metadata.get("annotations").and_then(|all| all.get(MANAGED)?.as_str());
+    fn read(metadata: &ObjectMeta) -> Self {
+        let text = metadata.annotations.as_ref().and_then(|all| all.get(MANAGED));
         text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
     }
 }
@@ -71,35 +76,51 @@ impl Managed {
 /// Returns the nodes that differ. A node that is not registered yet is skipped: it gets its labels
 /// when it has joined.
 async fn changes(host: &dyn Host, wanted: &Wanted) -> Result<Vec<Change>> {
-    let mut changes = Vec::new();
-    for metadata in read::node_metadata(host).await? {
-        let name = read::text(&metadata, "/name");
-        let Some((node, wanted)) = wanted.iter().find(|(node, _)| node.as_str() == name) else {
-            continue;
+    let specified = |metadata: &ObjectMeta| {
+        wanted.get_key_value(&NodeName::try_from(metadata.name.as_deref()?).ok()?)
+    };
+    // Only taints need whole Nodes.
+    let mut has_taints = wanted.values().any(|it| it.untainted || !it.taints.is_empty());
+    if !has_taints {
+        let of_metadata = |PartialObjectMeta::<Node> { metadata, .. }| {
+            let ((node, wanted), managed) = (specified(&metadata)?, Managed::read(&metadata));
+            has_taints |= !managed.taints.is_empty();
+            change(node, &metadata, &[], &managed, wanted)
         };
-        let managed = Managed::read(&metadata);
-        let taints = if managed.taints.is_empty() && wanted.taints.is_empty() && !wanted.untainted {
-            Value::Null
-        } else {
-            let object = read::node(host, node).await?;
-            object.unwrap_or_default().pointer("/spec/taints").cloned().unwrap_or_default()
-        };
-        changes.extend(change(node, &metadata, &taints, &managed, wanted));
+        let changes = list(all(host).await?, ListParams::default(), of_metadata).await?;
+        if !has_taints {
+            return Ok(changes);
+        }
     }
-    Ok(changes)
+    let of_node = |Node { metadata, spec, .. }| {
+        let (node, wanted) = specified(&metadata)?;
+        let taints = spec.and_then(|spec| spec.taints).unwrap_or_default();
+        change(node, &metadata, &taints, &Managed::read(&metadata), wanted)
+    };
+    list(all(host).await?, ListParams::default(), of_node).await
+}
+
+/// Returns taints as `kubectl taint` takes them, in a fixed order.
+fn text(taints: &[NodeTaint]) -> String {
+    let text = |NodeTaint { key, value, effect, .. }: &NodeTaint| match value {
+        Some(value) => format!("{key}={value}:{effect}"),
+        None => format!("{key}:{effect}"),
+    };
+    let texts = Vec::from_iter(BTreeSet::from_iter(taints.iter().map(text)));
+    if texts.is_empty() { "none".to_owned() } else { texts.join(", ") }
 }
 
 fn change(
     node: &NodeName,
-    metadata: &Value,
-    taints: &Value,
+    metadata: &ObjectMeta,
+    taints: &[NodeTaint],
     managed: &Managed,
     wanted: &NodeLabels,
 ) -> Option<Change> {
     let mut drifts = Vec::new();
     let mut compare =
-        |kind: &str, field: &str, wanted: &BTreeMap<String, String>, former: &BTreeSet<String>| {
-            let found = |name: &str| metadata.get(field)?.get(name)?.as_str();
+        |kind: &str, found: &Option<Texts>, wanted: &Texts, former: &BTreeSet<String>| {
+            let found = |name: &str| found.as_ref()?.get(name).map(String::as_str);
             let mut patch = Map::new();
             let removed = former.iter().filter(|name| !wanted.contains_key(*name));
             let wanted = wanted.iter().map(|(name, value)| (name, Some(value.as_str())));
@@ -113,30 +134,30 @@ fn change(
             }
             patch
         };
-    let labels = compare("label", "labels", &wanted.labels, &managed.labels);
+    let labels = compare("label", &metadata.labels, &wanted.labels, &managed.labels);
     let mut annotations =
-        compare("annotation", "annotations", &wanted.annotations, &managed.annotations);
+        compare("annotation", &metadata.annotations, &wanted.annotations, &managed.annotations);
     let mut patch = Map::new();
     let mut changes = Map::from_iter([("labels".to_owned(), Value::Object(labels))]);
 
-    let found: Vec<Taint> = serde_json::from_value(taints.clone()).unwrap_or_default();
     let record = Managed::of(wanted);
-    let is_foreign = |taint: &&Taint| {
-        let id = taint.id();
+    let is_foreign = |taint: &&NodeTaint| {
+        let id = format!("{}:{}", taint.key, taint.effect);
         let is_removed = wanted.untainted && id == CONTROL_PLANE_TAINT;
         !(is_removed || record.taints.contains(&id) || managed.taints.contains(&id))
     };
-    let all: Vec<Taint> = found.iter().filter(is_foreign).chain(&wanted.taints).cloned().collect();
-    if all.iter().collect::<BTreeSet<_>>() != found.iter().collect() {
-        let text = |taints: &[Taint]| {
-            let texts: Vec<String> = taints.iter().map(ToString::to_string).collect();
-            if texts.is_empty() { "none".to_owned() } else { texts.join(", ") }
-        };
-        drifts.push(Drift::new(format!("taints of node {node}"), text(&found), text(&all)));
+    let own = wanted.taints.iter().cloned().map(|Taint { key, value, effect }| NodeTaint {
+        key,
+        value,
+        effect: format!("{effect:?}"),
+        time_added: None,
+    });
+    let all: Vec<NodeTaint> = taints.iter().filter(is_foreign).cloned().chain(own).collect();
+    if text(&all) != text(taints) {
+        drifts.push(Drift::new(format!("taints of node {node}"), text(taints), text(&all)));
         patch.insert("spec".to_owned(), json!({"taints": all}));
         // Others may change the taints meanwhile: the API server rejects an older list.
-        let version = metadata.get("resourceVersion").cloned().unwrap_or_default();
-        changes.insert("resourceVersion".to_owned(), version);
+        changes.insert("resourceVersion".to_owned(), json!(metadata.resource_version));
     }
     if record != *managed {
         let record = json!(record).to_string();
@@ -175,7 +196,9 @@ mod tests {
         let taints: Vec<&Taint> = former.taints.iter().chain([&unreachable]).collect();
         let node = "worker-1".try_into().unwrap();
         let managed = Managed::of(former);
-        Some(change(&node, &metadata, &json!(taints), &managed, wanted)?.patch)
+        let metadata = ObjectMeta::deserialize(metadata).unwrap();
+        let taints = Vec::deserialize(json!(taints)).unwrap();
+        Some(change(&node, &metadata, &taints, &managed, wanted)?.patch)
     }
 
     #[test]
@@ -193,10 +216,12 @@ mod tests {
     #[test]
     fn taint_of_kubeadm_is_removed_on_request() {
         let taints = json!([CONTROL_PLANE_TAINT.parse::<Taint>().unwrap()]);
+        let taints = Vec::deserialize(taints).unwrap();
         let patch = |untainted| {
             let (node, managed) = ("cp-1".try_into().unwrap(), Managed::default());
             let wanted = NodeLabels { untainted, ..NodeLabels::default() };
-            change(&node, &json!({}), &taints, &managed, &wanted).map(|change| change.patch)
+            change(&node, &ObjectMeta::default(), &taints, &managed, &wanted)
+                .map(|change| change.patch)
         };
         assert_eq!(patch(false), None);
         assert_eq!(patch(true).unwrap()["spec"]["taints"], json!([]));

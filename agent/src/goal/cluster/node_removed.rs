@@ -5,17 +5,19 @@
 //! removed node would break the next join. A DaemonSet counts the node until its pod is deleted.
 //! Kubernetes itself deletes other pods within a minute.
 
+use k8s_openapi::api::core::v1::{Node, Pod};
+use kube::ResourceExt as _;
+use kube::api::DeleteParams;
 use quorate_proto::goal::NodeRemoval;
 use quorate_proto::{ActivityKind, Drift, Finding};
-use serde_json::Value;
 
-use super::read;
 use crate::goal::Work;
 use crate::host::{Host, HostError, Result};
+use crate::kubernetes::{SYSTEM, all, list, namespaced, nodes, pods};
 
 pub(super) async fn check(host: &dyn Host, removal: &NodeRemoval) -> Result<Finding> {
     let name = &removal.node;
-    let node = read::get(host, &path(removal)).await?;
+    let node = nodes::get(host, name).await?;
     if let Some(why) = node.as_ref().and_then(|node| objection(removal, node)) {
         return Ok(Finding::Refused { why });
     }
@@ -31,29 +33,25 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, removal: &NodeRemova
     let name = &removal.node;
     work.progress.doing(ActivityKind::Own, format!("deleting node {name} and its system pods"));
     // The node is deleted first, because its kubelet could otherwise create its mirror pods again.
-    if let Some(node) = read::get(host, &path(removal)).await? {
+    if let Some(node) = nodes::get(host, name).await? {
         if let Some(why) = objection(removal, &node) {
             return Err(HostError::Refused(why));
         }
-        read::delete(host, &path(removal)).await?;
+        all::<Node>(host).await?.delete_opt(name.as_str(), &DeleteParams::default()).await?;
     }
     for (namespace, pod) in pods(host, removal).await? {
         // No kubelet is left that could confirm the termination.
-        let path = format!("/api/v1/namespaces/{namespace}/pods/{pod}?gracePeriodSeconds=0");
-        read::delete(host, &path).await?;
+        let immediately = DeleteParams::default().grace_period(0);
+        namespaced::<Pod>(host, &namespace).await?.delete_opt(&pod, &immediately).await?;
     }
     Ok(())
 }
 
-fn path(removal: &NodeRemoval) -> String {
-    format!("/api/v1/nodes/{}", removal.node)
-}
-
 /// Returns the reason why the node must not be removed. A kubelet that reports is on a running
 /// machine.
-fn objection(removal: &NodeRemoval, node: &Value) -> Option<String> {
+fn objection(removal: &NodeRemoval, node: &Node) -> Option<String> {
     let name = &removal.node;
-    (read::is_ready(node) && !removal.alive).then(|| {
+    (nodes::is_ready(node) && !removal.alive).then(|| {
         format!(
             "node {name} is Ready, so its machine is running. If the machine has just failed, run \
              the same command again in a minute. To keep the node, add {name} to cluster.yaml \
@@ -64,13 +62,9 @@ fn objection(removal: &NodeRemoval, node: &Value) -> Option<String> {
 
 /// Returns the namespaces and names of the node's system pods, and of those of DaemonSets.
 async fn pods(host: &dyn Host, removal: &NodeRemoval) -> Result<Vec<(String, String)>> {
-    let path = format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{}", removal.node);
-    let mut pods = read::list(host, &path).await?;
-    pods.retain(|pod| {
-        let of_daemon_set =
-            read::owners(pod).any(|owner| read::text(owner, "/kind") == "DaemonSet");
-        of_daemon_set || read::text(pod, "/metadata/namespace") == "kube-system"
-    });
-    let field = |pod: &Value, name: &str| read::text(pod, &format!("/metadata/{name}")).to_owned();
-    Ok(pods.iter().map(|pod| (field(pod, "namespace"), field(pod, "name"))).collect())
+    let of_system = |pod: Pod| {
+        let namespace = pod.namespace()?;
+        (namespace == SYSTEM || pods::is_of_daemon_set(&pod)).then(|| (namespace, pod.name_any()))
+    };
+    list(all(host).await?, pods::of_node(&removal.node), of_system).await
 }

@@ -2,22 +2,28 @@
 
 use quorate_proto::{Finding, NodeName};
 
-use super::node_scheduling::{annotation, set};
-use super::read;
-use crate::facts::{FOR_CHANGE, drained};
+use super::node_scheduling::{annotation, patch};
 use crate::goal::Work;
-use crate::host::{Host, Result};
+use crate::host::{ApiServer, Host, Result};
+use crate::kubeadm::CONTROLLER_MANAGER_CONF;
+use crate::kubernetes::nodes::{self, FOR_CHANGE, drained};
 
 pub(super) async fn check(host: &dyn Host, node: &NodeName) -> Result<Finding> {
-    let object = read::node(host, node).await?.unwrap_or_default();
+    let object = nodes::get_at(host, &server(host).await?, node).await?.unwrap_or_default();
     let is_changed = drained(&object) == Some(FOR_CHANGE);
     Ok(Finding::from_drifts(annotation(&object, node, None).filter(|_| is_changed)))
 }
 
-pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &NodeName) -> Result<()> {
+pub(super) async fn apply(host: &dyn Host, _: &Work<'_>, node: &NodeName) -> Result<()> {
     // A person may have cordoned the node meanwhile.
     if check(host, node).await?.is_satisfied() {
         return Ok(());
     }
-    set(host, work, node, false, None).await
+    nodes::patch_at(host, &server(host).await?, node, patch(false, None)).await
+}
+
+/// A worker can return itself. The control plane may be busy with a drain that waits for just that.
+async fn server(host: &dyn Host) -> Result<ApiServer> {
+    let is_worker = host.read(CONTROLLER_MANAGER_CONF).await?.is_none();
+    Ok(if is_worker { ApiServer::OfKubelet } else { ApiServer::Own })
 }

@@ -1,22 +1,22 @@
 //! Goal: a node accepts new pods or does not, as `kubectl uncordon` and `kubectl cordon` set it.
 
+use k8s_openapi::api::core::v1::Node;
 use quorate_proto::goal::Scheduling;
-use quorate_proto::{Drift, Finding, NodeName};
+use quorate_proto::{ActivityKind, Drift, Finding, NodeName};
 use serde_json::{Value, json};
 
-use super::{kubectl, read};
-use crate::facts::{DRAINED, FOR_MAINTENANCE, drained};
 use crate::goal::Work;
 use crate::host::{Host, Result};
+use crate::kubernetes::nodes::{self, DRAINED, FOR_MAINTENANCE, drained, is_cordoned};
 
-/// The annotation with the UIDs of the pods that tolerate the cordon, from the start of a drain.
-pub(super) const EVICTING: &str = "quorate.dev/evicting";
+/// The annotation with the digest of the last drain and the time of its end.
+pub(super) const EVICTED: &str = "quorate.dev/evicted";
 /// Most names in one message.
 const NAMES: usize = 20;
 
 pub(super) async fn check(host: &dyn Host, goal: &Scheduling) -> Result<Finding> {
     let Scheduling { node, unschedulable } = goal;
-    let Some(object) = read::node(host, node).await? else {
+    let Some(object) = nodes::get(host, node).await? else {
         return unknown_node(host, node).await;
     };
     let found = is_cordoned(&object);
@@ -28,24 +28,19 @@ pub(super) async fn check(host: &dyn Host, goal: &Scheduling) -> Result<Finding>
 }
 
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &Scheduling) -> Result<()> {
-    let object = read::node(host, &goal.node).await?.unwrap_or_default();
+    let object = nodes::get(host, &goal.node).await?.unwrap_or_default();
     let kept = maintained(&object).filter(|_| goal.unschedulable);
     set(host, work, &goal.node, goal.unschedulable, kept).await
 }
 
 /// Returns the annotation of a node on whose machine a person works. Another cordon or drain keeps
 /// it.
-pub(super) fn maintained(node: &Value) -> Option<&str> {
+pub(super) fn maintained(node: &Node) -> Option<&str> {
     drained(node).filter(|value| *value == FOR_MAINTENANCE)
 }
 
-pub(super) fn is_cordoned(node: &Value) -> bool {
-    // The API omits the field if it is false.
-    node.pointer("/spec/unschedulable") == Some(&Value::Bool(true))
-}
-
 /// Returns the difference if the annotation of a drained node has another value.
-pub(super) fn annotation(object: &Value, node: &NodeName, wanted: Option<&str>) -> Option<Drift> {
+pub(super) fn annotation(object: &Node, node: &NodeName, wanted: Option<&str>) -> Option<Drift> {
     let found = drained(object);
     let [found_text, wanted_text] = [found, wanted].map(|value| value.unwrap_or("not set"));
     let what = format!("annotation {DRAINED} of node {node}");
@@ -60,21 +55,25 @@ pub(super) async fn set(
     unschedulable: bool,
     drained: Option<&str>,
 ) -> Result<()> {
+    work.progress.doing(ActivityKind::Own, format!("patching node {node}"));
+    nodes::patch(host, node, patch(unschedulable, drained)).await
+}
+
+pub(super) fn patch(unschedulable: bool, drained: Option<&str>) -> Value {
     let annotations = if unschedulable {
         json!({DRAINED: drained})
     } else {
-        json!({DRAINED: drained, EVICTING: null})
+        json!({DRAINED: drained, EVICTED: null})
     };
-    let patch = json!({
+    json!({
         "metadata": {"annotations": annotations},
         "spec": {"unschedulable": unschedulable.then_some(true)},
-    });
-    kubectl::patch_node(host, work, node, &patch).await
+    })
 }
 
 /// Returns the finding for a node that is not in the cluster, with the names of those that are.
 pub(super) async fn unknown_node(host: &dyn Host, node: &NodeName) -> Result<Finding> {
-    let nodes = read::nodes(host).await?;
+    let nodes = nodes::list(host).await?;
     let mut names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
     names.sort_unstable();
     let more = names.len().saturating_sub(NAMES);

@@ -1,13 +1,16 @@
-//! Goal: nodes are Ready. One request lists all of them.
+//! Goal: nodes are Ready.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use k8s_openapi::api::core::v1::Node;
+use kube::api::ListParams;
 use quorate_proto::{Drift, Finding, NodeName};
 
-use super::read;
 use crate::goal::{Work, wait};
 use crate::host::{Host, Result};
+use crate::kubernetes::nodes;
+use crate::kubernetes::watch::Watched;
 
 /// A node is Ready some ten seconds after its network pod is running. The image may have to be
 /// pulled.
@@ -16,7 +19,7 @@ const TIMEOUT: Duration = Duration::from_secs(300);
 const EXPLAINED: usize = 3;
 
 pub(super) async fn check(host: &dyn Host, wanted: &BTreeSet<NodeName>) -> Result<Finding> {
-    let nodes = read::nodes(host).await?;
+    let nodes = nodes::list(host).await?;
     let ready: BTreeMap<&str, bool> =
         nodes.iter().map(|node| (node.name.as_str(), node.ready)).collect();
     let mut drifts = Vec::new();
@@ -37,15 +40,17 @@ pub(super) async fn apply(
     work: &Work<'_>,
     wanted: &BTreeSet<NodeName>,
 ) -> Result<()> {
-    wait::until(|| check(host, wanted), host, work, "all nodes are Ready", TIMEOUT).await
+    let watched = vec![Watched::all::<Node>(ListParams::default())];
+    wait::watching(watched, || check(host, wanted), host, work, "all nodes are Ready", TIMEOUT)
+        .await
 }
 
 async fn why(host: &dyn Host, node: &NodeName) -> Result<String> {
-    let Some(object) = read::node(host, node).await? else {
+    let Some(object) = nodes::get(host, node).await? else {
         return Ok("not registered".to_owned());
     };
-    Ok(read::condition(&object, "Ready").map_or_else(
+    Ok(nodes::readiness(&object).map_or_else(
         || "not Ready: its kubelet has not reported".to_owned(),
-        |ready| format!("not Ready: {}", read::text(ready, "/message")),
+        |ready| format!("not Ready: {}", ready.message.as_deref().unwrap_or_default()),
     ))
 }

@@ -5,14 +5,16 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use k8s_openapi::api::core::v1::Node;
+use kube::api::ListParams;
 use quorate_proto::diagnosis::PortState;
 use quorate_proto::goal::PodNetwork;
 use quorate_proto::{Drift, Finding};
 use serde_json::Value;
 
-use super::read;
 use crate::goal::{Work, wait};
 use crate::host::{Command, Host, Result};
+use crate::kubernetes::{all, list};
 
 /// flannel adds the routes of a new node within seconds. After a reboot its pod may wait a minute.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -27,7 +29,7 @@ pub(super) async fn check(host: &dyn Host, goal: &PodNetwork) -> Result<Finding>
         return Ok(Finding::from_drifts([Drift::new("interface flannel.1", "missing", "present")]));
     }
     let routes: Vec<Value> = serde_json::from_str(&routes.stdout).unwrap_or_default();
-    let gateways = routes.iter().filter_map(|route| read::text(route, "/gateway").parse().ok());
+    let gateways = routes.iter().filter_map(|route| route.get("gateway")?.as_str()?.parse().ok());
     let gateways: Vec<IpAddr> = gateways.collect();
     let mut silent = Vec::new();
     for batch in gateways.chunks(BATCH) {
@@ -39,15 +41,14 @@ pub(super) async fn check(host: &dyn Host, goal: &PodNetwork) -> Result<Finding>
     if silent.is_empty() {
         return Ok(Finding::Satisfied);
     }
-    let drift = |node: &Value| {
-        let (name, subnet) =
-            (read::text(node, "/metadata/name"), read::text(node, "/spec/podCIDR"));
+    let drift = |node: Node| {
+        let (name, subnet) = (node.metadata.name?, node.spec?.pod_cidr?);
         let is_lost = goal.nodes.iter().any(|node| node.as_str() == name)
             && silent.iter().any(|gateway| subnet.starts_with(gateway));
         let found = "unreachable, as if a firewall dropped the UDP port of flannel";
         is_lost.then(|| Drift::new(format!("pod network of {name}"), found, "reachable"))
     };
-    Ok(Finding::from_drifts(read::list(host, "/api/v1/nodes").await?.iter().filter_map(drift)))
+    Ok(Finding::from_drifts(list(all(host).await?, ListParams::default(), drift).await?))
 }
 
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &PodNetwork) -> Result<()> {

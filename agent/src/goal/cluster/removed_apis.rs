@@ -5,16 +5,16 @@
 
 use quorate_proto::{Drift, Finding, Version};
 
-use super::read;
 use crate::goal::Work;
-use crate::host::{Host, Result};
+use crate::host::{ApiServer, Host, Result};
 
 const METRIC: &str = "apiserver_requested_deprecated_apis{";
 
 pub(super) async fn check(host: &dyn Host, version: Version) -> Result<Finding> {
-    let metrics = read::get(host, "/metrics").await?.unwrap_or_default();
-    let lines = metrics.as_str().unwrap_or_default().lines();
-    Ok(Finding::from_drifts(lines.filter_map(|line| removed(line, version))))
+    let request =
+        http::Request::get("/metrics").body(Vec::new()).map_err(kube::Error::HttpError)?;
+    let metrics = host.client(&ApiServer::Own).await?.request_text(request).await?;
+    Ok(Finding::from_drifts(metrics.lines().filter_map(|line| removed(line, version))))
 }
 
 /// Changes nothing: a person has to change the clients.

@@ -1,178 +1,242 @@
-//! Replaces the pods that run with an older template or configuration.
+//! Replaces the pods of a workload that run with an older template or configuration, by the
+//! workload's own strategy.
 //!
-//! `kubectl rollout restart` would wait for nodes that are down, and the DaemonSet would not
-//! restart the pods of others meanwhile.
+//! Its controller does that where it can. quorate evicts pods of a DaemonSet itself, as many at a
+//! time as `maxUnavailable` allows, in two cases. Nodes that are down use up that limit, and the
+//! controller would wait for them. And without a readiness probe, the controller would give all
+//! nodes a configuration with which the pods exit.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ManagedFieldsEntry, OwnerReference};
+use kube::ResourceExt as _;
+use kube::api::{ListParams, ObjectMeta, PostParams};
+use kube::core::Selector;
 use quorate_proto::{ActivityKind, Drift, Finding};
-use serde_json::Value;
+use serde_json::json;
 
-use super::read;
 use crate::goal::{Work, wait};
-use crate::host::{Host, Result};
+use crate::host::{Host, HostError, Result};
+use crate::kubernetes::watch::Watched;
+use crate::kubernetes::workloads::{Id, Strategy, Workload};
+use crate::kubernetes::{list, namespaced, nodes, pods};
 
 /// A new pod is ready in seconds.
 const TIMEOUT: Duration = Duration::from_secs(180);
 /// A container that rejects its configuration exits in a second. Without a readiness probe, its pod
 /// is ready until then.
 const STABLE_AFTER: Duration = Duration::from_secs(3);
-/// One in this number of pods is replaced at the same time, and at least one.
-const PART: usize = 10;
+/// How often new pods may fail after they were ready, before any further one is replaced.
+const MAX_RELAPSES: usize = 5;
 
-/// Returns the names of the workload's pods that have an older template, or started before the last
-/// change of a ConfigMap, except those of nodes that are not Ready. `selector` is part of a URL.
-pub(super) async fn outdated(
-    host: &dyn Host,
-    workload: &Value,
-    config_maps: &[Value],
-    namespace: &str,
-    selector: &str,
-) -> Result<BTreeSet<String>> {
-    if is_manual(workload) {
-        return Ok(BTreeSet::new());
-    }
-    let fields = |map: &Value| map.pointer("/metadata/managedFields")?.as_array().cloned();
-    let fields: Vec<Value> = config_maps.iter().filter_map(fields).flatten().collect();
-    let written =
-        fields.iter().filter(|it| has_data(it)).map(|field| read::text(field, "/time")).max();
-    let is_older = |pod: &Value| {
-        let started = read::text(pod, "/status/startTime");
-        // RFC 3339 in UTC sorts as text.
-        !started.is_empty() && written.is_some_and(|written| started < written)
+/// Returns when the data of a ConfigMap were written. Labels and annotations do not count.
+pub(super) fn written(config_map: &ObjectMeta) -> Option<Timestamp> {
+    let has_data = |manager: &&ManagedFieldsEntry| {
+        let fields = manager.fields_v1.as_ref().and_then(|fields| fields.0.as_object());
+        fields.is_none_or(|fields| fields.keys().any(|key| key != "f:metadata"))
     };
-    let mut pods = read::pods(host, namespace, selector).await?;
-    pods.retain(|pod| is_older(pod) || has_older_template(pod, workload));
-    Ok(live(host, pods).await?.iter().map(name).collect())
+    let managers = config_map.managed_fields.iter().flatten().filter(has_data);
+    managers.filter_map(|manager| Some(manager.time.as_ref()?.0)).max()
 }
 
-/// Returns whether the administrator replaces the pods of a DaemonSet.
-pub(super) fn is_manual(workload: &Value) -> bool {
-    read::text(workload, "/spec/updateStrategy/type") == "OnDelete"
+/// Returns the difference if pods have an older template, or started before `written`.
+pub(super) async fn check(
+    host: &dyn Host,
+    id: &Id,
+    written: Option<Timestamp>,
+) -> Result<Option<Drift>> {
+    let is_outdated = Rollout::read(host, id, written).await?.is_some_and(|it| it.left() > 0);
+    let found = "run with an older configuration";
+    Ok(is_outdated.then(|| Drift::new(format!("pods of {}", id.name), found, "restarted").in_use()))
 }
 
-/// Returns whether a manager of a ConfigMap has written more than labels and annotations.
-fn has_data(manager: &Value) -> bool {
-    let fields = manager.get("fieldsV1").and_then(Value::as_object);
-    fields.is_none_or(|fields| fields.keys().any(|key| key != "f:metadata"))
-}
-
-/// Returns whether a pod has an older template than its DaemonSet. The images do not show it,
-/// because webhooks may change them.
-fn has_older_template(pod: &Value, daemon_set: &Value) -> bool {
-    let current =
-        read::text(daemon_set, "/metadata/annotations/deprecated.daemonset.template.generation");
-    let found = read::text(pod, "/metadata/labels/pod-template-generation");
-    !current.is_empty() && !found.is_empty() && found != current
-}
-
-/// Deletes the pods that `older` returns, a few at a time. The pods that replace them have to be
-/// ready before the next ones are deleted.
-pub(super) async fn replace<F>(
+/// Replaces these pods. Their successors have to be ready before the next ones go.
+pub(super) async fn apply(
     host: &dyn Host,
     work: &Work<'_>,
-    path: &str,
-    namespace: &str,
-    selector: &str,
-    older: impl Fn() -> F + Send,
-) -> Result<()>
-where
-    F: Future<Output = Result<BTreeSet<String>>> + Send,
-{
-    let workload = path.rsplit('/').next().unwrap_or(path);
-    let what = format!("the new pods of {workload} are ready");
-    let mut wanted = 0;
-    loop {
-        let older = older().await?;
-        if older.is_empty() && wanted == 0 {
+    id: &Id,
+    written: Option<Timestamp>,
+) -> Result<()> {
+    let read = || Rollout::read(host, id, written);
+    let Some(first) = read().await?.filter(|it| it.left() > 0) else { return Ok(()) };
+    if first.strategy == Strategy::OfController && !first.is_rolling() {
+        require_admission(host, id).await?;
+        // As `kubectl rollout restart`, and a repetition changes nothing.
+        let restart = json!({"quorate.dev/configured-at": written.map(|time| time.to_string())});
+        id.patch(host, json!({"spec": {"template": {"metadata": {"annotations": restart}}}}))
+            .await?;
+    }
+    let what = format!("the new pods of {} are ready", id.name);
+    let (mut left, mut relapses) = (first.left(), 0);
+    while relapses < MAX_RELAPSES {
+        let advanced = async || {
+            let stalled = read().await?.filter(|now| now.left() >= left);
+            Ok(Finding::from_drifts(stalled.and_then(|now| now.obstacle())))
+        };
+        let watched = vec![Watched::all::<Pod>(first.selection.clone()).within(&id.namespace)];
+        wait::watching(watched, advanced, host, work, &what, TIMEOUT + first.stable_after).await?;
+        let was_clear = read().await?.is_some_and(|now| now.obstacle().is_none());
+        if was_clear {
+            host.pause(first.stable_after).await;
+        }
+        let Some(now) = read().await? else { return Ok(()) };
+        relapses = if now.left() < left { 0 } else { relapses + 1 };
+        left = now.left();
+        if !was_clear || now.obstacle().is_some() {
+            continue;
+        }
+        if left == 0 {
             return Ok(());
         }
-        // Also at the start, because a former change may have failed.
-        let serving = || new_pods(host, namespace, selector, &older, wanted);
-        wait::until(serving, host, work, &what, TIMEOUT).await?;
-        if wanted > 0 {
-            host.pause(STABLE_AFTER).await;
-            if !serving().await?.is_satisfied() {
-                wait::until(serving, host, work, &what, TIMEOUT).await?;
-            }
+        require_admission(host, id).await?;
+        for pod in now.due() {
+            work.progress.doing(ActivityKind::Own, format!("evicting pod {pod}"));
+            pods::evict(host, &id.namespace, pod).await?;
         }
-        if older.is_empty() {
-            return Ok(());
-        }
-        let exist = || none_missing(host, path, namespace, selector);
-        wait::until(exist, host, work, &format!("all pods of {workload} exist"), TIMEOUT).await?;
-        let all = pods(host, namespace, selector).await?;
-        let (ready, unready): (Vec<_>, Vec<_>) = all
-            .iter()
-            .filter(|pod| older.contains(&name(pod)))
-            .partition(|pod| read::is_ready(pod));
-        // The DaemonSet may have replaced some of the older pods itself.
-        let newer = all.len() - ready.len() - unready.len();
-        let part = ready.into_iter().take((all.len() / PART).max(1));
-        let part: Vec<String> = unready.into_iter().chain(part).map(name).collect();
-        work.progress.doing(ActivityKind::Own, format!("deleting pod {}", part.join(", ")));
-        for pod in &part {
-            read::delete(host, &format!("/api/v1/namespaces/{namespace}/pods/{pod}")).await?;
-        }
-        wanted = newer + part.len();
+    }
+    Err(HostError::Refused(format!(
+        "the new pods of {id} fail after their start, and {left} former ones keep running: read \
+         their log with `kubectl logs --previous`, and correct cluster.yaml"
+    )))
+}
+
+/// Requires that the API server would create a new pod of a workload, before a former one goes.
+pub(super) async fn require_admission(host: &dyn Host, id: &Id) -> Result<()> {
+    let workload = id.get(host).await?.filter(|it| it.strategy != Strategy::Manual);
+    let Some(Workload { kind, metadata, template, .. }) = workload else { return Ok(()) };
+    let owner = OwnerReference {
+        api_version: "apps/v1".to_owned(),
+        kind: format!("{kind:?}"),
+        name: id.name.clone(),
+        uid: metadata.uid.unwrap_or_default(),
+        controller: Some(true),
+        block_owner_deletion: None,
+    };
+    let metadata = ObjectMeta {
+        generate_name: Some(format!("{}-", id.name)),
+        owner_references: Some(vec![owner]),
+        ..template.metadata.unwrap_or_default()
+    };
+    let pod = Box::new(Pod { metadata, spec: template.spec, status: None });
+    let dry_run = PostParams { dry_run: true, ..PostParams::default() };
+    match namespaced(host, &id.namespace).await?.create(&dry_run, &*pod).await.map_err(Into::into) {
+        // Other objections concern the present template, or a quota that the former pod uses up.
+        Err(HostError::Refused(why)) if why.contains("webhook") || why.contains("Policy") => Err(
+            HostError::Refused(format!("{id} keeps its pods, because it cannot create any: {why}")),
+        ),
+        Ok(_) | Err(HostError::Refused(_)) => Ok(()),
+        Err(unknown) => Err(unknown),
     }
 }
 
-/// Returns whether a workload has all its pods. If a webhook or a quota prevents new ones, each
-/// repeated run would otherwise delete more.
-async fn none_missing(
-    host: &dyn Host,
-    path: &str,
-    namespace: &str,
-    selector: &str,
-) -> Result<Finding> {
-    let workload = read::get(host, path).await?.unwrap_or_default();
-    let wanted = ["/status/desiredNumberScheduled", "/spec/replicas"]
-        .iter()
-        .find_map(|at| usize::try_from(workload.pointer(at)?.as_u64()?).ok());
-    // Ended pods count: those of a node that was shut down are not replaced.
-    let pods = format!("/api/v1/namespaces/{namespace}/pods?labelSelector={selector}");
-    let found = read::list(host, &pods).await?.len();
-    let drift = |wanted| Drift::new("pods", format!("{found} of {wanted}"), "all");
-    Ok(Finding::from_drifts(wanted.filter(|wanted| found < *wanted).map(drift)))
+/// The pods of a workload at one moment.
+struct Rollout {
+    strategy: Strategy,
+    stable_after: Duration,
+    selection: ListParams,
+    /// The controller has not finished with the current template.
+    is_updating: bool,
+    /// The number of pods that the controller has not created.
+    missing: usize,
+    /// The number of pods on nodes that are not Ready, which nothing replaces.
+    lost: usize,
+    /// All others.
+    pods: Vec<Member>,
 }
 
-/// Returns whether there are this number of pods beside the older ones, and all of them are ready.
-async fn new_pods(
-    host: &dyn Host,
-    namespace: &str,
-    selector: &str,
-    older: &BTreeSet<String>,
-    wanted: usize,
-) -> Result<Finding> {
-    let mut pods = pods(host, namespace, selector).await?;
-    pods.retain(|pod| !older.contains(&name(pod)));
-    let all = pods.len().max(wanted);
-    let ready = pods.iter().filter(|pod| read::is_ready(pod)).count();
-    let drift = Drift::new("new pods", format!("{ready} ready"), format!("{all} ready"));
-    Ok(Finding::from_drifts((ready < all).then_some(drift)))
+struct Member {
+    name: String,
+    node: Option<String>,
+    is_serving: bool,
+    has_older_template: bool,
+    /// It has to be replaced, and is not terminating yet.
+    is_outdated: bool,
 }
 
-async fn pods(host: &dyn Host, namespace: &str, selector: &str) -> Result<Vec<Value>> {
-    live(host, read::pods(host, namespace, selector).await?).await
-}
-
-/// Retains the pods on nodes that are Ready, except those that are terminating.
-async fn live(host: &dyn Host, mut pods: Vec<Value>) -> Result<Vec<Value>> {
-    if pods.is_empty() {
-        return Ok(pods);
+impl Rollout {
+    /// Returns `None` if the workload does not exist, or the administrator replaces its pods.
+    async fn read(host: &dyn Host, id: &Id, written: Option<Timestamp>) -> Result<Option<Self>> {
+        let workload = id.get(host).await?.filter(|it| it.strategy != Strategy::Manual);
+        let Some(workload) = workload.map(Box::new) else { return Ok(None) };
+        let selector = Selector::try_from(workload.selector.clone()).ok();
+        let Some(selector) = selector.filter(|it| !it.selects_all()) else { return Ok(None) };
+        let selection = ListParams::default().labels_from(&selector);
+        let mut created = 0;
+        let member = |pod: Pod| {
+            // Ended pods count: those of a node that was shut down are not replaced.
+            created += 1;
+            (!pods::has_ended(&pod)).then(|| Member::of(&pod, &workload, written))
+        };
+        let mut pods =
+            list(namespaced(host, &id.namespace).await?, selection.clone(), member).await?;
+        if pods.iter().any(|pod| pod.is_outdated || !pod.is_serving) {
+            let ready = nodes::list(host).await?.into_iter().filter(|node| node.ready);
+            let ready: BTreeSet<String> = ready.map(|node| node.name).collect();
+            pods.retain(|pod| pod.node.as_ref().is_none_or(|node| ready.contains(node)));
+        }
+        Ok(Some(Self {
+            strategy: workload.strategy,
+            stable_after: STABLE_AFTER.max(Duration::from_secs(workload.min_ready_s.into())),
+            selection,
+            is_updating: !workload.is_observed || workload.updated < workload.desired,
+            missing: workload.desired.saturating_sub(created),
+            lost: created - pods.len(),
+            pods,
+        }))
     }
-    let nodes = read::nodes(host).await?;
-    let ready: BTreeSet<&str> =
-        nodes.iter().filter(|node| node.ready).map(|node| node.name.as_str()).collect();
-    pods.retain(|pod| {
-        ready.contains(read::text(pod, "/spec/nodeName"))
-            && pod.pointer("/metadata/deletionTimestamp").is_none()
-    });
-    Ok(pods)
+
+    fn left(&self) -> usize {
+        self.pods.iter().filter(|pod| pod.is_outdated).count()
+    }
+
+    /// Returns whether the controller is replacing pods.
+    fn is_rolling(&self) -> bool {
+        let Strategy::MaxUnavailable(most) = self.strategy else { return self.is_updating };
+        self.lost < most && self.pods.iter().any(|pod| pod.has_older_template)
+    }
+
+    /// Returns why no pod may be evicted now.
+    fn obstacle(&self) -> Option<Drift> {
+        if let Some(pod) = self.pods.iter().find(|pod| !pod.is_outdated && !pod.is_serving) {
+            return Some(Drift::new(format!("pod {}", pod.name), "not ready", "ready"));
+        }
+        if self.missing > 0 {
+            return Some(Drift::new("pods", format!("{} not created", self.missing), "all"));
+        }
+        let left = self.left();
+        let waits = left > 0 && (self.strategy == Strategy::OfController || self.is_rolling());
+        waits.then(|| Drift::new("former pods", left.to_string(), "0"))
+    }
+
+    /// Returns the next pods to replace. Those that do not serve count as unavailable already.
+    fn due(&self) -> Vec<&str> {
+        let Strategy::MaxUnavailable(most) = self.strategy else { return Vec::new() };
+        let outdated = self.pods.iter().filter(|pod| pod.is_outdated);
+        let (serving, mut due): (Vec<_>, Vec<_>) = outdated.partition(|pod| pod.is_serving);
+        due.extend(serving.into_iter().take(most.saturating_sub(due.len())));
+        due.into_iter().map(|pod| pod.name.as_str()).collect()
+    }
 }
 
-fn name(pod: &Value) -> String {
-    read::text(pod, "/metadata/name").to_owned()
+impl Member {
+    fn of(pod: &Pod, workload: &Workload, written: Option<Timestamp>) -> Self {
+        // The images do not show an older template, because webhooks may change them.
+        let annotations = workload.metadata.annotations.as_ref();
+        let current = annotations.and_then(|it| it.get("deprecated.daemonset.template.generation"));
+        let found = pod.labels().get("pod-template-generation");
+        let has_older_template =
+            found.zip(current).is_some_and(|(found, current)| found != current);
+        let started = pod.status.as_ref().and_then(|status| status.start_time.as_ref());
+        let is_older = started.zip(written).is_some_and(|(started, written)| started.0 < written);
+        Self {
+            name: pod.name_any(),
+            node: pods::node(pod).map(str::to_owned),
+            is_serving: pods::is_serving(pod),
+            has_older_template,
+            is_outdated: (is_older || has_older_template) && !pods::is_terminating(pod),
+        }
+    }
 }

@@ -5,7 +5,7 @@ use quorate_proto::goal::{
     NodeRemoval, Offer,
 };
 use quorate_proto::{Event, Finding, Goal, JoinMaterial, Secret, Sha256};
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
 use crate::goal::{Work, of};
@@ -17,12 +17,15 @@ use crate::progress::Progress;
 
 mod ca_rotation;
 mod dns_spread;
+mod edits;
 mod encryption;
 mod endpoint;
 mod fault;
 mod guards;
+mod kubelet;
 mod older_config;
 mod readiness;
+mod reads;
 mod reboot;
 mod removal;
 mod renewal;
@@ -33,8 +36,21 @@ mod serving;
 mod tenants;
 mod upgrade;
 
-const FLANNEL: &str = "kind: DaemonSet\n\
+const FLANNEL: &str = "apiVersion: apps/v1\nkind: DaemonSet\n\
                        metadata: {name: kube-flannel-ds, namespace: kube-flannel}\n";
+
+const COREDNS: &str = "/apis/apps/v1/namespaces/kube-system/deployments/coredns";
+const KUBE_PROXY: &str = "/apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy";
+const KUBE_PROXY_CONFIG: &str = "/api/v1/namespaces/kube-system/configmaps/kube-proxy";
+
+/// Changes or creates an object, as a person does.
+fn edit(host: &FakeHost, path: &str, change: impl FnOnce(&mut Value)) {
+    change(host.state().cluster.shared().objects.entry(path.to_owned()).or_default());
+}
+
+fn object(host: &FakeHost, path: &str) -> Value {
+    host.state().cluster.shared().objects.get(path).cloned().unwrap_or_default()
+}
 
 /// Returns all goals that are tested here.
 pub(in crate::goal) fn ordered() -> Vec<Goal> {

@@ -15,18 +15,17 @@ use quorate_proto::{
 
 use crate::backup::restore;
 use crate::goal::kubeadm::crashes::Starts;
-use crate::goal::kubeadm::{api_server, pods, successors};
+use crate::goal::kubeadm::manifests::Manifest;
+use crate::goal::kubeadm::{api_server, successors};
 use crate::goal::others_serve;
 use crate::goal::replacement::Replacement;
 use crate::goal::{Work, wait};
 use crate::host::{Host, HostError, MemberChange, Result};
-use crate::kubeadm::{ETCD_CONFIG, ETCD_DATA, ETCD_WAL, manifest, phase};
+use crate::kubeadm::{ETCD_CONFIG, ETCD_DATA, ETCD_WAL, phase};
 
 const MANIFEST: &str = "/etc/kubernetes/manifests/etcd.yaml";
 const REPLACEMENT: Replacement =
     Replacement { name: "etcd", component: "etcd", files: &[MANIFEST], mode: 0o600 };
-/// Arguments that only matter to a member without data.
-const FIRST_START: [&str; 2] = ["initial-cluster", "initial-cluster-state"];
 /// etcd starts in seconds. The kubelet may have to pull its image first.
 const TIMEOUT: Duration = Duration::from_secs(180);
 /// The former change of the membership may not be complete yet. Elections take seconds.
@@ -53,7 +52,11 @@ pub(super) async fn check(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
     let found = shortcoming(node, &membership);
     // Settings such as the quota can make a member unhealthy.
     let joins = found.is_some() && !has_data;
-    let mut drifts = if joins { Vec::new() } else { settings(host, node).await? };
+    let drifts = if joins { Ok(Vec::new()) } else { settings(host, node).await };
+    let mut drifts = match drifts {
+        Err(HostError::Refused(why)) => return Ok(Finding::Refused { why }),
+        drifts => drifts?,
+    };
     if let Ok(facts) = &membership
         && !drifts.is_empty()
         && let Some(why) = exceeded_quota(node, facts.database_bytes)
@@ -101,6 +104,7 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> 
             return Err(HostError::Refused(format!("{} has no etcd member", node.node)));
         }
     }
+    record_base(host, work, node).await?;
     let what = format!("the etcd member {} is a healthy voter", node.node);
     let settled = async || {
         if is_external(node) && voting(host, node).await?.is_satisfied() {
@@ -165,7 +169,7 @@ async fn change(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<()>
     let what = format!("the etcd member {} is a healthy voter", node.node);
     // The API server of the node uses no other member.
     let change = async {
-        phase::init(host, work, node, "etcd local").await?;
+        Manifest::read(host, node, "etcd").await?.write(host, work).await?;
         let have_ended =
             successors::former_have_ended(host, work, node, &REPLACEMENT, &before).await?;
         // An API server that starts long before etcd exits after 20 s, and the kubelet delays its
@@ -260,13 +264,27 @@ async fn settings(host: &dyn Host, node: &KubeNode) -> Result<Vec<Drift>> {
     if is_external(node) {
         return external::drifts(host, node).await;
     }
-    let found = manifest::read(host, "etcd").await?.unwrap_or_default();
-    pods::drifts(host, node, "etcd", &found, &FIRST_START).await
+    match Manifest::read(host, node, "etcd").await?.check(host).await? {
+        Finding::Satisfied => Ok(Vec::new()),
+        Finding::Drifted(drifts) => Ok(drifts),
+        Finding::Refused { why } | Finding::Unknown { why } => Err(HostError::Refused(why)),
+    }
+}
+
+/// Gives a manifest that kubeadm has written the base for later edits. It restarts nothing.
+async fn record_base(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<()> {
+    if is_external(node) || host.read(MANIFEST).await?.is_none() {
+        return Ok(());
+    }
+    let manifest = Manifest::read(host, node, "etcd").await?;
+    if manifest.check(host).await?.is_in_use() { Ok(()) } else { manifest.write(host, work).await }
 }
 
 async fn initialise(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<()> {
     // With a wrong argument, etcd may never have started.
-    if host.read(MANIFEST).await?.is_some() && settings(host, node).await?.is_empty() {
+    if host.read(MANIFEST).await?.is_some()
+        && !settings(host, node).await?.iter().any(|it| it.in_use)
+    {
         return Ok(());
     }
     let name = &node.node;

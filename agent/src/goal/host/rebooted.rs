@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
+use k8s_openapi::api::core::v1::Node;
 use quorate_proto::goal::{KubeNode, Reboot, Service};
 use quorate_proto::{ActivityKind, Drift, Finding};
-use serde_json::Value;
 
 use super::service_running::{ServiceState, systemctl_within};
-use crate::goal::cluster::read;
 use crate::goal::kubeadm::api_server;
 use crate::goal::{Work, balancers_in_use, others_serve, wait};
 use crate::host::{Command, Host, HostError, Result};
+use crate::kubernetes::nodes;
 
 /// A service can delay the shutdown by its timeout, which is 90 s by default. The agent ends with
 /// it, and starts again after the boot.
@@ -112,15 +112,13 @@ pub(super) async fn ready(
     event: &str,
 ) -> Result<Finding> {
     let event_s = host.clock_ms().await.saturating_sub(age_ms) / 1_000;
-    let is_new = |node: &Value| {
-        let reported =
-            read::condition(node, "Ready").map(|it| read::text(it, "/lastHeartbeatTime"));
-        let reported_s = reported.and_then(read::seconds).and_then(|it| u64::try_from(it).ok());
+    let is_new = |node: &Node| {
+        let reported_s = nodes::reported_s(node).and_then(|it| u64::try_from(it).ok());
         reported_s.is_some_and(|reported_s| reported_s >= event_s)
     };
-    let found = match read::own_node(host, &node.node).await {
+    let found = match nodes::own(host, &node.node).await.map(Option::unwrap_or_default) {
         Ok(object) if !is_new(&object) => format!("not reported since {event}"),
-        Ok(object) if read::is_ready(&object) => return Ok(Finding::Satisfied),
+        Ok(object) if nodes::is_ready(&object) => return Ok(Finding::Satisfied),
         Ok(_) => "not Ready".to_owned(),
         Err(HostError::Unreachable { service, source }) => {
             format!("unknown: {service} does not answer: {source}")

@@ -6,12 +6,12 @@ use quorate_proto::goal::Reset;
 use quorate_proto::{ActivityKind, Drift, Finding, Secret};
 
 use crate::goal::Work;
-use crate::goal::cluster::read;
 use crate::goal::etcd::etcd_snapshot;
 use crate::goal::kubeadm::admin_kubeconfig;
 use crate::host::{ApiServer, Command, Host, HostError, Profile, Result, Unit};
 use crate::keepalived;
 use crate::kubeadm::{ADMIN_CONF, ETCD_CA, KUBELET_CONF, KUBELET_CONFIG};
+use crate::kubernetes::nodes;
 
 const SCRIPT: &str = include_str!("reset.sh");
 /// kubeadm stops each container, which may take its grace period.
@@ -75,6 +75,6 @@ async fn objection(host: &dyn Host, reset: &Reset) -> Result<Option<String>> {
         (None, Some(_)) => ApiServer::OfKubelet,
         (None, None) => return Ok(None),
     };
-    let object = read::node_at(host, at, node).await?;
+    let object = nodes::get_at(host, &at, node).await?;
     Ok(object.map(|_| format!("{node} is still registered in Kubernetes: {remedy}")))
 }

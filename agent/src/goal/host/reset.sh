@@ -28,7 +28,7 @@ done
 if command -v nft >/dev/null; then
   for family in ip ip6; do nft delete table "$family" kube-proxy 2>/dev/null || true; done
 fi
-rm -rf /etc/cni/net.d/*flannel* /var/lib/cni /run/flannel /etc/kubernetes/files
+rm -rf /etc/cni/net.d/*flannel* /var/lib/cni /run/flannel /etc/kubernetes/files /etc/kubernetes/rendered
 
 grep -ls '^# Written by quorate' /etc/containerd/certs.d/*/hosts.toml | xargs -r rm
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorate_proto::goal::KubeNode;
 use quorate_proto::{ActivityKind, Drift, Finding};
 
-use super::guard;
+use super::{guard, kubelet_credentials};
 use crate::goal::host::service_running::systemctl;
 use crate::goal::{Work, wait};
 use crate::host::{ApiMethod, ApiRequest, ApiServer, Host, HostError, Result};
@@ -26,8 +26,8 @@ pub(super) async fn check(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
     let conf = host.read(KUBELET_CONF).await?;
     let conf = conf.map(|conf| Kubeconfig::parse(&conf));
     if let Some(Ok(conf)) = &conf {
-        drifts.extend(server_drift(node, &conf.server));
-        drifts.extend(authority_drift(host, conf).await?);
+        drifts.extend(server_drift(node, &conf.server).map(Drift::in_use));
+        drifts.extend(authority_drift(host, conf).await?.map(Drift::in_use));
     }
     let found = match conf.map(|conf| conf.map(|conf| conf.user)) {
         Some(Ok(User::File(path))) if path == KUBELET_PEM => None,
@@ -48,6 +48,13 @@ pub(super) async fn check(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
 
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<()> {
     guard::refuse_foreign_data(host, node, work.material).await?;
+    if certificate_drift(host, node).await?.is_some_and(|drift| drift.in_use)
+        && host.read(KUBELET_CONF).await?.is_some()
+        && let Some(next) = kubelet_credentials::successor(host, work, node).await?
+    {
+        kubelet_credentials::switch(host, work, node, Some(&next)).await?;
+        return host.remove(BOOTSTRAP_CONF).await;
+    }
     if let Some(drift) = certificate_drift(host, node).await? {
         if drift.found != MISSING {
             // The kubelet would use it until it expires, also if API servers reject it.
@@ -92,13 +99,7 @@ async fn change_server(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Res
     let at = ApiServer::Endpoint(node.cluster.endpoint.to_string());
     let request = ApiRequest { method: ApiMethod::Get, path: "/readyz".to_owned(), at };
     host.api(&request).await?;
-    let ca = pki::first_certificate(&host.text(CA).await?.unwrap_or_default());
-    let conf = config::kubelet_kubeconfig(node, &ca);
-    work.progress.doing(ActivityKind::Own, "restarting the kubelet");
-    // It does not run with another file than the one that a check reads.
-    systemctl(host, "stop", "kubelet").await?;
-    host.write(KUBELET_CONF, conf.as_bytes(), 0o600).await?;
-    systemctl(host, "start", "kubelet").await
+    kubelet_credentials::switch(host, work, node, None).await
 }
 
 /// Makes the kubelet request its certificate now, with a valid token.
@@ -190,10 +191,13 @@ async fn certificate_drift(host: &dyn Host, node: &KubeNode) -> Result<Option<Dr
         now_s: host.clock_s().await,
         ..pki::Wanted::default()
     };
-    let ca = host.read(CA).await?.unwrap_or_default();
-    let flaw = match host.read(KUBELET_PEM).await? {
-        Some(pem) => pki::flaw(&pem, &ca, &wanted),
-        None => Some(MISSING.to_owned()),
+    let ca = host.text(CA).await?.unwrap_or_default();
+    let drift = |flaw| Drift::new(KUBELET_PEM, flaw, "valid");
+    let Some(pem) = host.read(KUBELET_PEM).await? else {
+        return Ok(Some(drift(MISSING.to_owned())));
     };
-    Ok(flaw.map(|flaw| Drift::new(KUBELET_PEM, flaw, "valid")))
+    let flaw = |authority: &String| pki::flaw(&pem, authority.as_bytes(), &wanted);
+    // While the authority is replaced, the former one is trusted too.
+    let works = || pki::certificates(&ca).iter().any(|trusted| flaw(trusted).is_none());
+    Ok(flaw(&ca).map(|flaw| Drift { in_use: works(), ..drift(flaw) }))
 }

@@ -8,8 +8,8 @@ use quorate_proto::{ActivityKind, Drift, Finding};
 use serde_json::Value;
 
 use super::crashes::Starts;
+use super::kubelet_state::{self, CHECKPOINTS, SELF_SIGNED, outdates_checkpoints};
 use super::{api_server, guard, pods};
-use crate::goal::cluster::read;
 use crate::goal::etcd::hand_over_lead;
 use crate::goal::host::packages;
 use crate::goal::host::service_running::{ServiceState, reload_units, systemctl};
@@ -21,6 +21,7 @@ use crate::kubeadm::{
     BOOTSTRAP_CONF, CA, KUBELET_CONF, KUBELET_CONFIG, KUBELET_FLAGS, KUBELET_PEM, config,
     kubelet_flags, manifest, phase, render,
 };
+use crate::kubernetes::nodes;
 
 const KUBELET: &str = "kubelet";
 /// The note of a backup if the node was Ready before the change.
@@ -86,8 +87,10 @@ async fn settings(
     config: &[u8],
     flags: &[u8],
 ) -> Result<Vec<Drift>> {
-    let wanted = manifest::yaml(render::file(host, node, "config.yaml").await?.as_bytes());
+    let wanted = render::file(host, node, "config.yaml").await?;
     let wanted_args = render::file(host, node, "kubeadm-flags.env").await?;
+    let resets = outdates_checkpoints([config, flags], [wanted.as_bytes(), wanted_args.as_bytes()]);
+    let wanted = manifest::yaml(wanted.as_bytes());
     let wanted_args = kubelet_flags(wanted_args.as_bytes());
     let text =
         |value: Value| if value.is_null() { "not set".to_owned() } else { value.to_string() };
@@ -96,6 +99,11 @@ async fn settings(
     };
     let differences = config::written_differences(&manifest::yaml(config), &wanted).into_iter();
     let mut drifts: Vec<Drift> = differences.map(drift).collect();
+    if resets {
+        drifts
+            .extend(CHECKPOINTS.map(|path| Drift::new(path, "of the former settings", "removed")));
+    }
+    drifts.extend(kubelet_state::expiring(host, node).await?);
     // The hold is part of the node's preparation, and needs no restart.
     let package = Package { held: false, ..package(node) };
     drifts.extend(packages::drifts(host, &[package]).await?);
@@ -173,8 +181,13 @@ async fn configure(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<
         // after a second.
         hand_over_lead(host, node).await?;
     }
+    let checkpoints = outdated_checkpoints(host, [config.as_bytes(), flags.as_bytes()]).await?;
     let change = async {
         systemctl(host, "stop", KUBELET).await?;
+        kubelet_state::remove(host, checkpoints).await?;
+        if kubelet_state::expiring(host, node).await?.is_some() {
+            kubelet_state::remove(host, &SELF_SIGNED).await?;
+        }
         // The package may contain another unit.
         reload_units(host).await?;
         host.write(KUBELET_CONFIG, config.as_bytes(), 0o644).await?;
@@ -183,10 +196,29 @@ async fn configure(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<
         before.wait(host, work, node).await
     };
     let undo = async {
-        systemctl(host, "restart", KUBELET).await?;
+        systemctl(host, "stop", KUBELET).await?;
+        kubelet_state::remove(host, checkpoints).await?;
+        systemctl(host, "start", KUBELET).await?;
         before.wait(host, work, node).await
     };
     REPLACEMENT.apply(host, work, change, undo).await
+}
+
+/// Returns the checkpoints to remove. After an interruption they may belong to the present files, or
+/// to their backups.
+async fn outdated_checkpoints(
+    host: &dyn Host,
+    next: [&[u8]; 2],
+) -> Result<&'static [&'static str]> {
+    let present = [host.read(KUBELET_CONFIG).await?, host.read(KUBELET_FLAGS).await?];
+    let former = [
+        REPLACEMENT.former(host, KUBELET_CONFIG).await?,
+        REPLACEMENT.former(host, KUBELET_FLAGS).await?,
+    ];
+    let differs = |files: &[Option<Vec<u8>>; 2]| {
+        outdates_checkpoints(files.each_ref().map(|it| it.as_deref().unwrap_or_default()), next)
+    };
+    Ok(if differs(&present) || differs(&former) { &CHECKPOINTS } else { &[] })
 }
 
 /// Removes a flag that kubeadm wrote up to v1.34, and with which newer kubelets do not start. Older
@@ -207,7 +239,7 @@ struct Serving {
     /// Before the first attempt, if there were several.
     was_ready: bool,
     /// The time of the kubelet's last report; `None` if the node is not Ready.
-    reported: Option<String>,
+    reported: Option<i64>,
     api_server: bool,
     starts: Starts,
 }
@@ -217,9 +249,13 @@ impl Serving {
         let api_server =
             node.is_control_plane() && api_server::check(host, node).await?.is_satisfied();
         let starts = Starts::count(host, &node.node, &manifest::COMPONENTS).await?;
-        let (since_ms, reported) = (host.uptime_ms(), last_report(host, node).await);
+        let (since_ms, report) = (host.uptime_ms(), last_report(host, node).await);
+        // A failed read must not let the change pass without its test.
+        let may_be_ready = report.is_err() && nodes::is_served(host).await;
+        let reported = report.ok().flatten();
         let note = REPLACEMENT.note(host).await?;
-        let was_ready = note.map_or_else(|| reported.is_some(), |note| note == READY);
+        let was_ready =
+            note.map_or_else(|| may_be_ready || reported.is_some(), |note| note == READY);
         Ok(Self { since_ms, was_ready, reported, api_server, starts })
     }
 
@@ -243,7 +279,7 @@ impl Serving {
         }
         // The report of the former kubelet may still be valid. Kubelets 1.32.0 to 1.32.2 do not
         // report after a restart.
-        let reported = last_report(host, node).await;
+        let reported = if self.was_ready { last_report(host, node).await? } else { None };
         let is_over = host.uptime_ms() > self.since_ms + REPORT_VALID_MS;
         let is_new = is_over || reported != self.reported;
         let is_ready = !self.was_ready || (reported.is_some() && is_new);
@@ -252,13 +288,10 @@ impl Serving {
     }
 }
 
-/// Returns the time at which the kubelet last reported the node as Ready; `None` also if that is
-/// unknown.
-async fn last_report(host: &dyn Host, node: &KubeNode) -> Option<String> {
-    let node = read::own_node(host, &node.node).await.ok()?;
-    let ready = read::condition(&node, "Ready")?;
-    let is_ready = read::text(ready, "/status") == "True";
-    is_ready.then(|| read::text(ready, "/lastHeartbeatTime").to_owned())
+/// Returns the time at which the kubelet last reported the node as Ready; `None` if it is not.
+async fn last_report(host: &dyn Host, node: &KubeNode) -> Result<Option<i64>> {
+    let node = nodes::own(host, &node.node).await?;
+    Ok(node.filter(nodes::is_ready).as_ref().and_then(nodes::reported_s))
 }
 
 /// Waits until the kubelet has run for a while. If it cannot read its configuration, it exits

@@ -1,19 +1,20 @@
 //! Goal: the Node is marked as a control plane.
 
+use k8s_openapi::api::core::v1::Node;
+use kube::ResourceExt as _;
 use quorate_proto::goal::KubeNode;
 use quorate_proto::{Drift, Finding};
-use serde_json::Value;
 
 use crate::goal::Work;
-use crate::goal::cluster::read;
 use crate::host::{Host, Result};
 use crate::kubeadm::phase;
+use crate::kubernetes::nodes;
 
 const MARK: &str = "node-role.kubernetes.io/control-plane";
 
 pub(super) async fn check(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
     let node = &node.node;
-    Ok(Finding::from_drifts(match read::node(host, node).await? {
+    Ok(Finding::from_drifts(match nodes::get(host, node).await? {
         Some(node) => drifts(&node),
         None => vec![Drift::new(format!("the Node {node}"), "not registered", "marked")],
     }))
@@ -25,9 +26,8 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> 
 
 /// kubeadm sets the label together with the taint. Administrators may remove the taint, so that
 /// other pods can run there.
-fn drifts(node: &Value) -> Vec<Drift> {
-    let labels = node.pointer("/metadata/labels");
-    let is_marked = labels.is_some_and(|labels| labels.get(MARK).is_some());
+fn drifts(node: &Node) -> Vec<Drift> {
+    let is_marked = node.labels().contains_key(MARK);
     let drift = || Drift::new(format!("label {MARK}"), "missing", "set");
     if is_marked { Vec::new() } else { vec![drift()] }
 }
@@ -41,7 +41,7 @@ mod tests {
     #[test]
     fn removed_taint_stays_removed() {
         let label = json!({"labels": {MARK: ""}});
-        assert!(drifts(&json!({"metadata": label, "spec": {}})).is_empty());
-        assert_eq!(drifts(&json!({"metadata": {}, "spec": {}})).len(), 1);
+        assert!(drifts(&serde_json::from_value(json!({"metadata": label})).unwrap()).is_empty());
+        assert_eq!(drifts(&Node::default()).len(), 1);
     }
 }

@@ -1,38 +1,11 @@
-//! Compares the manifests and processes of static pods with those that kubeadm would write.
+//! Compares the arguments of processes with those in their files.
 
 use std::collections::BTreeMap;
 
 use quorate_proto::Drift;
-use quorate_proto::goal::KubeNode;
 
 use crate::host::{Host, Result};
-use crate::kubeadm::manifest::{self, StaticPod};
-use crate::kubeadm::render;
-
-/// Returns the differences between a component's manifest and the one that kubeadm would write or,
-/// if there are none, between its process and that manifest. Arguments with the names in `ignored`
-/// are not compared.
-pub(in crate::goal) async fn drifts(
-    host: &dyn Host,
-    node: &KubeNode,
-    component: &str,
-    found: &StaticPod,
-    ignored: &[&str],
-) -> Result<Vec<Drift>> {
-    let path = manifest::path(component);
-    let wanted = render::pod(host, node, component).await?;
-    let mut drifts = differing(&found.args, &wanted.args, ignored, &format!("in {path}"));
-    for (name, found, wanted) in changes(&found.volumes, &wanted.volumes) {
-        drifts.push(Drift::new(format!("volume {name} of {path}"), found, wanted));
-    }
-    if found.image != wanted.image {
-        drifts.push(Drift::new(format!("image of {path}"), &found.image, &wanted.image));
-    }
-    if drifts.is_empty() {
-        return process_drifts(host, component, &wanted.args, ignored).await;
-    }
-    Ok(drifts.into_iter().map(Drift::in_use).collect())
-}
+use crate::kubeadm::manifest;
 
 /// Returns the arguments of a component's process that differ from the wanted ones. If there are
 /// several processes, the closest one counts. A missing process is not a difference: other goals

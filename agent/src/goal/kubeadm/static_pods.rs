@@ -7,6 +7,7 @@ use quorate_proto::{Drift, Finding, Version};
 
 use super::controllers_ready::{CONTROLLERS, is_healthy};
 use super::crashes::Starts;
+use super::manifests::Manifest;
 use super::{api_server, guard, pods, successors};
 use crate::goal::others_serve;
 use crate::goal::replacement::Replacement;
@@ -38,12 +39,16 @@ const DRAIN_TIME: Duration = Duration::from_secs(2);
 pub(super) async fn check(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
     let mut drifts = Vec::new();
     for component in COMPONENTS {
-        match manifest::read(host, component).await? {
-            Some(pod) => drifts.extend(pods::drifts(host, node, component, &pod, &[]).await?),
-            None => {
-                let image = node.cluster.image(component);
-                drifts.push(Drift::new(manifest::path(component), "missing", image));
-            }
+        let path = manifest::path(component);
+        // A new machine has no kubeadm yet.
+        if host.read(&path).await?.is_none() {
+            drifts.push(Drift::new(path, "missing", node.cluster.image(component)));
+            continue;
+        }
+        match Manifest::read(host, node, component).await?.check(host).await? {
+            Finding::Satisfied => {}
+            Finding::Drifted(found) => drifts.extend(found),
+            other @ (Finding::Refused { .. } | Finding::Unknown { .. }) => return Ok(other),
         }
     }
     if drifts.is_empty() && REPLACEMENT.is_pending(host).await? {
@@ -65,19 +70,33 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> 
         // After a reset, the replaced files belong to the former cluster.
         REPLACEMENT.discard(host).await?;
     }
-    let is_pending = REPLACEMENT.is_pending(host).await?;
-    if is_first || (!is_pending && !check(host, node).await?.is_in_use()) {
+    let files = host.list(MANIFESTS).await?;
+    if !files.iter().any(|file| COMPONENTS.contains(&manifest::component(file))) {
         // `kubeadm join` would write the same, but needs a token and an API server.
-        return phase::init(host, work, node, "control-plane all").await;
+        phase::init(host, work, node, "control-plane all").await?;
+    }
+    let found = check(host, node).await?;
+    if let Some(why) = found.refusals().next() {
+        return Err(HostError::Refused(why.to_owned()));
+    }
+    if is_first || !(found.is_in_use() || REPLACEMENT.is_pending(host).await?) {
+        return write(host, work, node).await;
     }
     others_serve::wait_unless_down(host, work, node, || api_server::check(host, node)).await?;
     let before = Starts::before_change(host, &node.node, &COMPONENTS, &REPLACEMENT).await?;
     let change = async {
-        phase::init(host, work, node, "control-plane all").await?;
+        write(host, work, node).await?;
         wait(host, work, node, &before).await
     };
     let undo = async { wait(host, work, node, &starts(host, node).await?).await };
     REPLACEMENT.apply(host, work, change, undo).await
+}
+
+async fn write(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<()> {
+    for component in COMPONENTS {
+        Manifest::read(host, node, component).await?.write(host, work).await?;
+    }
+    Ok(())
 }
 
 /// Refuses a version to which the running components cannot change.

@@ -5,16 +5,17 @@
 
 use std::time::Duration;
 
+use k8s_openapi::api::core::v1::Node;
 use quorate_proto::goal::{ContainerdVersion, Package, Packages};
 use quorate_proto::{Drift, Finding};
-use serde_json::Value;
 
 use super::containerd::{self, UNIT};
-use crate::goal::cluster::read;
 use crate::goal::host::packages;
 use crate::goal::host::service_running::ServiceState;
 use crate::goal::{Work, pending_restart, wait};
 use crate::host::{Host, Result};
+use crate::kubernetes::nodes::{self, is_ready};
+use crate::kubernetes::watch::Watched;
 
 /// Exists until the node works with the new version, so that no other node follows before.
 const UNTESTED: &str = "/var/lib/quorate-executor/containerd-untested";
@@ -46,7 +47,10 @@ pub(super) async fn apply(
         return Ok(());
     }
     if host.read(UNTESTED).await?.is_none() {
-        let was_ready = read::own_node(host, &goal.node).await.is_ok_and(|node| is_ready(&node));
+        let was_ready = match nodes::own(host, &goal.node).await {
+            Ok(node) => node.as_ref().is_some_and(is_ready),
+            Err(_) => nodes::is_served(host).await,
+        };
         host.write(UNTESTED, if was_ready { READY.as_bytes() } else { b"" }, 0o600).await?;
     }
     let former = ServiceState::of(host, UNIT).await?;
@@ -58,19 +62,19 @@ pub(super) async fn apply(
     containerd::check_cri(host).await?;
     if host.text(UNTESTED).await?.as_deref() == Some(READY) {
         let what = format!("{} is Ready with the new containerd", goal.node);
-        let found = || async { Ok(reported(goal, &read::own_node(host, &goal.node).await?)) };
-        wait::until(found, host, work, &what, TIMEOUT).await?;
+        let found = || async {
+            Ok(reported(goal, &nodes::own(host, &goal.node).await?.unwrap_or_default()))
+        };
+        let watched = vec![Watched::named::<Node>(goal.node.as_str()).by_kubelet()];
+        wait::watching(watched, found, host, work, &what, TIMEOUT).await?;
     }
     host.remove(UNTESTED).await
 }
 
-fn is_ready(node: &Value) -> bool {
-    read::condition(node, "Ready").is_some_and(|ready| read::text(ready, "/status") == "True")
-}
-
 /// Returns whether the kubelet has reported its node as Ready since the change.
-fn reported(goal: &ContainerdVersion, node: &Value) -> Finding {
-    let runtime = read::text(node, "/status/nodeInfo/containerRuntimeVersion");
+fn reported(goal: &ContainerdVersion, node: &Node) -> Finding {
+    let info = node.status.as_ref().and_then(|status| status.node_info.as_ref());
+    let runtime = info.map_or("not reported", |info| &info.container_runtime_version);
     let wanted = goal.package.version.as_deref().unwrap_or_default();
     let version = (!goal.is_reported_as(runtime))
         .then(|| Drift::new("runtime of the kubelet", runtime, wanted));

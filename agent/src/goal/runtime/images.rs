@@ -12,6 +12,7 @@ use quorate_proto::{ActivityKind, Drift, Finding, image_names};
 use super::registries;
 use crate::goal::{Work, archive};
 use crate::host::{Command, Host, HostError, Profile, Result, Unit};
+use crate::kubeadm::KUBELET_CONF;
 
 /// Half an hour: an image has some hundred megabytes, and the disk may be slow.
 const DEADLINE: Duration = Duration::from_secs(1800);
@@ -31,6 +32,11 @@ pub(super) async fn check(host: &dyn Host, goal: &Images) -> Result<Finding> {
         }
         Err(error) => return Err(error),
     };
+    // The kubelet collects CoreDNS on nodes that do not run it, and pulls it when they do.
+    let is_collected = lacking.iter().all(|name| image_names::base(name) == "coredns");
+    if is_collected && goal.archives.is_empty() && host.read(KUBELET_CONF).await?.is_some() {
+        return Ok(Finding::Satisfied);
+    }
     let drift = |name| Drift::new(format!("image {name}"), "missing", "present");
     Ok(Finding::from_drifts(lacking.into_iter().map(drift)))
 }
@@ -49,11 +55,21 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &Images) -> Re
         reject_foreign(host, archive, &lacking).await?;
     }
     match missing(goal, host).await?.into_iter().reduce(|all, name| format!("{all}, {name}")) {
-        None => Ok(()),
+        None => pin_dns(host, &lacking).await,
         Some(names) => Err(HostError::Refused(format!(
             "none of the archives in spec.images contains {names}: add one that does"
         ))),
     }
+}
+
+/// Keeps the kubelet from collecting a new image of CoreDNS, which it could not pull again.
+async fn pin_dns(host: &dyn Host, new: &BTreeSet<String>) -> Result<()> {
+    for name in new.iter().filter(|name| image_names::base(name) == "coredns") {
+        let args =
+            ["--namespace=k8s.io", "images", "label", name, "io.cri-containerd.pinned=pinned"];
+        host.output_of(&Command::new("ctr", &args)).await?;
+    }
+    Ok(())
 }
 
 /// Returns the images that the node needs and containerd lacks.

@@ -3,10 +3,12 @@
 //! kubeadm signs real certificates, so that checks can verify them. Nothing takes time: a static
 //! pod runs as soon as its manifest exists.
 
+mod addons;
 mod certificates;
 mod kubeadm;
 mod objects;
 mod pki;
+pub(super) mod server;
 pub mod serving;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +17,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate_proto::{EtcdFacts, EtcdMember};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::{State, failed, printed};
 use crate::host::{ApiAnswer, ApiMethod, ApiRequest, ApiServer, Command, HostError, Output};
@@ -49,6 +51,14 @@ pub struct Shared {
     pub rights: bool,
     /// The key with which the controller manager signs: the newest one of a control plane.
     pub signing_key: Vec<u8>,
+    /// Resources, such as `pods`, whose writes fail at a webhook.
+    pub behind_dead_webhook: BTreeSet<&'static str>,
+    /// So many further requests get the status 429.
+    pub throttled: u32,
+    /// Only the first page of a list can be read.
+    pub pages_expire: bool,
+    /// The paths of the Secrets that are stored with a former key, and their sizes.
+    pub stale_secrets: BTreeMap<String, u64>,
     /// Content of the Secret kubeadm-certs, by path.
     sealed: BTreeMap<String, Vec<u8>>,
 }
@@ -64,11 +74,8 @@ impl Cluster {
 pub(super) fn run(state: &mut State, command: &Command) -> Option<Result<Output, HostError>> {
     let args: Vec<&str> = command.args.iter().map(String::as_str).collect();
     Some(match command.program.as_str() {
-        "kubeadm"
-            if args.starts_with(&["init", "phase", "addon", "kube-proxy"])
-                && command.stdin.is_some() =>
-        {
-            Ok(kubeadm::proxy_manifest(command))
+        "kubeadm" if args.starts_with(&["init", "phase", "addon"]) && command.stdin.is_some() => {
+            Ok(addons::print(command))
         }
         "kubeadm" if args.contains(&"--dry-run") => kubeadm::dry_run(state, command),
         "kubeadm" if args.starts_with(&["kubeconfig", "user"]) => {
@@ -129,45 +136,19 @@ pub(super) fn api(state: &mut State, request: &ApiRequest) -> Result<ApiAnswer, 
         return Ok(answer(200, Value::from("ok")));
     }
     if !cluster.shared().rights {
-        return Ok(answer(403, Value::Null));
+        return Ok(server::status(
+            403,
+            "it is forbidden: User \"kubernetes-admin\" cannot do that",
+        ));
     }
     match request.method {
-        ApiMethod::Get => {
-            let found = objects::get(&cluster.shared(), &request.path);
-            let found = found.map(|body| objects::reported(state, &request.path, body));
-            Ok(found.map_or_else(|| answer(404, Value::Null), |body| answer(200, body)))
+        ApiMethod::Get => Ok(server::get(state, &request.path)),
+        ApiMethod::Table => {
+            let ApiAnswer { status, body } = server::get(state, &request.path);
+            Ok(answer(status, if status == 200 { objects::table_of_nodes(&body) } else { body }))
         }
-        ApiMethod::Table => Ok(answer(200, objects::table_of_nodes(&cluster.shared()))),
-        ApiMethod::Delete => delete(state, &request.path),
+        ApiMethod::Delete => server::delete(state, &request.path),
     }
-}
-
-fn delete(state: &mut State, path: &str) -> Result<ApiAnswer, HostError> {
-    let path = path.split('?').next().unwrap_or_default();
-    let cluster = state.cluster.clone();
-    if !cluster.shared().objects.contains_key(path) {
-        return Ok(answer(404, Value::Null));
-    }
-    state.change(format!("deleting {path}"))?;
-    let deleted = cluster.shared().objects.remove(path);
-    if let Some(mut pod) = deleted.filter(|it| it.pointer("/status/startTime").is_some()) {
-        // Its DaemonSet creates a new pod.
-        let started = json!({"startTime": "2026-12-31T12:00:00Z"});
-        objects::merge(&mut pod, &json!({"metadata": {"name": "new"}, "status": started}));
-        let (folder, _) = path.rsplit_once('/').unwrap_or_default();
-        cluster.shared().objects.insert(format!("{folder}/new"), pod);
-    }
-    if path.contains("/pods/coredns-") {
-        // The Deployment creates a new pod.
-        let pod = json!({
-            "metadata": {"name": "coredns-moved", "labels": {"k8s-app": "kube-dns"}},
-            "spec": {"nodeName": "worker-1"},
-            "status": {"conditions": [{"type": "Ready", "status": "True"}]},
-        });
-        let path = "/api/v1/namespaces/kube-system/pods/coredns-moved".to_owned();
-        cluster.shared().objects.insert(path, pod);
-    }
-    Ok(answer(200, Value::Null))
 }
 
 /// Returns the members of etcd. Learners do not serve the list, and a machine needs its

@@ -58,6 +58,7 @@ pub(super) fn run(state: &mut State, program: &str, args: &[&str]) -> Result<Out
             let row = |name| format!("{name} application/json sha256:8e 1.0 MiB linux/amd64 -");
             Ok(printed(Vec::from_iter(state.images.held.iter().map(row)).join("\n")))
         }
+        (_, [_, "images", "label", ..]) => Ok(printed("")),
         (_, [_, "images", "rm", names @ ..]) => {
             state.change("removing images")?;
             state.images.held.retain(|name| !names.contains(&name.as_str()));

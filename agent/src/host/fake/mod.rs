@@ -18,7 +18,7 @@ pub mod systemd;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -27,11 +27,11 @@ use quorate_proto::{Machine, Secret, Sha256};
 
 use self::cluster::Cluster;
 use super::{
-    ApiAnswer, ApiRequest, Clock, Command, Commands, Cri, Dns, Files, Host, HostError, KubeApi,
-    Output, Process, Tcp, TlsServer, Unit, Units, UnixLine,
+    ApiAnswer, ApiRequest, ApiServer, Clock, Command, Commands, Cri, Dns, Files, Host, HostError,
+    KubeApi, Output, Process, Tcp, TlsServer, Unit, Units, UnixLine,
 };
 use crate::kubeadm::manifest::{self, StaticPod};
-use crate::kubeadm::{CA_KEY, KUBELET_FLAGS, kubelet_flags};
+use crate::kubeadm::{CA_KEY, KUBELET_FLAGS, MANIFESTS, kubelet_flags};
 use crate::progress::Progress;
 
 /// With this file the kubelet has not reached an API server, and replaces no static pod.
@@ -40,9 +40,12 @@ pub const KUBELET_WITHOUT_API: &str = "/fake/kubelet-without-api";
 /// The kubelet notices the end of a static pod that late.
 const SUCCESSOR_DELAY_MS: u64 = 10_000;
 
+/// Enough for all requests of a check.
+const YIELDS_FOR_CLIENTS: usize = 100;
+
 /// A fake machine.
 #[derive(Debug)]
-pub struct FakeHost(Mutex<State>);
+pub struct FakeHost(Arc<Mutex<State>>);
 
 /// The state of the machine. The modules beside this one model parts of it.
 #[derive(Debug, Default)]
@@ -94,7 +97,7 @@ impl FakeHost {
         state.put("/etc/hosts", "127.0.0.1 localhost\n127.0.1.1 cp-1\n");
         state.put("/etc/machine-id", "0123456789abcdef0123456789abcdef\n");
         state.machine.boot_id = "boot-1".to_owned();
-        Self(Mutex::new(state))
+        Self(Arc::new(Mutex::new(state)))
     }
 
     /// Returns a new machine with these packages installed and held, and their services as Debian
@@ -161,6 +164,16 @@ impl State {
     fn store(&mut self, path: &str, content: Vec<u8>) {
         if path == CA_KEY {
             self.cluster.shared().signing_key.clone_from(&content);
+        }
+        if path.starts_with(MANIFESTS) && String::from_utf8_lossy(&content).contains("--broken=") {
+            // The kubelet leaves these logs after a container was started three times.
+            let component = manifest::component(path);
+            let logs = format!("/var/log/pods/kube-system_{component}-{}_1/{component}", self.node);
+            self.put(
+                &format!("{logs}/1.log"),
+                "2026-11-30T20:00:00Z stderr F unknown flag: --broken\n",
+            );
+            self.put(&format!("{logs}/2.log"), "");
         }
         self.files.insert(path.to_owned(), content);
         self.written_ms.insert(path.to_owned(), self.uptime_ms);
@@ -236,6 +249,12 @@ impl State {
                 Ok(printed(format!("Avail\n{}\n", self.machine.disk_free_mib)))
             }
             "tar" => etcd::unpack(self, &args),
+            "ln" => {
+                let [.., file, link] = args[..] else { return Err(missing()) };
+                self.change(format!("linking {link}"))?;
+                self.put(link, &self.text(file));
+                Ok(printed(""))
+            }
             "mv" => {
                 let [.., from, to] = args[..] else { return Err(missing()) };
                 self.change(format!("moving {from}"))?;
@@ -407,7 +426,10 @@ impl Commands for FakeHost {
             let arguments = state.former_api_server.clone();
             return Ok(vec![Process { arguments, started_ms: 0, outdated: false }]);
         }
-        let manifest = state.files.get(&manifest::path(program)).cloned().unwrap_or_default();
+        let manifest = state.text(&manifest::path(program));
+        // A comment restarts no pod.
+        let lines = manifest.split_inclusive('\n').filter(|line| !line.starts_with('#'));
+        let manifest = String::from_iter(lines).into_bytes();
         let now_ms = state.uptime_ms;
         let started = state.started.entry(program.to_owned()).or_default();
         if started.0 != manifest {
@@ -468,6 +490,10 @@ impl Clock for FakeHost {
     async fn pause(&self, time: Duration) {
         // Lets a test change the state during a wait.
         tokio::task::yield_now().await;
+        // Requests take no time, but each passes through a task of its client.
+        for _ in (0..YIELDS_FOR_CLIENTS).take_while(|_| Arc::strong_count(&self.0) > 1) {
+            tokio::task::yield_now().await;
+        }
         let mut state = self.state();
         state.uptime_ms += u64::try_from(time.as_millis()).unwrap_or_default();
         systemd::finish_reloads(&mut state);
@@ -497,6 +523,13 @@ impl Cri for FakeHost {
 impl KubeApi for FakeHost {
     async fn api(&self, request: &ApiRequest) -> Result<ApiAnswer, HostError> {
         cluster::api(&mut self.state(), request)
+    }
+
+    async fn client(&self, at: &ApiServer) -> Result<kube::Client, HostError> {
+        let (state, at) = (Arc::clone(&self.0), at.clone());
+        Ok(super::kube::client(move |request| {
+            cluster::server::serve(Self(Arc::clone(&state)), at.clone(), request)
+        }))
     }
 }
 

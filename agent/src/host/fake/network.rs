@@ -35,6 +35,10 @@ pub(super) fn run(state: &mut State, args: &[&str]) -> Result<Output, HostError>
         }
         ["route", "get", _] => failed(i32::from(state.files.contains_key(ISOLATED)), ""),
         ["-json", "route", ..] => printed(state.text(ROUTES)),
+        ["-json", "address", .., "bridge"] => {
+            let address = json!({"local": state.text("/sys/class/net/cni0"), "scope": "global"});
+            printed(json!([{"ifname": "cni0", "addr_info": [address]}]).to_string())
+        }
         ["-json", "address"] => {
             let mut addresses = vec![json!({"local": "10.0.0.9", "prefixlen": 24})];
             let more = state.text(ADDRESS);

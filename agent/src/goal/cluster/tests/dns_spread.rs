@@ -12,7 +12,7 @@ fn spread() -> Goal {
 }
 
 /// Returns a cluster of cp-1 and another node, with pods of CoreDNS on the given nodes.
-async fn with_pods_on(nodes: &[&str], other: serde_json::Value) -> FakeHost {
+async fn with_pods_on(nodes: &[&str], other: Value) -> FakeHost {
     let host = initialised().await;
     bring_up(&[Goal::Cluster(ClusterGoal::Network(flannel()))], &host, &sample::material()).await;
     let cluster = host.state().cluster.clone();
@@ -27,11 +27,11 @@ async fn with_pods_on(nodes: &[&str], other: serde_json::Value) -> FakeHost {
     host
 }
 
-fn worker() -> serde_json::Value {
+fn worker() -> Value {
     json!({"metadata": {"name": "worker-1"}})
 }
 
-fn new_worker() -> serde_json::Value {
+fn new_worker() -> Value {
     json!({"metadata": {"name": "worker-1"},
         "spec": {"taints": [{"key": "node.kubernetes.io/not-ready", "effect": "NoSchedule"}]}})
 }

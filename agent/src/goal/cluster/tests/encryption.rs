@@ -1,7 +1,5 @@
 //! Secrets are encrypted in etcd.
 
-use serde_json::Value;
-
 use super::*;
 
 /// Returns the goals of a control plane that writes Secrets with this key.
@@ -20,21 +18,41 @@ async fn interrupted_encryption_continues() {
     }
 }
 
-#[tokio::test]
-async fn all_secrets_are_written_with_another_key() {
+/// Returns a cluster with 72 MB of Secrets that have a former key, and the quota of its etcd.
+async fn with_secrets(quota_bytes: u64) -> (FakeHost, Cluster) {
     let host = initialised().await;
-    let written = |host: &FakeHost| {
-        let cluster = host.state().cluster.clone();
-        let objects = cluster.shared().objects.clone();
-        let secrets = objects.iter().filter(|(path, _)| path.contains("/secrets/"));
-        let with =
-            |it: &Value| it.pointer("/metadata/annotations/quorate.dev~1encrypted-with").cloned();
-        secrets.map(|(_, secret)| with(secret)).collect::<Vec<_>>()
-    };
-    for key in [1, 2] {
-        bring_up(&goals(key), &host, &sample::material()).await;
-        let written = written(&host);
-        assert!(!written.is_empty());
-        assert!(written.iter().all(|it| *it == Some(json!(format!("key-{key}")))), "{written:?}");
+    let cluster = host.state().cluster.clone();
+    for number in 0..120 {
+        let path = format!("/api/v1/namespaces/shop/secrets/release-{number}");
+        cluster.shared().objects.insert(path.clone(), json!({"metadata": {}}));
+        cluster.shared().stale_secrets.insert(path, 600_000);
     }
+    cluster.shared().database.live_bytes = 78_000_000;
+    cluster.shared().database.quota_bytes = quota_bytes;
+    (host, cluster)
+}
+
+#[tokio::test]
+async fn all_secrets_are_written_in_a_tight_etcd() {
+    let (host, cluster) = with_secrets(112_000_000).await;
+    let before = cluster.shared().objects.clone();
+    bring_up(&goals(1), &host, &sample::material()).await;
+    let shared = cluster.shared();
+    assert_eq!((shared.stale_secrets.len(), shared.database.alarm), (0, false));
+    assert!(before.iter().all(|(path, former)| shared.objects[path] == *former), "a field changed");
+}
+
+#[tokio::test]
+async fn encryption_stops_without_room_and_continues() {
+    let (host, cluster) = with_secrets(80_000_000).await;
+    let ([_, goal], material) = (goals(1), sample::material());
+    insta::assert_snapshot!(apply(&goal, &host, &material).await.unwrap_err());
+    assert!(!cluster.shared().database.alarm);
+    cluster.shared().database.quota_bytes = 1 << 30;
+    cluster.shared().behind_dead_webhook.insert("secrets");
+    apply(&goal, &host, &material).await.unwrap_err();
+    assert!(!check(&goal, &host).await.is_satisfied());
+    cluster.shared().behind_dead_webhook.clear();
+    bring_up(&[goal], &host, &material).await;
+    assert_eq!(cluster.shared().stale_secrets.len(), 0);
 }

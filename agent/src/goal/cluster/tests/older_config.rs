@@ -1,16 +1,14 @@
 //! Pods that have an older template, or started before a change of their ConfigMap.
 
-use std::collections::BTreeSet;
-use std::sync::Mutex;
-
 use super::repairs::apply_alone;
 use super::*;
 use crate::goal::cluster::rollout;
+use crate::kubernetes::workloads::Id;
 
 const POD: &str = "/api/v1/namespaces/kube-system/pods/old";
 
 /// Returns a pod on a node that started at noon of this day.
-fn pod(name: &str, app: &str, node: &str, day: u8) -> serde_json::Value {
+fn pod(name: &str, app: &str, node: &str, day: u8) -> Value {
     json!({
         "metadata": {"name": name, "labels": {"k8s-app": app}},
         "spec": {"nodeName": node},
@@ -33,15 +31,12 @@ async fn pod_older_than_config_is_outdated() {
     let host = networked().await;
     let cluster = host.state().cluster.clone();
     let written = json!([{"time": "2026-03-01T12:00:00Z"}, {"time": "2026-03-02T12:00:00Z"}]);
-    let config = json!({"metadata": {"managedFields": written}});
-    let set = json!({
-        "metadata": {"annotations": {"deprecated.daemonset.template.generation": "2"}},
+    let config = serde_json::from_value(json!({"managedFields": written})).unwrap();
+    edit(&host, KUBE_PROXY, |set| {
+        set["metadata"]["annotations"]["deprecated.daemonset.template.generation"] = "2".into();
     });
-    let older = async || {
-        let (maps, selector) = ([config.clone()], "k8s-app%3Dkube-proxy");
-        let found = rollout::outdated(&host, &set, &maps, "kube-system", selector).await.unwrap();
-        !found.is_empty()
-    };
+    let (id, written) = (Id::kube_proxy(), rollout::written(&config));
+    let older = async || rollout::check(&host, &id, written).await.unwrap().is_some();
     for (day, is_older) in [(1, true), (3, false)] {
         let pod = pod("old", "kube-proxy", "cp-1", day);
         cluster.shared().objects.insert(POD.to_owned(), pod);
@@ -58,8 +53,10 @@ async fn pod_older_than_config_is_outdated() {
     assert!(!older().await);
 }
 
-const CALICO: &str = "kind: ConfigMap\nmetadata: {name: calico-config, namespace: kube-system}\n---\n\
-                      kind: DaemonSet\nmetadata: {name: calico-node, namespace: kube-system}\n\
+const CALICO: &str = "apiVersion: v1\nkind: ConfigMap\n\
+                      metadata: {name: calico-config, namespace: kube-system}\n---\n\
+                      apiVersion: apps/v1\nkind: DaemonSet\n\
+                      metadata: {name: calico-node, namespace: kube-system}\n\
                       spec: {selector: {matchLabels: {k8s-app: calico-node}}}\n";
 
 fn network(name: &str, yaml: &str) -> Goal {
@@ -100,7 +97,8 @@ async fn other_backend_of_flannel_is_refused() {
     let host = initialised().await;
     let with = |backend: &str| {
         let config = format!(
-            "{FLANNEL}---\nkind: ConfigMap\nmetadata: {{name: c, namespace: kube-flannel}}\n\
+            "{FLANNEL}---\napiVersion: v1\nkind: ConfigMap\n\
+                      metadata: {{name: c, namespace: kube-flannel}}\n\
              data: {{net-conf.json: '{{\"Backend\": {{\"Type\": \"{backend}\"}}}}'}}\n"
         );
         network("flannel", &config)
@@ -115,16 +113,20 @@ async fn other_backend_of_flannel_is_refused() {
 async fn pods_may_end_before_they_are_replaced() {
     let host = networked().await;
     let cluster = host.state().cluster.clone();
-    cluster.shared().objects.insert(POD.to_owned(), pod("new", "kube-proxy", "cp-1", 1));
-    let ended = BTreeSet::from(["old-1", "old-2"].map(str::to_owned));
-    let found = Mutex::new(vec![BTreeSet::new(), ended]);
-    let older = || std::future::ready(Ok(found.lock().unwrap().pop().unwrap_or_default()));
-    let (events, _) = mpsc::unbounded_channel();
-    let progress = Progress::new(events);
+    let start = |day| {
+        cluster.shared().objects.insert(POD.to_owned(), pod("old", "kube-proxy", "cp-1", day))
+    };
+    start(1);
+    let progress = Progress::new(mpsc::unbounded_channel().0);
     let work = Work { progress: &progress, material: None };
-    let before = host.history();
-    let selector = "k8s-app%3Dkube-proxy";
-    let replaced = rollout::replace(&host, &work, "kube-proxy", "kube-system", selector, older);
-    replaced.await.unwrap();
+    let (before, began_ms) = (host.history(), crate::host::Clock::uptime_ms(&host));
+    let (id, written) = (Id::kube_proxy(), "2026-03-02T12:00:00Z".parse().ok());
+    let controller = async {
+        while host.state().uptime_ms == began_ms {
+            tokio::task::yield_now().await;
+        }
+        start(3);
+    };
+    tokio::join!(rollout::apply(&host, &work, &id, written), controller).0.unwrap();
     assert_eq!(host.history(), before);
 }

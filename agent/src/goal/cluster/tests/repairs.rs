@@ -11,7 +11,7 @@ use crate::kubeadm::{
 };
 
 /// Returns a node that has joined, and the join material of its run.
-async fn joined(entry: Entry) -> (FakeHost, JoinMaterial) {
+pub(super) async fn joined(entry: Entry) -> (FakeHost, JoinMaterial) {
     let init_node = initialised().await;
     prepared(&joining(entry), Some(&init_node)).await
 }
@@ -109,14 +109,14 @@ async fn interrupted_certificate_repair_continues() {
 }
 
 #[tokio::test]
-async fn edited_static_pod_argument_is_in_use() {
+async fn edit_of_a_specified_argument_is_in_use() {
     let host = initialised().await;
     let goal = Goal::Kubeadm(KubeadmGoal::StaticPods, sample::node(Entry::Init));
     let path = format!("{MANIFESTS}/kube-apiserver.yaml");
-    let edited = host.state().text(&path).replace("--secure-port", "--v=6\",\"--secure-port");
+    let edited = host.state().text(&path).replace("--profiling=false", "--profiling=true");
     host.state().put(&path, &edited);
     let found = drifts(&goal, &host).await;
-    let added = Drift::new(format!("--v in {path}"), "6", "not set").in_use();
+    let added = Drift::new(format!("--profiling in {path}"), "true", "false").in_use().foreign();
     assert_eq!(found, [added]);
 }
 
@@ -502,7 +502,7 @@ async fn reset_node_joins_after_aborted_change() {
 async fn unhealthy_member_gets_its_settings() {
     let host = initialised().await;
     let cluster = host.state().cluster.clone();
-    cluster.shared().members[0].healthy = false;
+    cluster.shared().database.alarm = true;
     let goal = with_etcd_argument();
     assert_eq!(drifts(&goal, &host).await.len(), 2);
     apply_alone(&goal, &host).await.unwrap();

@@ -24,25 +24,25 @@ fn drained(evictions: Evictions) -> Goal {
     }))
 }
 
-fn pod(name: &str, metadata: &serde_json::Value) -> (String, serde_json::Value) {
+fn pod(name: &str, metadata: &Value) -> (String, Value) {
     let path = format!("/api/v1/namespaces/kube-system/pods/{name}");
     (path, json!({"metadata": metadata, "spec": {"nodeName": "cp-1"}}))
 }
 
 /// Returns the metadata of a pod that a ReplicaSet replaces.
-fn replicated() -> serde_json::Value {
+fn replicated() -> Value {
     let owner = json!({"kind": "ReplicaSet", "controller": true});
     json!({"name": "web", "labels": {"app": "web"}, "ownerReferences": [owner]})
 }
 
 /// Returns a PodDisruptionBudget of the pod that allows so many evictions.
-fn budget(name: &str, allowed: u64) -> (String, serde_json::Value) {
+fn budget(name: &str, allowed: u64) -> (String, Value) {
     let object = json!({
         "metadata": {"name": name},
         "spec": {"selector": {"matchLabels": {"app": "web"}}},
         "status": {"disruptionsAllowed": allowed},
     });
-    (format!("/apis/policy/v1/poddisruptionbudgets/{name}"), object)
+    (format!("/apis/policy/v1/namespaces/kube-system/poddisruptionbudgets/{name}"), object)
 }
 
 fn scheduling(node: &str, unschedulable: bool) -> Goal {
@@ -195,6 +195,49 @@ async fn pod_that_tolerates_the_cordon_has_to_leave() {
     assert!(!check(&goal, &host).await.is_satisfied(), "no eviction is tried");
     apply(&goal, &host, &sample::material()).await.unwrap_err();
     assert!(!check(&goal, &host).await.is_satisfied(), "the budget is passed");
+    host.state().cluster.shared().objects.extend([budget("web", 1)]);
+    apply(&goal, &host, &sample::material()).await.unwrap();
     start("successor");
+    assert_satisfied(&goal, &host).await;
+    host.state().machine.clock_ms += 600_000;
+    assert!(!check(&goal, &host).await.is_satisfied(), "a later command passes the budget");
+}
+
+#[tokio::test]
+async fn timeout_names_the_pod_and_what_holds_it() {
+    let (host, goal) = (initialised().await, drained(Evictions::DEFAULT));
+    let ending = json!({"deletionTimestamp": "2026-01-01T00:00:00Z", "finalizers": ["a.org/hold"]});
+    let objects = [pod("web", &replicated()), budget("web", 0), pod("job", &ending)];
+    host.state().cluster.shared().objects.extend(objects);
+    insta::assert_snapshot!(apply(&goal, &host, &sample::material()).await.unwrap_err());
+}
+
+#[tokio::test]
+async fn selector_leaves_other_pods() {
+    let (host, mut goal) = (initialised().await, drained(Evictions::DEFAULT));
+    let pods = [pod("web", &replicated()), pod("bare", &json!({}))];
+    host.state().cluster.shared().objects.extend(pods.clone());
+    let Goal::Cluster(ClusterGoal::NodeDrained(drain)) = &mut goal else { panic!() };
+    drain.pods.selector = Some("app=web".to_owned());
+    bring_up(&[goal], &host, &sample::material()).await;
+    assert_eq!(pods.map(|(path, _)| object(&host, &path).is_null()), [true, false]);
+}
+
+#[tokio::test]
+async fn drain_waits_for_volumes_of_evicted_pods() {
+    let (host, _) = prepared(&init_goals()[..14], None).await;
+    let goal = drained(Evictions { timeout_s: 5, ..Evictions::DEFAULT });
+    edit(&host, "/api/v1/nodes/cp-1", |it| it["status"]["volumesAttached"] = json!([{}]));
+    edit(&host, "/apis/storage.k8s.io/v1/volumeattachments/csi-1", |it| {
+        it["spec"] = json!({"nodeName": "cp-1", "source": {"persistentVolumeName": "disk"}});
+    });
+    apply(&goal, &host, &sample::material()).await.unwrap_err();
+    assert!(!check(&goal, &host).await.is_satisfied());
+
+    let (path, mut daemon) = pod("logs", &json!({"ownerReferences": [{"kind": "DaemonSet"}]}));
+    daemon["spec"]["volumes"] = json!([{"persistentVolumeClaim": {"claimName": "logs"}}]);
+    edit(&host, &path, |it| *it = daemon);
+    let claim = path.replace("/pods/", "/persistentvolumeclaims/");
+    edit(&host, &claim, |it| it["spec"]["volumeName"] = "disk".into());
     assert_satisfied(&goal, &host).await;
 }

@@ -2,7 +2,6 @@
 
 use insta::assert_snapshot;
 use quorate_proto::goal::Kubelet;
-use serde_json::Value;
 
 use super::repairs::apply_alone;
 use super::*;

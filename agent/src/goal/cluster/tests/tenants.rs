@@ -1,16 +1,8 @@
 //! The workloads and edits of others, beside those of quorate.
 
-use serde_json::Value;
-
 use super::*;
-use crate::goal::cluster::addons::{COREDNS, KUBE_PROXY, KUBE_PROXY_CONFIG};
-use crate::goal::cluster::read;
 
 const PROXY_POD: &str = "/api/v1/namespaces/kube-system/pods/kube-proxy-1";
-
-fn edit(host: &FakeHost, path: &str, change: impl FnOnce(&mut Value)) {
-    change(host.state().cluster.shared().objects.entry(path.to_owned()).or_default());
-}
 
 fn addons(mode: Option<&str>) -> Goal {
     let setting = mode.map(|mode| ("mode".to_owned(), mode.into()));
@@ -42,6 +34,8 @@ async fn only_own_workloads_have_to_be_ready() {
     assert_satisfied(&goal, &host).await;
     edit(&host, COREDNS, crash);
     assert!(!check(&goal, &host).await.is_satisfied());
+    let warnings = crate::facts::troubled_workloads(&host).await.unwrap();
+    assert_eq!(warnings, ["Deployment logs: 0 of 1 ready"]);
 }
 
 #[tokio::test]
@@ -56,9 +50,7 @@ async fn annotation_and_on_delete_restart_nothing() {
 #[tokio::test]
 async fn no_pod_is_deleted_while_one_is_missing() {
     let host = with_written("f:data").await;
-    edit(&host, PROXY_POD, |pod| pod["metadata"]["labels"]["pod-template-generation"] = "1".into());
     edit(&host, KUBE_PROXY, |set| {
-        set["metadata"]["annotations"]["deprecated.daemonset.template.generation"] = "2".into();
         set["status"]["desiredNumberScheduled"] = 2.into();
     });
     apply(&addons(None), &host, &sample::material()).await.unwrap_err();
@@ -76,13 +68,20 @@ async fn setting_of_kube_proxy_leaves_coredns() {
 
 #[tokio::test]
 async fn false_and_zero_are_set_and_removed() {
-    for (field, value) in [("serializeImagePulls", json!(false)), ("eventRecordQPS", json!(0))] {
+    for (field, value) in [
+        ("serializeImagePulls", json!(false)),
+        ("eventRecordQPS", json!(0)),
+        ("resolvConf", json!("")),
+    ] {
         let host = initialised().await;
         let set =
             node_with(|node| node.cluster.kubelet.extend([(field.to_owned(), value.clone())]));
         for node in [set, node_with(|_| {})] {
             let stored = Goal::Cluster(ClusterGoal::ClusterConfig(node.clone()));
-            for goal in [stored, Goal::Kubeadm(KubeadmGoal::KubeletStarted, node)] {
+            // kubeadm sets that field for each node.
+            let stored = Some(stored).filter(|_| field != "resolvConf");
+            for goal in stored.into_iter().chain([Goal::Kubeadm(KubeadmGoal::KubeletStarted, node)])
+            {
                 assert!(!check(&goal, &host).await.is_satisfied(), "{field} in {}", goal.id());
                 bring_up(&[goal], &host, &sample::material()).await;
             }
@@ -91,8 +90,35 @@ async fn false_and_zero_are_set_and_removed() {
 }
 
 #[tokio::test]
-async fn error_of_the_api_is_no_node() {
-    let host = initialised().await;
-    host.state().cluster.shared().ready_from_ms = u64::MAX;
-    read::own_node(&host, &sample::name("cp-1")).await.unwrap_err();
+async fn dead_webhook_costs_no_pod() {
+    let host = with_written("f:data").await;
+    host.state().cluster.shared().behind_dead_webhook.insert("pods");
+    let before = host.history();
+    for mode in [None, Some("ipvs"), None] {
+        apply(&addons(mode), &host, &sample::material()).await.unwrap_err();
+    }
+    assert_eq!(host.history(), before);
+}
+
+#[tokio::test]
+async fn roll_out_follows_max_unavailable() {
+    for (most, waves) in [(json!(1), 20), (json!(7), 3), (json!("21%"), 4)] {
+        let host = with_written("f:data").await;
+        let mut pod = object(&host, PROXY_POD);
+        host.state().cluster.shared().objects.remove(PROXY_POD);
+        pod["status"]["conditions"] = json!([{"type": "Ready", "status": "True"}]);
+        for number in 0..20 {
+            pod["metadata"]["name"] = format!("kube-proxy-1{number}").into();
+            edit(&host, &format!("{PROXY_POD}{number}"), |it| *it = pod.clone());
+        }
+        edit(&host, KUBE_PROXY, |set| {
+            set["spec"]["updateStrategy"]["rollingUpdate"]["maxUnavailable"] = most;
+            set["spec"]["minReadySeconds"] = 60.into();
+            set["status"]["desiredNumberScheduled"] = 20.into();
+        });
+        let began_ms = host.state().uptime_ms;
+        bring_up(&[addons(None)], &host, &sample::material()).await;
+        // The pods are stable before the first wave, and after each.
+        assert_eq!((host.state().uptime_ms - began_ms) / 60_000, waves + 1);
+    }
 }

@@ -8,7 +8,6 @@ use quorate_proto::goal::Inspection;
 use super::leftovers::{is_of_kubernetes, saved_rules};
 use super::{cni_files, kubelet_flags};
 use crate::facts::mounts;
-use crate::goal::read;
 use crate::host::{Command, Host, Result};
 use crate::kubeadm::{CA, MANIFESTS, manifest};
 
@@ -177,7 +176,7 @@ async fn repeated_pods(host: &dyn Host) -> Result<Vec<String>> {
         }
         // The kubelet skips folders.
         let Ok(Some(content)) = host.read(&path).await else { continue };
-        let pod = read::text(&manifest::yaml(&content), "/metadata/name").to_owned();
+        let pod = manifest::name(&manifest::yaml(&content)).to_owned();
         if let Some(first) = files.get(&pod) {
             found.push(format!(
                 "{path} defines the pod {pod} of {first}, and the kubelet may run either: run \

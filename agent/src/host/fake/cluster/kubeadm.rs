@@ -7,7 +7,7 @@ use quorate_proto::{EtcdMember, Secret};
 use serde_json::{Value, json};
 
 use super::pki::{self, pair};
-use super::{certificates, failure, put, write};
+use super::{addons, certificates, failure, put, write};
 use crate::host::fake::{State, printed};
 use crate::host::{Command, HostError, Output};
 use crate::kubeadm::kubeconfig::Kubeconfig;
@@ -74,10 +74,7 @@ pub(super) fn run(state: &mut State, args: &[&str]) -> Result<Output, HostError>
         ["init", "phase", "upload-config", "all"] => upload_config(state, &settings)?,
         ["init", "phase", "bootstrap-token"] => bootstrap_token(state, &settings)?,
         ["init", "phase", "upload-certs"] => upload_certs(state)?,
-        ["init", "phase", "addon", "all"] => addons(state, &settings)?,
-        ["init", "phase", "addon", "kube-proxy"] => {
-            put(state, &format!("{SYSTEM}/configmaps/kube-proxy"), proxy_config(&settings))?;
-        }
+        ["init", "phase", "addon", name] => addons::install(state, &settings, name)?,
         _ => return Ok(failure(&format!("unknown command {words:?}"))),
     }
     Ok(printed(""))
@@ -101,27 +98,6 @@ pub(super) fn dry_run(state: &mut State, command: &Command) -> Result<Output, Ho
     Ok(printed(""))
 }
 
-/// Runs the phase of kube-proxy with `--print-manifest` or `--dry-run`.
-pub(super) fn proxy_manifest(command: &Command) -> Output {
-    let config = command.stdin.as_ref().map(Secret::expose).unwrap_or_default();
-    let settings = Settings::of(config);
-    let manifest = proxy_config(&settings);
-    if command.args.iter().any(|arg| arg == "--dry-run") {
-        return printed(format!("[dryrun] Attached object:\n\t{manifest}\n"));
-    }
-    if ["v1.30.", "v1.31."].iter().any(|minor| settings.version().starts_with(minor)) {
-        return failure("can not mix '--config' with arguments [print-manifest]");
-    }
-    printed(manifest.to_string())
-}
-
-fn proxy_config(settings: &Settings) -> Value {
-    let config = document(&settings.documents, "KubeProxyConfiguration").to_string();
-    let server = format!("https://{}", settings.endpoint());
-    let kubeconfig = json!({"clusters": [{"cluster": {"server": server}}]}).to_string();
-    json!({"data": {"config.conf": config, "kubeconfig.conf": kubeconfig}})
-}
-
 /// Returns whether a whole join skips all phases except this one.
 fn runs_only(args: &[&str], phase: &str) -> bool {
     let skipped = args.iter().skip_while(|word| **word != "--skip-phases").nth(1);
@@ -130,7 +106,7 @@ fn runs_only(args: &[&str], phase: &str) -> bool {
 }
 
 impl Settings {
-    fn of(config: &str) -> Self {
+    pub(super) fn of(config: &str) -> Self {
         let documents: Vec<Value> = serde_saphyr::from_multiple(config).unwrap_or_default();
         let first = documents.first().cloned().unwrap_or_default();
         let text =
@@ -164,11 +140,15 @@ impl Settings {
         self
     }
 
-    fn version(&self) -> &str {
+    pub(super) fn kube_proxy(&self) -> Value {
+        document(&self.documents, "KubeProxyConfiguration")
+    }
+
+    pub(super) fn version(&self) -> &str {
         self.cluster.get("kubernetesVersion").and_then(Value::as_str).unwrap_or("v1.35.4")
     }
 
-    fn endpoint(&self) -> &str {
+    pub(super) fn endpoint(&self) -> &str {
         let endpoint = self.cluster.get("controlPlaneEndpoint").and_then(Value::as_str);
         endpoint.unwrap_or("10.77.0.10:6443")
     }
@@ -326,7 +306,7 @@ fn kubelet_env(settings: &Settings) -> String {
 }
 
 /// Returns a certificate and key for the kubelet.
-fn kubelet_pem(state: &State) -> String {
+pub(super) fn kubelet_pem(state: &State) -> String {
     // A worker has no key of the authority. The controller manager signs its certificate.
     let mut authority = pair(state, &format!("{PKI}/ca"));
     if authority.key.is_empty() {
@@ -342,6 +322,16 @@ fn kubelet_pem(state: &State) -> String {
 /// the certificate in it.
 pub(super) fn kubelet_started(state: &mut State) -> Result<(), HostError> {
     state.bootstrap = state.text(BOOTSTRAP_CONF);
+    if state.files.contains_key(KUBELET_PEM) && state.cluster.shared().rights {
+        let node =
+            json!({"metadata": {"name": state.node}, "spec": {"podCIDRs": ["10.244.9.0/24"]}});
+        state
+            .cluster
+            .shared()
+            .objects
+            .entry(format!("/api/v1/nodes/{}", state.node))
+            .or_insert(node);
+    }
     if !state.bootstrap.is_empty() && !state.files.contains_key(KUBELET_CONF) {
         let user = json!({"client-certificate": KUBELET_PEM, "client-key": KUBELET_PEM});
         let conf = kubeconfig(state, "10.77.0.10:6443", &user);
@@ -411,16 +401,6 @@ fn member(settings: &Settings, url: &str, new: bool) -> EtcdMember {
 
 fn control_plane(state: &mut State, settings: &Settings) -> Result<(), HostError> {
     for (component, pod) in pods(settings) {
-        if pod.contains("--broken=") {
-            // The kubelet leaves these logs after a container was started three times.
-            let logs =
-                format!("/var/log/pods/kube-system_{component}-{}_1/{component}", settings.node);
-            state.put(
-                &format!("{logs}/1.log"),
-                "2026-11-30T20:00:00Z stderr F unknown flag: --broken\n",
-            );
-            state.put(&format!("{logs}/2.log"), "");
-        }
         write(state, &format!("{MANIFESTS}/{component}.yaml"), pod)?;
     }
     let endpoint = ["10.77.0.10:6443".to_owned(), format!("{}:6443", settings.address)];
@@ -462,7 +442,7 @@ fn etcd_pod(settings: &Settings) -> String {
 
 fn pod(name: &str, image: &str, extra: &[String], volumes: &[Value]) -> String {
     let command: Vec<&str> = [name].into_iter().chain(extra.iter().map(String::as_str)).collect();
-    let containers = json!([{"image": image, "command": command}]);
+    let containers = json!([{"name": name, "image": image, "command": command}]);
     json!({"kind": "Pod", "spec": {"containers": containers, "volumes": volumes}}).to_string()
 }
 
@@ -521,15 +501,4 @@ fn upload_certs(state: &mut State) -> Result<(), HostError> {
     }
     let secret = json!({"metadata": {"name": "kubeadm-certs"}});
     put(state, &format!("{SYSTEM}/secrets/kubeadm-certs"), secret)
-}
-
-fn addons(state: &mut State, settings: &Settings) -> Result<(), HostError> {
-    let apps = "/apis/apps/v1/namespaces/kube-system";
-    put(state, &format!("{SYSTEM}/configmaps/kube-proxy"), proxy_config(settings))?;
-    let image = json!({"image": "registry.k8s.io/kube-proxy:v1.35.4"});
-    let set = json!({"metadata": {"name": "kube-proxy"},
-        "spec": {"template": {"spec": {"containers": [image]}}}});
-    put(state, &format!("{apps}/daemonsets/kube-proxy"), set)?;
-    let coredns = json!({"metadata": {"name": "coredns"}, "spec": {"replicas": 1}});
-    put(state, &format!("{apps}/deployments/coredns"), coredns)
 }

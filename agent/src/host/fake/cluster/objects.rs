@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Shared, put, serving};
+use super::{Shared, put};
 use crate::host::fake::{State, failed, printed};
 use crate::host::{HostError, Output};
 use crate::kubeadm::manifest::COMPONENTS;
@@ -12,42 +12,53 @@ const NODES: &str = "/api/v1/nodes";
 const PODS: &str = "/api/v1/namespaces/kube-system/pods/";
 /// Most items of a page. An API server may return fewer than the limit of a request, too.
 const PAGE: usize = 3;
-const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
 
-/// Returns an object, or a list if the path is a collection.
-pub(super) fn get(shared: &Shared, path: &str) -> Option<Value> {
-    let (path, query) = path.split_once('?').unwrap_or((path, ""));
+/// Returns an object, or a page of a list if the path is a collection.
+pub(super) fn get(shared: &Shared, path: &str, query: &str) -> Option<Value> {
     if let Some(object) = shared.objects.get(path) {
-        return Some(with_status(shared, path, object.clone()));
+        return Some(completed(shared, path, object));
     }
-    if let Some((_, name)) = path.split_once("/pods/") {
-        let is_it = |pod: &Value| pod.pointer("/metadata/name").is_some_and(|found| found == name);
-        return pods(shared).into_iter().find(is_it);
-    }
-    let items: Vec<Value> = if path.ends_with("/pods") {
-        let of_node = query.strip_prefix("fieldSelector=spec.nodeName%3D");
-        let on = |pod: &Value| {
-            pod.pointer("/spec/nodeName").and_then(Value::as_str).unwrap_or_default()
-                == of_node.unwrap_or_default()
-        };
-        let app = query.strip_prefix("labelSelector=k8s-app%3D");
-        let is_of = |pod: &Value| {
-            app.is_none_or(|app| pod.pointer("/metadata/labels/k8s-app") == Some(&json!(app)))
-        };
-        let wanted = |pod: &Value| is_of(pod) && (of_node.is_none() || on(pod));
-        pods(shared).into_iter().filter(wanted).collect()
-    } else if is_list(path) {
-        let prefix = format!("{path}/");
-        let below = shared.objects.iter().filter(|(key, _)| key.starts_with(&prefix));
-        let objects = below.map(|(key, object)| with_status(shared, key, object.clone()));
-        objects.filter(|object| !query.starts_with("labelSelector") || is_marked(object)).collect()
-    } else {
+    if !is_list(path) {
         return None;
-    };
-    match query.split_once("&continue=") {
-        Some((_, from)) => Some(page(&items, from)),
-        None => Some(json!({"items": items})),
     }
+    let is_listed = |key: &str| {
+        let (folder, _) = key.rsplit_once('/').unwrap_or_default();
+        let namespace = format!("/namespaces/{}", namespace(key).unwrap_or_default());
+        folder == path || folder.replace(&namespace, "") == path
+    };
+    let listed = shared.objects.iter().filter(|(key, _)| is_listed(key));
+    let mut items = Vec::from_iter(listed.map(|(key, object)| completed(shared, key, object)));
+    if path.ends_with("/pods") {
+        items.extend(mirror_pods(shared));
+    }
+    let option = |name: &str| query.split('&').find_map(|it| it.strip_prefix(name));
+    let node = option("fieldSelector=spec.nodeName=");
+    items.retain(|item| {
+        node.is_none_or(|node| is_on(item, node)) && has_labels(item, option("labelSelector="))
+    });
+    Some(page(&items, option("continue=").unwrap_or_default()))
+}
+
+fn namespace(path: &str) -> Option<&str> {
+    path.split_once("/namespaces/")?.1.split('/').next()
+}
+
+fn is_on(pod: &Value, node: &str) -> bool {
+    pod.pointer("/spec/nodeName").is_some_and(|found| found == node)
+}
+
+fn has_labels(object: &Value, selector: Option<&str>) -> bool {
+    let mut labels = selector.unwrap_or_default().split(',').filter_map(|it| it.split_once('='));
+    labels
+        .all(|(name, value)| object.pointer("/metadata/labels").is_some_and(|it| it[name] == value))
+}
+
+/// Returns an object with the name and the namespace of its path, and with its status.
+fn completed(shared: &Shared, path: &str, object: &Value) -> Value {
+    let mut named = json!({"metadata": {"name": path.rsplit('/').next()}});
+    merge(&mut named, &json!({"metadata": {"namespace": namespace(path)}}));
+    merge(&mut named, object);
+    with_status(shared, path, named)
 }
 
 /// Returns a few items of a list, from the number in `from`.
@@ -59,26 +70,22 @@ fn page(items: &[Value], from: &str) -> Value {
 }
 
 /// Returns the nodes as `kubectl get nodes -o wide` lists them.
-pub(super) fn table_of_nodes(shared: &Shared) -> Value {
+pub(super) fn table_of_nodes(nodes: &Value) -> Value {
     let columns = ["Name", "Status", "Version", "Internal-IP"].map(|name| json!({"name": name}));
-    let nodes = get(shared, NODES).unwrap_or_default();
     let rows = nodes.get("items").and_then(Value::as_array).into_iter().flatten().map(|node| {
         let is_ready = node.pointer("/status/conditions/0/status") == Some(&json!("True"));
         let ready = if is_ready { "Ready" } else { "NotReady" };
         let cells = json!([node.pointer("/metadata/name"), ready, "v1.35.4", "<none>"]);
         json!({"cells": cells, "object": {"metadata": node.get("metadata")}})
     });
-    json!({"columnDefinitions": columns, "rows": rows.collect::<Vec<_>>()})
+    json!({"metadata": nodes["metadata"], "columnDefinitions": columns, "rows": Vec::from_iter(rows)})
 }
 
-/// Runs `kubectl` with `apply`, `patch` or `drain`.
+/// Runs `kubectl` with `apply` or `drain`.
 pub(super) fn kubectl(state: &mut State, args: &[&str]) -> Result<Output, HostError> {
     match args {
         [.., file] if args.contains(&"apply") => apply(state, file),
-        [.., "patch", "node", node, _, _, file] => patch(state, node, file),
         [_, _, "drain", node, options @ ..] => drain(state, node, options),
-        [_, _, "annotate", "secrets", .., annotation] => annotate_secrets(state, annotation),
-        [_, _, "certificate", "approve", requests @ ..] => serving::approve(state, requests),
         _ => Ok(failed(1, "kubectl: this is not modelled\n")),
     }
 }
@@ -90,7 +97,8 @@ fn drain(state: &mut State, node: &str, options: &[&str]) -> Result<Output, Host
     {
         return Ok(failed(1, "error when evicting pods: global timeout reached: 30m0s\n"));
     }
-    let is_on = |pod: &Value| pod.pointer("/spec/nodeName") == Some(&json!(node));
+    let selector = options.iter().find_map(|it| it.strip_prefix("--pod-selector="));
+    let is_on = |pod: &Value| is_on(pod, node) && has_labels(pod, selector);
     let cluster = state.cluster.clone();
     let pods = |shared: &Shared| {
         let pods = shared.objects.iter().filter(|(path, pod)| path.starts_with(PODS) && is_on(pod));
@@ -102,26 +110,6 @@ fn drain(state: &mut State, node: &str, options: &[&str]) -> Result<Output, Host
         cluster.shared().objects.remove(&pod);
     }
     Ok(printed("node drained\n"))
-}
-
-fn annotate_secrets(state: &mut State, annotation: &str) -> Result<Output, HostError> {
-    let (name, value) = annotation.split_once('=').unwrap_or_default();
-    let objects = state.cluster.shared().objects.clone();
-    for (path, mut secret) in objects.into_iter().filter(|(path, _)| path.contains("/secrets/")) {
-        merge(&mut secret, &json!({"metadata": {"annotations": {name: value}}}));
-        put(state, &path, secret)?;
-    }
-    Ok(printed("annotated\n"))
-}
-
-fn patch(state: &mut State, node: &str, file: &str) -> Result<Output, HostError> {
-    let path = format!("{NODES}/{node}");
-    let known = state.cluster.shared().objects.get(&path).cloned();
-    let Some(mut object) = known else { return Ok(failed(1, "Error from server (NotFound)\n")) };
-    let patch: Value = serde_json::from_str(&state.text(file)).unwrap_or_default();
-    merge(&mut object, &patch);
-    put(state, &path, object)?;
-    Ok(printed("node patched\n"))
 }
 
 /// Applies a merge patch (RFC 7386).
@@ -166,6 +154,8 @@ fn is_list(path: &str) -> bool {
     let lists = [
         "certificatesigningrequests",
         "nodes",
+        "pods",
+        "volumeattachments",
         "secrets",
         "configmaps",
         "daemonsets",
@@ -174,10 +164,6 @@ fn is_list(path: &str) -> bool {
         "poddisruptionbudgets",
     ];
     path.rsplit('/').next().is_some_and(|last| lists.contains(&last))
-}
-
-fn is_marked(node: &Value) -> bool {
-    node.pointer("/metadata/labels").is_some_and(|labels| labels.get(CONTROL_PLANE).is_some())
 }
 
 /// Adds the status that controllers and kubelets would have written, unless a test has given one to
@@ -193,14 +179,12 @@ fn with_status(shared: &Shared, path: &str, mut object: Value) -> Value {
     } else if path.contains("/daemonsets/") {
         json!({"desiredNumberScheduled": 1, "numberReady": 1, "updatedNumberScheduled": 1})
     } else if path.contains("/deployments/") {
-        json!({"readyReplicas": 1})
+        json!({"readyReplicas": 1, "updatedReplicas": 1})
     } else {
         return object;
     };
-    if let Value::Object(object) = &mut object
-        && (path.starts_with(NODES) || !object.contains_key("status"))
-    {
-        object.insert("status".to_owned(), status);
+    if path.starts_with(NODES) || object.get("status").is_none() {
+        merge(&mut object, &json!({"status": status}));
     }
     object
 }
@@ -219,8 +203,8 @@ pub(super) fn reported(state: &State, path: &str, mut node: Value) -> Value {
     node
 }
 
-/// Returns the mirror pods of the running nodes, and the pods among the objects.
-fn pods(shared: &Shared) -> Vec<Value> {
+/// Returns the mirror pods of the running nodes.
+fn mirror_pods(shared: &Shared) -> Vec<Value> {
     let nodes = shared.objects.keys().filter_map(|path| path.strip_prefix("/api/v1/nodes/"));
     let running = nodes.filter(|node| !shared.lost.contains(*node));
     let mirrors = running.flat_map(|node| {
@@ -235,6 +219,5 @@ fn pods(shared: &Shared) -> Vec<Value> {
             })
         })
     });
-    let objects = shared.objects.iter().filter(|(path, _)| path.starts_with(PODS));
-    mirrors.chain(objects.map(|(_, pod)| pod.clone())).collect()
+    mirrors.collect()
 }

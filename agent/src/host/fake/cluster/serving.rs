@@ -9,9 +9,7 @@ use rcgen::{CertificateParams, DnType, KeyPair};
 use serde_json::{Value, json};
 
 use super::certificates::{self, Pair};
-use super::{failure, objects, put};
-use crate::host::fake::{State, printed};
-use crate::host::{HostError, Output};
+use crate::host::fake::State;
 use crate::kubeadm::pki;
 use crate::kubeadm_paths::PKI;
 
@@ -45,25 +43,13 @@ pub fn request(name: &str, node: &str, sans: &[&str], created: &str) -> Value {
     })
 }
 
-/// Runs `kubectl certificate approve`. The controller manager signs the certificates, and the
-/// kubelets serve with them.
-pub(super) fn approve(state: &mut State, requests: &[&str]) -> Result<Output, HostError> {
-    for name in requests {
-        let path = path(name);
-        let found = state.cluster.shared().objects.get(&path).cloned();
-        let Some(mut request) = found else {
-            return Ok(failure(&format!("{name} not found")));
-        };
-        let approved = json!([{"type": "Approved", "status": "True"}]);
-        objects::merge(&mut request, &json!({"status": {"conditions": approved}}));
-        let pem = request.pointer("/spec/request").and_then(Value::as_str).unwrap_or_default();
-        let pem = STANDARD.decode(pem).ok().and_then(|pem| String::from_utf8(pem).ok());
-        put(state, &path, request)?;
-        if let Some(request) = pki::request(&pem.unwrap_or_default()) {
-            serve(state, &request.common_names.concat(), request.sans);
-        }
+/// Signs an approved request as the controller manager does. The kubelet serves with it.
+pub(super) fn sign(state: &mut State, request: &Value) {
+    let pem = request.pointer("/spec/request").and_then(Value::as_str).unwrap_or_default();
+    let pem = STANDARD.decode(pem).ok().and_then(|pem| String::from_utf8(pem).ok());
+    if let Some(request) = pki::request(&pem.unwrap_or_default()) {
+        serve(state, &request.common_names.concat(), request.sans);
     }
-    Ok(printed("approved\n"))
 }
 
 fn serve(state: &mut State, user: &str, sans: BTreeSet<String>) {

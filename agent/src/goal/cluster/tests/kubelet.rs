@@ -1,0 +1,79 @@
+//! Changes of a running kubelet: its certificates, its checkpoints and its Node.
+
+use super::repairs::{apply_alone, joined};
+use super::*;
+use crate::kubeadm::{CA_KEY, KUBELET_PEM, KUBELET_SELF_SIGNED};
+
+fn of_worker(goal: KubeadmGoal) -> Goal {
+    Goal::Kubeadm(goal, sample::node(Entry::Worker))
+}
+
+#[tokio::test]
+async fn certificate_stays_until_its_successor_works() {
+    let ((host, _), next) = (joined(Entry::Worker).await, initialised().await);
+    let (cluster, goal) =
+        (host.state().cluster.clone(), of_worker(KubeadmGoal::KubeletCertificate));
+    let both = next.state().text(CA) + &host.state().text(CA);
+    host.state().put(CA, &both);
+    let former = host.state().text(KUBELET_PEM);
+    assert!(check(&goal, &host).await.is_in_use());
+    // The second attempt gets a certificate of the former authority.
+    for dead in ["certificatesigningrequests", "pods"] {
+        cluster.shared().behind_dead_webhook = [dead].into();
+        apply_alone(&goal, &host).await.unwrap_err();
+        assert_eq!(host.state().text(KUBELET_PEM), former);
+    }
+    cluster.shared().signing_key = next.state().text(CA_KEY).into();
+    apply_alone(&goal, &host).await.unwrap();
+    assert_satisfied(&goal, &host).await;
+    assert!(host.state().systemd.active("kubelet"));
+}
+
+#[tokio::test]
+async fn only_another_policy_removes_the_checkpoint() {
+    const STATE: &str = "/var/lib/kubelet/cpu_manager_state";
+    let host = initialised().await;
+    for (policy, is_kept) in [("none", true), ("static", false), ("none", false)] {
+        host.state().put(STATE, "{}");
+        let setting = ("cpuManagerPolicy".to_owned(), policy.into());
+        let node = node_with(|node| node.cluster.kubelet.extend([setting]));
+        bring_up(&[Goal::Kubeadm(KubeadmGoal::KubeletStarted, node)], &host, &material(&host))
+            .await;
+        assert_eq!(host.state().files.contains_key(STATE), is_kept, "{policy}");
+    }
+}
+
+#[tokio::test]
+async fn expiring_self_signed_certificate_is_renewed() {
+    let ((host, _), goal) = (joined(Entry::Worker).await, of_worker(KubeadmGoal::KubeletStarted));
+    for (year, is_valid) in [(1971, true), (1970, false)] {
+        let mut certificate = rcgen::CertificateParams::default();
+        certificate.not_after = rcgen::date_time_ymd(year, 1, 2);
+        let certificate = certificate.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap();
+        host.state().put(KUBELET_SELF_SIGNED, &certificate.pem());
+        assert_eq!(check(&goal, &host).await.is_in_use(), !is_valid);
+        apply_alone(&goal, &host).await.unwrap();
+        assert_eq!(host.state().files.contains_key(KUBELET_SELF_SIGNED), is_valid);
+    }
+}
+
+#[tokio::test]
+async fn deleted_node_registers_with_a_new_bridge() {
+    const BRIDGE: &str = "/sys/class/net/cni0";
+    let goal = of_worker(KubeadmGoal::NodeRegistered);
+    for changes in 0..5 {
+        let (host, _) = joined(Entry::Worker).await;
+        host.state().cluster.shared().objects.remove("/api/v1/nodes/worker-1").unwrap();
+        // It has no static pods.
+        host.state().cluster.shared().lost.insert("worker-1".to_owned());
+        host.state().put("/run/flannel/subnet.env", "FLANNEL_SUBNET=10.244.9.1/24\n");
+        host.state().put(BRIDGE, "10.244.3.1");
+        host.interrupt_after(changes);
+        let is_done = apply_alone(&goal, &host).await.is_ok();
+        assert_eq!(check(&goal, &host).await.is_satisfied(), is_done);
+        host.revive();
+        apply_alone(&goal, &host).await.unwrap();
+        assert_satisfied(&goal, &host).await;
+        assert!(!host.state().files.contains_key(BRIDGE));
+    }
+}

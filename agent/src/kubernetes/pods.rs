@@ -1,0 +1,66 @@
+//! Pods, and their states.
+
+use k8s_openapi::api::core::v1::{Pod, Toleration, Volume};
+use kube::ResourceExt as _;
+use kube::api::{EvictParams, ListParams};
+use quorate_proto::NodeName;
+
+use super::{all, list, namespaced, unless_gone};
+use crate::host::{Host, Result};
+
+/// Selects the pods of CoreDNS.
+pub(crate) fn of_dns() -> ListParams {
+    ListParams::default().labels("k8s-app=kube-dns")
+}
+
+/// Selects the pods of a node.
+pub(crate) fn of_node(node: &NodeName) -> ListParams {
+    ListParams::default().fields(&format!("spec.nodeName={node}"))
+}
+
+/// Lists pods of all namespaces.
+pub(crate) async fn selected(host: &dyn Host, selection: ListParams) -> Result<Vec<Pod>> {
+    list(all(host).await?, selection, Some).await
+}
+
+/// Deletes a pod if its PodDisruptionBudget allows it.
+pub(crate) async fn evict(host: &dyn Host, namespace: &str, name: &str) -> Result<()> {
+    unless_gone(
+        namespaced::<Pod>(host, namespace).await?.evict(name, &EvictParams::default()).await,
+    )
+}
+
+/// Returns the node of a pod; `None` until it is scheduled.
+pub(crate) fn node(pod: &Pod) -> Option<&str> {
+    pod.spec.as_ref()?.node_name.as_deref()
+}
+
+pub(crate) fn phase(pod: &Pod) -> Option<&str> {
+    pod.status.as_ref()?.phase.as_deref()
+}
+
+pub(crate) fn has_ended(pod: &Pod) -> bool {
+    matches!(phase(pod), Some("Failed" | "Succeeded"))
+}
+
+pub(crate) fn is_terminating(pod: &Pod) -> bool {
+    pod.metadata.deletion_timestamp.is_some()
+}
+
+/// Returns whether a pod is ready, and not terminating.
+pub(crate) fn is_serving(pod: &Pod) -> bool {
+    let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    conditions.any(|it| it.type_ == "Ready" && it.status == "True") && !is_terminating(pod)
+}
+
+pub(crate) fn is_of_daemon_set(pod: &Pod) -> bool {
+    pod.owner_references().iter().any(|owner| owner.kind == "DaemonSet")
+}
+
+pub(crate) fn tolerations(pod: &Pod) -> impl Iterator<Item = &Toleration> {
+    pod.spec.iter().flat_map(|spec| spec.tolerations.iter().flatten())
+}
+
+pub(crate) fn volumes(pod: &Pod) -> impl Iterator<Item = &Volume> {
+    pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten())
+}
