@@ -17,7 +17,7 @@ const AUTHORITY: &str = "cat /etc/kubernetes/pki/ca.crt";
 #[test]
 #[ignore = "needs the lab"]
 fn pods_are_served_while_the_authority_changes() {
-    let cluster = Cluster::ready();
+    let cluster = Cluster::lived_in();
     let former = cluster.in_node("cp-1", AUTHORITY);
     create_service_account(&cluster, &former);
     let pod = Watcher::start(&cluster.lab, "pod");

@@ -16,7 +16,7 @@ const WRITE_GAP: Duration = Duration::from_secs(4);
 #[test]
 #[ignore = "needs the lab"]
 fn certificates_are_renewed_before_and_after_expiry() {
-    let cluster = Cluster::ready();
+    let cluster = Cluster::lived_in();
     cluster.lab.expire_after(&CONTROL_PLANES, "1440h");
     assert!(days_left(&cluster) < 60);
     let watch = Watch::start(&cluster.lab);

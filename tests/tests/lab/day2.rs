@@ -14,7 +14,7 @@ const WRITE_GAP: Duration = Duration::from_secs(10);
 #[test]
 #[ignore = "needs the lab"]
 fn certificates_and_minor_version_change() {
-    let cluster = Cluster::ready();
+    let cluster = Cluster::lived_in();
     cluster.lab.expire_after(&CONTROL_PLANES, "1440h");
     let watch = Watch::start(&cluster.lab);
     let change = |command| {
@@ -26,6 +26,7 @@ fn certificates_and_minor_version_change() {
     assert!(days_left(&cluster) >= 364);
     cluster.edit(&[(FIRST, NEXT_MINOR)]);
     change("upgrade");
+    cluster.has_edits();
     cluster.backup_before("upgrade");
 
     // The running kubelet is not the installed one any more.

@@ -22,7 +22,7 @@ systemctl daemon-reload";
 #[test]
 #[ignore = "needs the lab"]
 fn cluster_serves_during_maintenance() {
-    let cluster = Cluster::ready();
+    let cluster = Cluster::lived_in();
     reboot_all(&cluster);
     switch_off(&cluster);
 }

@@ -14,7 +14,7 @@ const WRITE_GAP: Duration = Duration::from_secs(4);
 #[test]
 #[ignore = "needs the lab"]
 fn running_nodes_are_removed_and_replaced() {
-    let cluster = Cluster::ready();
+    let cluster = Cluster::lived_in();
     removed_worker_is_reset_and_joins_again(&cluster);
     running_control_plane_is_replaced(&cluster);
 }

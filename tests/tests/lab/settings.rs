@@ -24,7 +24,7 @@ const POLICY: &str = "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: [{level:
 #[test]
 #[ignore = "needs the lab"]
 fn edited_settings_roll_or_are_refused() {
-    let cluster = Cluster::ready();
+    let cluster = Cluster::lived_in();
     fixed_fields_are_refused(&cluster);
     let watch = Watch::start(&cluster.lab);
     wrong_argument_is_rolled_back(&cluster, &watch);

@@ -17,7 +17,7 @@ const CORDONED: &str = "{.items[*].spec.unschedulable}";
 #[test]
 #[ignore = "needs the lab"]
 fn cluster_serves_during_upgrades() {
-    let cluster = Cluster::ready();
+    let cluster = Cluster::lived_in();
     let watch = Watch::start(&cluster.lab);
     begin(&cluster, FIRST, NEXT_MINOR);
     let backup = cluster.backup_before("upgrade");
