@@ -8,12 +8,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use futures_util::StreamExt as _;
-use quorate_agent::caller::Caller;
-use quorate_agent::executor::{Call, Execute, OverSocket, Reply, Request, listen};
+use quorate_agent::executor::operators::fake;
 use quorate_agent::goal;
 use quorate_agent::host::fake::FakeHost;
 use quorate_agent::host::linux::socket::Admission;
-use quorate_agent::operators::fake;
+use quorate_agent::socket::caller::Caller;
+use quorate_agent::socket::{Call, Execute, OverSocket, Reply, Request, listen};
 use quorate_proto::goal::HostGoal;
 use quorate_proto::wire::Command;
 use quorate_proto::{Goal, RunId, Term};

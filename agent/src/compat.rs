@@ -1,12 +1,14 @@
-//! Migrates what the early 0.1.0 (1eb0058) left on a node.
+//! Migrates what the early 0.1.0 (1eb0058) left on a node, and keeps the paths of both releases.
+
+pub(crate) mod paths;
 
 use quorate_proto::compat;
 use serde_json::Value;
 
+use crate::enrol::identity::{NodeIdentity, NodeIdentityError};
+use crate::executor::ledger::Content;
+use crate::executor::operators::{self, Trusted, TrustedError};
 use crate::host::{Files, HostError, stored};
-use crate::identity::{NodeIdentity, NodeIdentityError};
-use crate::ledger::Content;
-use crate::operators::{self, Trusted, TrustedError};
 use crate::settings::Settings;
 
 /// Why the state of the executor cannot be migrated.

@@ -1,38 +1,22 @@
 //! The agent: checks and applies goals on the node that it runs on.
+//!
+//! It is two processes. [`frontend`] listens on the network without privileges, and passes calls
+//! over the [`socket`] to the [`executor`], which runs as root.
 
-pub mod access;
-pub mod audit;
 pub mod backup;
-pub mod caller;
 pub mod cli;
 mod clients;
-mod cni;
 pub mod compat;
 pub mod daemon;
-pub mod drift;
 pub mod enrol;
-pub mod execute;
 pub mod executor;
-pub mod facts;
-pub mod failure;
+pub mod frontend;
 pub mod goal;
 pub mod host;
-pub mod hosts_file;
-pub mod identity;
-pub mod keepalived;
 pub mod kubeadm;
-pub mod kubeadm_paths;
 mod kubernetes;
-pub mod ledger;
-pub mod local;
-pub mod monitor;
-mod observe;
-pub mod operation;
-pub mod operators;
-pub mod progress;
-pub mod serve;
-pub mod server;
+pub mod node;
 pub mod settings;
-pub mod trust;
-pub mod work;
-pub mod worker;
+pub mod socket;
+
+pub use self::compat::paths::*;

@@ -6,20 +6,21 @@ use std::sync::Arc;
 
 use clap::Parser as _;
 use futures_util::FutureExt as _;
+use quorate_agent::backup;
 use quorate_agent::cli::{Cli, Command, EnrolArgs, STDIN};
+use quorate_agent::enrol::identity::{self, NodeIdentity, NodeIdentityError};
 use quorate_agent::enrol::{self, EnrolError, Enrolment, Remedy, token_file, unclaimed};
-use quorate_agent::execute::{self, ExecuteError};
-use quorate_agent::executor::{self, OverSocket};
+use quorate_agent::executor::drift;
+use quorate_agent::executor::execute::{self, ExecuteError};
+use quorate_agent::executor::ledger::LedgerError;
+use quorate_agent::executor::operators::{self, Trusted, TrustedError};
+use quorate_agent::frontend::monitor::{self, MetricsError};
+use quorate_agent::frontend::serve::{self, ServeError};
 use quorate_agent::host::linux::user::{self, UserError};
 use quorate_agent::host::linux::{self, LinuxHost};
 use quorate_agent::host::{Host, HostError};
-use quorate_agent::identity::{self, NodeIdentity, NodeIdentityError};
-use quorate_agent::ledger::LedgerError;
-use quorate_agent::monitor::{self, MetricsError};
-use quorate_agent::operators::{self, Trusted, TrustedError};
-use quorate_agent::serve::{self, ServeError};
 use quorate_agent::settings::{LogLevel, Settings, SettingsError};
-use quorate_agent::{backup, drift};
+use quorate_agent::socket::{self, OverSocket};
 use quorate_proto::{Secret, in_one_line, redact};
 use quorate_trust::EnrolToken;
 use tracing_subscriber::filter::{LevelFilter, Targets};
@@ -138,7 +139,7 @@ async fn command(cli: &Cli) -> Result<(), CommandError> {
             log(settings.log_level);
             let socket = std::env::var_os("QUORATE_EXECUTOR_SOCKET");
             let executor =
-                Arc::new(OverSocket::at(socket.unwrap_or_else(|| executor::SOCKET.into())));
+                Arc::new(OverSocket::at(socket.unwrap_or_else(|| socket::SOCKET.into())));
             Ok(serve::serve(&settings, host, executor).await?)
         }
         Command::Execute => {
@@ -229,13 +230,13 @@ async fn enrol(host: &dyn Host, settings: &Settings, args: &EnrolArgs) -> Result
             let trusted = Trusted { node: identity.node, bundle };
             user::act_as_root()?;
             let stored = trusted.store(host, &settings.state_folder).await;
-            user::act_as(executor::USER)?;
+            user::act_as(socket::USER)?;
             Ok(stored?)
         };
         store.boxed()
     };
     // The identity and its folder belong to the front end, so root does not write there.
-    user::act_as(executor::USER)?;
+    user::act_as(socket::USER)?;
     let obtained = if let Some(address) = args.listen {
         let listener = unclaimed::listen(address).await?;
         unclaimed::wait(host, listener, &token, folder, &tell, &store_trusted).await

@@ -8,8 +8,8 @@ use std::time::Duration;
 use quorate_proto::stored::{self, FormatError};
 use serde::Deserialize;
 
+use crate::enrol::identity;
 use crate::host::{Files, HostError};
-use crate::identity;
 
 /// The default path.
 pub const PATH: &str = "/etc/quorate/agent.yaml";

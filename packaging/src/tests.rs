@@ -11,8 +11,8 @@ use clap::{CommandFactory as _, Parser as _};
 use quorate::spec;
 use quorate_agent::cli::Cli;
 use quorate_agent::enrol::token_file;
-use quorate_agent::executor::{SOCKET, USER};
 use quorate_agent::settings::{self, Settings};
+use quorate_agent::socket::{SOCKET, USER};
 use serde::Deserialize;
 use tempfile::TempDir;
 

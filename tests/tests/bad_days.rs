@@ -12,13 +12,13 @@ use quorate::driver::{assess, now_ms};
 use quorate::fleet::{Fleet, GrpcFleet};
 use quorate::procedure::Procedure;
 use quorate::spec::{self, ClusterSpec};
-use quorate_agent::access::Access;
+use quorate_agent::executor::dispatch::Dispatcher;
+use quorate_agent::executor::operators::Operators;
+use quorate_agent::executor::worker::Worker;
+use quorate_agent::frontend::access::Access;
+use quorate_agent::frontend::server::service;
 use quorate_agent::goal;
 use quorate_agent::host::fake::FakeHost;
-use quorate_agent::local::Local;
-use quorate_agent::operators::Operators;
-use quorate_agent::server::service;
-use quorate_agent::worker::Worker;
 use quorate_proto::{Machine, NodeName};
 use quorate_trust::{
     NodeKey, OperatorName, Role, Roots, SigningRequest, SiteId, incoming, server_config,
@@ -150,7 +150,7 @@ async fn serve(roots: &Roots, name: &str, host: &Arc<FakeHost>) -> SocketAddr {
     let connections = incoming(listener, Arc::new(ArcSwap::from_pointee(config.unwrap())));
     let worker = Worker::open(Arc::<FakeHost>::clone(host), goal::of, "/var/lib/quorate-executor");
     let operators = Operators::new(Arc::<FakeHost>::clone(host), "/var/lib/quorate-executor");
-    let executor = Arc::new(Local::new(worker.await.unwrap(), operators));
+    let executor = Arc::new(Dispatcher::new(worker.await.unwrap(), operators));
     let service = service(executor, node, Access::of_site(roots.site()));
     tokio::spawn(Server::builder().add_service(service).serve_with_incoming(connections));
     address

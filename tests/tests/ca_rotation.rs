@@ -8,17 +8,17 @@ use std::time::Duration;
 use quorate::plan::{Blocked, ClockOffset, Observation, Observed, Plan};
 use quorate::procedure::{AuthorityRotation, Procedure};
 use quorate::spec::{ClusterSpec, Role};
-use quorate_agent::facts;
 use quorate_agent::goal::{Work, of};
 use quorate_agent::host::Clock as _;
 use quorate_agent::host::fake::FakeHost;
 use quorate_agent::host::fake::cluster::Cluster;
+use quorate_agent::host::progress::Progress;
 use quorate_agent::kubeadm::kubeconfig::{Kubeconfig, User};
 use quorate_agent::kubeadm::{
     ADMIN_CONF, CA, CA_KEY, CONTROLLER_MANAGER_CONF, KUBELET_CONF, KUBELET_PEM, NEXT, PKI,
     SCHEDULER_CONF, SIGNING_CA,
 };
-use quorate_agent::progress::Progress;
+use quorate_agent::node::facts;
 use quorate_proto::goal::{ClusterGoal, EtcdGoal, Kind};
 use quorate_proto::{
     Facts, Finding, Goal, JoinMaterial, Machine, NodeFacts, NodeName, Secret, StepId, Term,

@@ -18,15 +18,15 @@ use quorate::site::{
 };
 use quorate::spec::{self, ClusterSpec, Role};
 use quorate::store::{Approval, StoredCertificate};
+use quorate_agent::enrol::identity::NodeIdentity;
 use quorate_agent::enrol::{EnrolError, Enrolment, enrol};
+use quorate_agent::executor::dispatch::Dispatcher;
+use quorate_agent::executor::operators::{Operators, Trusted};
+use quorate_agent::executor::worker::Worker;
+use quorate_agent::frontend::trust::Trust;
+use quorate_agent::frontend::{server, trust};
 use quorate_agent::goal;
 use quorate_agent::host::fake::FakeHost;
-use quorate_agent::identity::NodeIdentity;
-use quorate_agent::local::Local;
-use quorate_agent::operators::{Operators, Trusted};
-use quorate_agent::trust::Trust;
-use quorate_agent::worker::Worker;
-use quorate_agent::{server, trust};
 use quorate_proto::{NodeName, Secret};
 use quorate_trust::{
     EnrolToken, KeyDigest, Leaf, NodeKey, Roots, RootsPem, SigningRequest, incoming,
@@ -192,7 +192,7 @@ pub(super) fn spec_at(address: SocketAddr) -> ClusterSpec {
 }
 
 /// Returns an executor on another machine, so that its writes are not counted.
-async fn executor(identity: &NodeIdentity) -> Arc<Local> {
+async fn executor(identity: &NodeIdentity) -> Arc<Dispatcher> {
     let host = Arc::new(FakeHost::bare());
     let bundle = identity.trust_bundle().unwrap();
     let trusted = Trusted { node: identity.node.clone(), bundle };
@@ -200,14 +200,14 @@ async fn executor(identity: &NodeIdentity) -> Arc<Local> {
     host.state().machine.clock_ms = u64::try_from(clock.as_millis()).unwrap();
     trusted.store(&*host, "/state").await.unwrap();
     let worker = Worker::open(Arc::<FakeHost>::clone(&host), goal::of, "/state").await.unwrap();
-    Arc::new(Local::new(worker, Operators::new(host, "/state")))
+    Arc::new(Dispatcher::new(worker, Operators::new(host, "/state")))
 }
 
 pub(super) async fn start(host: &Arc<FakeHost>) -> SocketAddr {
     let identity = NodeIdentity::load(&**host, FOLDER).await.unwrap().unwrap();
     let executor = executor(&identity).await;
     let host = Arc::<FakeHost>::clone(host);
-    let trust = Trust::open(host, Arc::<Local>::clone(&executor), FOLDER, identity).unwrap();
+    let trust = Trust::open(host, Arc::<Dispatcher>::clone(&executor), FOLDER, identity).unwrap();
     let trust = Arc::new(trust);
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let address = listener.local_addr().unwrap();

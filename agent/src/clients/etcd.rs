@@ -23,7 +23,7 @@ use super::etcd_snapshot;
 use super::tls::{self, Authority};
 use crate::host::linux::LinuxHost;
 use crate::host::{Etcd, HostError, MemberChange, OWN_MEMBER as OWN, Result, Upkeep};
-use crate::kubeadm_paths::{ETCD_CA, ETCD_CLIENT, ETCD_SERVER};
+use crate::kubeadm::paths::{ETCD_CA, ETCD_CLIENT, ETCD_SERVER};
 
 /// A healthy member answers in milliseconds; one in an election may take a second.
 const DEADLINE: Duration = Duration::from_secs(2);

@@ -18,7 +18,7 @@ use super::tls_server::unverified_config;
 use crate::host::linux::LinuxHost;
 use crate::host::{ApiAnswer, ApiMethod, ApiRequest, ApiServer, HostError, KubeApi, Result};
 use crate::kubeadm::kubeconfig::{Kubeconfig, User};
-use crate::kubeadm_paths::{ADMIN_CONF, CA, CONTROLLER_MANAGER_CONF, KUBELET_CONF, KUBELET_PEM};
+use crate::kubeadm::paths::{ADMIN_CONF, CA, CONTROLLER_MANAGER_CONF, KUBELET_CONF, KUBELET_PEM};
 
 /// No answer to a probe comes near it.
 const LARGEST_ANSWER: usize = 32 << 20;

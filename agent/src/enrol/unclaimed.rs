@@ -22,8 +22,8 @@ use tokio::sync::{mpsc, oneshot};
 use tonic::{Request, Response, Status};
 
 use super::{CODE_FILE, EnrolError, StoreTrusted, checked, prepare, show_code, store_identity};
+use crate::enrol::identity::NodeIdentity;
 use crate::host::Host;
-use crate::identity::NodeIdentity;
 
 /// Three certificates have some thousand bytes.
 const MAX_MESSAGE: usize = 64 * 1024;

@@ -24,8 +24,8 @@ pub(crate) use self::balancer::{
 };
 pub(crate) use self::etcd::space::own as own_database;
 pub(crate) use self::etcd::used_version as external_etcd_version;
+pub use crate::host::work::Work;
 use crate::host::{Host, HostError, Result};
-pub use crate::work::Work;
 
 /// Checks and applies goals on this node.
 #[async_trait]

@@ -110,7 +110,7 @@ mod tests {
     use super::*;
     use crate::host::Clock as _;
     use crate::host::fake::FakeHost;
-    use crate::progress::Progress;
+    use crate::host::progress::Progress;
 
     #[tokio::test]
     async fn relapse_starts_the_wait_again() {

@@ -33,7 +33,7 @@ use super::{
     Clock, Command, Commands, Files, Host, Output, Process, REMEMBERED_FILES, Result, SELINUX,
     Unit, Units,
 };
-use crate::progress::Progress;
+use crate::host::progress::Progress;
 
 /// The search path for programs, whatever the agent's own environment has. Those of packages come
 /// first: /usr/local may have a kubeadm or ctr of another version.

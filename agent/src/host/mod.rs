@@ -7,8 +7,10 @@ mod error;
 pub mod fake;
 pub(crate) mod kube;
 pub mod linux;
+pub mod progress;
 mod services;
 pub(crate) mod stored;
+pub mod work;
 
 use std::time::Duration;
 
@@ -17,11 +19,11 @@ use quorate_proto::{Machine, Secret, Sha256};
 
 pub use self::command::{Command, Output, Profile, Unit};
 pub use self::error::{HostError, Result};
+use self::progress::Progress;
 pub use self::services::{
     ApiAnswer, ApiMethod, ApiRequest, ApiServer, Cri, Dns, Etcd, KubeApi, MemberChange, OWN_MEMBER,
     Tcp, TlsServer, UnixLine, Upkeep,
 };
-use crate::progress::Progress;
 
 /// A file that exists if SELinux is enabled, also in permissive mode.
 pub const SELINUX: &str = "/sys/fs/selinux/enforce";

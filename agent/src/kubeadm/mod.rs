@@ -6,6 +6,7 @@ pub mod etcd_log;
 pub mod journal;
 pub mod kubeconfig;
 pub mod manifest;
+pub mod paths;
 pub mod phase;
 pub mod pki;
 pub mod render;
@@ -14,7 +15,7 @@ pub(crate) mod sample;
 
 use std::collections::BTreeMap;
 
-pub use crate::kubeadm_paths::*;
+pub use self::paths::*;
 
 /// Returns the arguments in a kubeadm-flags.env.
 pub fn kubelet_flags(file: &[u8]) -> BTreeMap<String, String> {

@@ -7,8 +7,8 @@ use quorate_proto::{ActivityKind, JoinMaterial, Secret};
 
 use super::config;
 use super::dialect::Dialect;
+use crate::host::work::Work;
 use crate::host::{Command, Host, HostError, Profile, Result, Unit};
-use crate::work::Work;
 
 /// Twice the longest of kubeadm's own timeouts in [`config`], and more: a phase waits for at most
 /// two events.

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use quorate_proto::Secret;
 
+use crate::host::work::Work;
 use crate::host::{Command, Host, Profile, Result, Unit};
 use crate::kubeadm::ADMIN_CONF;
-use crate::work::Work;
 
 /// A manifest has few objects. Most of the time kubectl reads the API's schema.
 const APPLY: Duration = Duration::from_secs(180);

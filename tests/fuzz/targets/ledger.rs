@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use quorate_agent::ledger::Content;
+use quorate_agent::executor::ledger::Content;
 
 fuzz_target!(|bytes: &[u8]| {
     if let Ok(content) = serde_json::from_slice::<Content>(bytes) {

@@ -24,14 +24,14 @@ use std::time::{Duration, Instant, SystemTime};
 
 use arc_swap::ArcSwap;
 use quorate::site::Site;
-use quorate_agent::access::Access;
-use quorate_agent::executor::{self, Execute, OverSocket};
+use quorate_agent::executor::operators::fake;
+use quorate_agent::frontend::access::Access;
+use quorate_agent::frontend::serve::BOUNDS;
+use quorate_agent::frontend::server::service;
 use quorate_agent::goal;
 use quorate_agent::host::fake::FakeHost;
 use quorate_agent::host::linux::socket::Admission;
-use quorate_agent::operators::fake;
-use quorate_agent::serve::BOUNDS;
-use quorate_agent::server::service;
+use quorate_agent::socket::{self, Execute, OverSocket};
 use quorate_proto::wire::node::DescribeRequest;
 use quorate_proto::wire::node::node_client::NodeClient;
 use quorate_proto::{NodeName, Secret, in_one_line};
@@ -268,7 +268,7 @@ async fn run_agent(folder: &Path, split: bool) {
     if split {
         let path = folder.join("executor.sock");
         let socket = UnixListener::bind(&path).unwrap();
-        tokio::spawn(executor::listen(socket, Admission::of_this_process(), executor));
+        tokio::spawn(socket::listen(socket, Admission::of_this_process(), executor));
         executor = Arc::new(OverSocket::at(path));
     }
     let service = service(executor, name, Access::of_site(roots.site()));

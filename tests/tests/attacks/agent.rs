@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use arc_swap::ArcSwap;
-use quorate_agent::access::Access;
+use quorate_agent::executor::operators::fake;
+use quorate_agent::frontend::access::Access;
+use quorate_agent::frontend::serve::BOUNDS;
+use quorate_agent::frontend::server::service;
 use quorate_agent::goal;
 use quorate_agent::host::fake::FakeHost;
-use quorate_agent::operators::fake;
-use quorate_agent::serve::BOUNDS;
-use quorate_agent::server::service;
 use quorate_proto::NodeName;
 use quorate_proto::wire::node::SignedCommand;
 use quorate_proto::wire::{Command, Statement};

@@ -4,9 +4,9 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use quorate::site::{ClaimNodeError, ClaimedNode, Target, claim_node};
 use quorate::store::{Approved, TokenState};
+use quorate_agent::enrol::identity::NodeIdentity;
 use quorate_agent::enrol::{EnrolError, unclaimed};
 use quorate_agent::host::fake::FakeHost;
-use quorate_agent::identity::NodeIdentity;
 use quorate_trust::{EnrolCode, EnrolToken, unclaimed_channel};
 
 use super::coordinator::{AUTO, BY_CODE, Coordinator, FOLDER, name};

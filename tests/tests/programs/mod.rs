@@ -6,12 +6,12 @@ use std::fs;
 use std::sync::Arc;
 
 use quorate::driver::now_ms;
+use quorate_agent::executor::dispatch::Dispatcher;
+use quorate_agent::executor::operators::Operators;
+use quorate_agent::executor::worker::Worker;
 use quorate_agent::goal;
 use quorate_agent::host::Host;
 use quorate_agent::host::fake::FakeHost;
-use quorate_agent::local::Local;
-use quorate_agent::operators::Operators;
-use quorate_agent::worker::Worker;
 use quorate_proto::Machine;
 
 use self::site::{LocalSite, Running};
@@ -48,7 +48,7 @@ fn one_node() -> (LocalSite, Arc<FakeHost>, Running) {
     };
     let host: Arc<dyn Host> = fake.clone();
     let worker = site.runtime.block_on(Worker::open(Arc::clone(&host), goal::of, EXECUTOR));
-    let executor = Local::new(worker.unwrap(), Operators::new(host, EXECUTOR));
+    let executor = Dispatcher::new(worker.unwrap(), Operators::new(host, EXECUTOR));
     let agent = site.start("cp-1", Arc::new(executor));
     (site, fake, agent)
 }

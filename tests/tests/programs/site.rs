@@ -11,8 +11,8 @@ use std::process::{Child, Command, Output, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
-use quorate_agent::executor::{self, Execute};
 use quorate_agent::host::linux::socket::Admission;
+use quorate_agent::socket::{self, Execute};
 use quorate_tests::lab::{edit, text};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -113,7 +113,7 @@ impl LocalSite {
         let (_context, socket) = (self.runtime.enter(), self.path(node).join("socket"));
         fs::remove_file(&socket).ok();
         let listener = UnixListener::bind(&socket).unwrap();
-        self.runtime.spawn(executor::listen(listener, Admission::of_this_process(), executor));
+        self.runtime.spawn(socket::listen(listener, Admission::of_this_process(), executor));
         let mut agent = Command::new(program("quorate-agent"));
         agent.args(["--settings=agent.yaml", "serve"]).current_dir(self.path(node));
         agent.env_clear().env("QUORATE_EXECUTOR_SOCKET", socket).stderr(Stdio::piped());

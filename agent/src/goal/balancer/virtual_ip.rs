@@ -19,7 +19,7 @@ use super::{WRITTEN, drop_in_path, other_services, validate};
 use crate::goal::host::service_running::{ServiceState, reload_units, systemctl};
 use crate::goal::{Work, own_file, pending_restart};
 use crate::host::{Command, Host, HostError, Result};
-use crate::keepalived::PATH as CONFIG;
+use crate::node::keepalived::PATH as CONFIG;
 
 const UNIT: &str = "keepalived";
 
@@ -275,7 +275,7 @@ mod tests {
                 has_address: false,
             },
         );
-        assert_eq!(crate::keepalived::virtual_ip(&config), Some("10.0.0.10"));
+        assert_eq!(crate::node::keepalived::virtual_ip(&config), Some("10.0.0.10"));
         assert_snapshot!(config);
     }
 

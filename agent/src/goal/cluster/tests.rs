@@ -12,8 +12,8 @@ use crate::goal::{Work, of};
 use crate::host::HostError;
 use crate::host::fake::FakeHost;
 use crate::host::fake::cluster::Cluster;
+use crate::host::progress::Progress;
 use crate::kubeadm::{BOOTSTRAP_CONF, CA, ETCD_DATA, sample};
-use crate::progress::Progress;
 
 mod ca_rotation;
 mod dns_spread;

@@ -9,11 +9,11 @@ use std::net::IpAddr;
 use quorate_proto::goal::Hosts;
 use quorate_proto::{ActivityKind, Drift, Finding};
 
-use crate::facts::mounts;
 use crate::goal::Work;
 use crate::goal::own_file::{self, Shared, WRITTEN};
 use crate::host::{Host, Result};
-use crate::hosts_file::{BEGIN, END, PATH, entry, split};
+use crate::node::facts::mounts;
+use crate::node::hosts_file::{BEGIN, END, PATH, entry, split};
 
 /// Prefix of an administrator's line that quorate disabled.
 const SET_ASIDE: &str = "# quorate set aside: ";

@@ -12,10 +12,10 @@ pub(in crate::goal) mod tests;
 use quorate_proto::goal::Inspection;
 use quorate_proto::{ActivityKind, Finding};
 
-use crate::cni;
 use crate::goal::Work;
 use crate::goal::kubeadm::guard::is_pristine;
 use crate::host::{Host, Result};
+use crate::node::cni;
 
 pub(super) async fn check(host: &dyn Host, goal: &Inspection) -> Result<Finding> {
     if !is_pristine(host).await? {

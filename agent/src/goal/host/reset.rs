@@ -9,9 +9,9 @@ use crate::goal::Work;
 use crate::goal::etcd::etcd_snapshot;
 use crate::goal::kubeadm::admin_kubeconfig;
 use crate::host::{ApiServer, Command, Host, HostError, Profile, Result, Unit};
-use crate::keepalived;
 use crate::kubeadm::{ADMIN_CONF, ETCD_CA, KUBELET_CONF, KUBELET_CONFIG};
 use crate::kubernetes::nodes;
+use crate::node::keepalived;
 
 const SCRIPT: &str = include_str!("reset.sh");
 /// kubeadm stops each container, which may take its grace period.

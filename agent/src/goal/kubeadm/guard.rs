@@ -5,10 +5,10 @@
 use quorate_proto::goal::{Entry, KubeNode};
 use quorate_proto::{JoinMaterial, Sha256};
 
-use crate::facts;
 use crate::host::{Host, HostError, Result};
 use crate::kubeadm::kubeconfig::Kubeconfig;
 use crate::kubeadm::{ADMIN_CONF, CA, CA_KEY, ETCD_DATA, KUBELET_CONF, pki};
+use crate::node::facts;
 
 const SERVICE_ACCOUNT_KEY: &str = "/etc/kubernetes/pki/sa.key";
 

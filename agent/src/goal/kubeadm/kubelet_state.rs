@@ -3,9 +3,9 @@
 use quorate_proto::Drift;
 use quorate_proto::goal::{KubeNode, kubelet_managers};
 
-use crate::facts;
 use crate::host::{Host, Result};
 use crate::kubeadm::{KUBELET_CONFIG, KUBELET_SELF_SIGNED, kubelet_flags, manifest, pki};
+use crate::node::facts;
 
 /// The kubelet exits if its settings differ from those in these files.
 pub(super) const CHECKPOINTS: [&str; 2] =

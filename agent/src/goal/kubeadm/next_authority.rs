@@ -11,10 +11,10 @@ use quorate_trust::cross_certificate;
 
 use super::guard;
 use super::next_authority_sealed::open;
-use crate::facts;
 use crate::goal::Work;
 use crate::host::{Host, HostError, Result};
 use crate::kubeadm::{CA, CA_KEY, CROSS_CA, NEXT, phase, pki};
+use crate::node::facts;
 
 pub(super) async fn check(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
     if let Some(why) = guard::foreign_data(host, node, node.cluster.ca.as_ref()).await? {

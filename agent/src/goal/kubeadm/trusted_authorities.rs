@@ -9,10 +9,10 @@ use quorate_proto::goal::{CaRotation, CaStage, KubeNode};
 use quorate_proto::{ActivityKind, Drift, Finding};
 
 use super::guard;
-use crate::facts;
 use crate::goal::{Work, wait};
 use crate::host::{Host, HostError, Result};
 use crate::kubeadm::{CA, CA_KEY, NEXT, SIGNING_CA, pki};
+use crate::node::facts;
 
 /// Components read the file within a minute.
 const TIMEOUT: Duration = Duration::from_secs(90);

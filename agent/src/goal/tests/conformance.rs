@@ -25,7 +25,7 @@ use crate::goal::{Work, cluster, of};
 use crate::host::HostError;
 use crate::host::fake::FakeHost;
 use crate::host::fake::systemd::config_of;
-use crate::progress::Progress;
+use crate::host::progress::Progress;
 
 /// A goal, and a machine that does not satisfy it yet.
 struct Sample {

@@ -223,7 +223,7 @@ async fn credentials_of_a_registry_are_private() {
     let mut material = crate::kubeadm::sample::material();
     let secret = quorate_proto::Secret::new("user:password".to_owned());
     material.registry_credentials.insert("registry.k8s.io".to_owned(), secret);
-    let progress = crate::progress::Progress::new(tokio::sync::mpsc::unbounded_channel().0);
+    let progress = crate::host::progress::Progress::new(tokio::sync::mpsc::unbounded_channel().0);
     let work = crate::goal::Work { progress: &progress, material: Some(&material) };
     of(&registries(Some(1))).apply(&host, &work).await.unwrap();
     assert_eq!(host.state().modes[FILE], 0o600);

@@ -22,7 +22,7 @@ use serde_json::Value;
 use super::{State, failed, printed};
 use crate::host::{ApiAnswer, ApiMethod, ApiRequest, ApiServer, Command, HostError, Output};
 use crate::kubeadm::manifest;
-use crate::kubeadm_paths::{ADMIN_CONF, KUBELET_PEM};
+use crate::kubeadm::paths::{ADMIN_CONF, KUBELET_PEM};
 
 /// The cluster of a machine. Clones are the same cluster, so that several machines can share one.
 #[derive(Debug, Clone, Default)]

@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::{FakeHost, State, cluster, printed};
 use crate::host::{Etcd, Files as _, HostError, MemberChange, Output, Upkeep};
 use crate::kubeadm::manifest;
-use crate::kubeadm_paths::ETCD_CONFIG;
+use crate::kubeadm::paths::ETCD_CONFIG;
 
 /// The path of the program without its version.
 pub(super) const PROGRAM: &str = "/usr/local/bin/etcd-";

@@ -30,9 +30,9 @@ use super::{
     ApiAnswer, ApiRequest, ApiServer, Clock, Command, Commands, Cri, Dns, Files, Host, HostError,
     KubeApi, Output, Process, Tcp, TlsServer, Unit, Units, UnixLine,
 };
+use crate::host::progress::Progress;
 use crate::kubeadm::manifest::{self, StaticPod};
 use crate::kubeadm::{CA_KEY, KUBELET_FLAGS, MANIFESTS, kubelet_flags};
-use crate::progress::Progress;
 
 /// With this file the kubelet has not reached an API server, and replaces no static pod.
 pub const KUBELET_WITHOUT_API: &str = "/fake/kubelet-without-api";

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{State, cluster, etcd, failed, printed, restic};
 use crate::host::{HostError, Output};
-use crate::kubeadm_paths::ETCD_CONFIG;
+use crate::kubeadm::paths::ETCD_CONFIG;
 
 /// Services by name, without `.service`, and transient units.
 #[derive(Debug, Default)]

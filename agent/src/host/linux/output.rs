@@ -16,7 +16,7 @@ use quorate_proto::Redactor;
 use quorate_proto::redact::Stream;
 
 use crate::host::command::LINES_KEPT;
-use crate::progress::Progress;
+use crate::host::progress::Progress;
 
 /// Bytes kept at each end of the file: ten times the output of kubeadm or apt-get.
 const KEPT: u64 = 1 << 20;

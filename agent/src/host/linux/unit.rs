@@ -14,10 +14,10 @@ use tokio::{task, time};
 
 use super::output::{Forwarder, Lines};
 use super::{LinuxHost, PATH, command, files};
+use crate::host::progress::Progress;
 use crate::host::{
     Command, Commands as _, Files as _, HostError, PROXY_VARIABLES, Profile, Result, Unit,
 };
-use crate::progress::Progress;
 
 /// It must not match the agent's own unit, quorate-agent.service.
 const PREFIX: &str = "quorate-run-";

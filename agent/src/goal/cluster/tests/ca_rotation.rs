@@ -5,8 +5,8 @@ use quorate_proto::goal::{CaRotation, CaStage};
 
 use super::repairs::drifts;
 use super::*;
-use crate::facts;
 use crate::kubeadm::{CA_KEY, CROSS_CA};
+use crate::node::facts;
 
 const PHASES: [KubeadmGoal; 4] = [
     KubeadmGoal::NextAuthority,

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::*;
-use crate::facts;
 use crate::kubernetes::nodes;
+use crate::node::facts;
 
 #[tokio::test]
 async fn error_of_the_api_is_no_node() {

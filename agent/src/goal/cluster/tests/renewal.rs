@@ -4,8 +4,8 @@ use quorate_proto::Drift;
 
 use super::repairs::{apply_alone, drifts};
 use super::*;
-use crate::facts;
 use crate::kubeadm::PKI;
+use crate::node::facts;
 
 const DAY_MS: u64 = 86_400_000;
 

@@ -4,11 +4,11 @@ use insta::assert_snapshot;
 use quorate_proto::{Drift, EtcdMember, Redactor};
 
 use super::*;
-use crate::facts;
 use crate::host::Commands as _;
 use crate::kubeadm::{
     KUBELET_CONF, KUBELET_CONFIG, KUBELET_FLAGS, KUBELET_PEM, MANIFESTS, manifest,
 };
+use crate::node::facts;
 
 /// Returns a node that has joined, and the join material of its run.
 pub(super) async fn joined(entry: Entry) -> (FakeHost, JoinMaterial) {

@@ -5,9 +5,9 @@ use quorate_proto::goal::Kubelet;
 
 use super::repairs::apply_alone;
 use super::*;
-use crate::facts;
 use crate::host::fake::cluster::serving::{path, request};
 use crate::kubeadm::{KUBELET_CONFIG, KUBELET_SERVER_PEM};
+use crate::node::facts;
 
 /// The clock of a fake machine is at its start.
 const NOW: &str = "1970-01-01T00:00:00Z";

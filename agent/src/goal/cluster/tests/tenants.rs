@@ -34,7 +34,7 @@ async fn only_own_workloads_have_to_be_ready() {
     assert_satisfied(&goal, &host).await;
     edit(&host, COREDNS, crash);
     assert!(!check(&goal, &host).await.is_satisfied());
-    let warnings = crate::facts::troubled_workloads(&host).await.unwrap();
+    let warnings = crate::node::facts::troubled_workloads(&host).await.unwrap();
     assert_eq!(warnings, ["Deployment logs: 0 of 1 ready"]);
 }
 

@@ -7,9 +7,9 @@ use quorate_proto::goal::Inspection;
 
 use super::leftovers::{is_of_kubernetes, saved_rules};
 use super::{cni_files, kubelet_flags};
-use crate::facts::mounts;
 use crate::host::{Command, Host, Result};
 use crate::kubeadm::{CA, MANIFESTS, manifest};
+use crate::node::facts::mounts;
 
 /// kubeadm selects it on nodes that run systemd-resolved.
 const OF_RESOLVED: &str = "/run/systemd/resolve/resolv.conf";

@@ -172,7 +172,7 @@ fn configure(config: &mut DocumentMut, goal: &Containerd, version: i64, release:
     } else {
         set(config, &cni("bin_dir"), "/opt/cni/bin");
     }
-    set(config, &cni("conf_dir"), crate::cni::FOLDER);
+    set(config, &cni("conf_dir"), crate::node::cni::FOLDER);
     let runtimes = ["plugins", runtime, "containerd", "runtimes"];
     set(config, &[&runtimes[..], &["runc", "runtime_type"]].concat(), RUNC);
     // Those for GPUs have the same type, and may be the default.

@@ -11,11 +11,11 @@ use super::{addons, certificates, failure, put, write};
 use crate::host::fake::{State, printed};
 use crate::host::{Command, HostError, Output};
 use crate::kubeadm::kubeconfig::Kubeconfig;
-use crate::kubeadm::pki::{first_certificate, have_same_key};
-use crate::kubeadm_paths::{
+use crate::kubeadm::paths::{
     ADMIN_CONF, BOOTSTRAP_CONF, CA, KUBELET_CONF, KUBELET_CONFIG, KUBELET_FLAGS, KUBELET_PEM,
     MANIFESTS, PKI,
 };
+use crate::kubeadm::pki::{first_certificate, have_same_key};
 
 const SYSTEM: &str = "/api/v1/namespaces/kube-system";
 const MARK: &str = "node-role.kubernetes.io/control-plane";

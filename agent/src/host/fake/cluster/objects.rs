@@ -6,7 +6,7 @@ use super::{Shared, put};
 use crate::host::fake::{State, failed, printed};
 use crate::host::{HostError, Output};
 use crate::kubeadm::manifest::COMPONENTS;
-use crate::kubeadm_paths::KUBELET_FLAGS;
+use crate::kubeadm::paths::KUBELET_FLAGS;
 
 const NODES: &str = "/api/v1/nodes";
 const PODS: &str = "/api/v1/namespaces/kube-system/pods/";

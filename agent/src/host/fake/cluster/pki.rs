@@ -7,7 +7,7 @@ use super::kubeadm::Settings;
 use super::write;
 use crate::host::HostError;
 use crate::host::fake::State;
-use crate::kubeadm_paths::PKI;
+use crate::kubeadm::paths::PKI;
 
 /// Runs `kubeadm init phase certs`, for all certificates or a single one.
 pub(super) fn create(state: &mut State, settings: &Settings, which: &str) -> Result<(), HostError> {

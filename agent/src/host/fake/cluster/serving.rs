@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 
 use super::certificates::{self, Pair};
 use crate::host::fake::State;
+use crate::kubeadm::paths::PKI;
 use crate::kubeadm::pki;
-use crate::kubeadm_paths::PKI;
 
 const REQUESTS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
 const PORT: u16 = 10250;

@@ -1,0 +1,219 @@
+//! Executes the calls of a front end with the worker of the same process. The executor has this
+//! behind its socket.
+
+use std::error::Error;
+use std::sync::Arc;
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use futures_util::{FutureExt as _, StreamExt as _, stream};
+use quorate_proto::Refusal;
+use quorate_proto::audit::FrontEndChange;
+use quorate_proto::diagnosis::Fsync;
+use quorate_proto::wire::Command;
+use quorate_proto::wire::node::SignedCommand;
+use quorate_trust::BundleError;
+
+use crate::backup;
+use crate::executor::audit::AuditError;
+use crate::executor::drift;
+use crate::executor::failure::redacted;
+use crate::executor::operators::{Operators, TrustedError, VerifyError};
+use crate::executor::worker::{RequestError, Worker};
+use crate::host::HostError;
+use crate::kubeadm::ETCD_DATA;
+use crate::kubernetes::config_maps;
+use crate::node::facts;
+use crate::node::observe::{self, Collector};
+use crate::socket::caller::Caller;
+use crate::socket::{Call, Execute, Replies, Reply, Request};
+
+/// The worker of this process, and the operators that may command it.
+#[derive(Clone)]
+pub struct Dispatcher {
+    worker: Arc<Worker>,
+    operators: Arc<Operators>,
+    metrics: Arc<Collector>,
+}
+
+/// Why a trust bundle was not stored.
+#[derive(Debug, thiserror::Error)]
+enum PutError {
+    #[error("the trust bundle is rejected")]
+    Bundle(#[from] BundleError),
+    #[error(transparent)]
+    Trusted(#[from] TrustedError),
+    #[error(transparent)]
+    Audit(#[from] AuditError),
+}
+
+impl Execute for Dispatcher {
+    fn call(&self, request: Request) -> Replies {
+        stream::once(self.clone().answer(request)).flatten().boxed()
+    }
+}
+
+impl Dispatcher {
+    /// Executes commands that these operators have signed.
+    pub fn new(worker: Arc<Worker>, operators: Operators) -> Self {
+        Self { worker, operators: Arc::new(operators), metrics: Arc::default() }
+    }
+
+    async fn answer(self, Request { caller, call }: Request) -> Replies {
+        if let Err(invalid) = call.validate() {
+            let Caller { operator, address } = caller;
+            tracing::warn!(%operator, %address, %invalid, "request rejected");
+            return one(Reply::Refused(Refusal::Invalid(redacted(&invalid))));
+        }
+        let (worker, host) = (Arc::clone(&self.worker), Arc::clone(self.worker.host()));
+        match call {
+            Call::Describe { node } => {
+                reply(worker.describe(&node).await.map(Box::new).map(Reply::Facts))
+            }
+            Call::Check { goals } => one(Reply::Findings(worker.check(&goals).await)),
+            Call::Settings => {
+                reply(config_maps::settings(&*host).await.map(Box::new).map(Reply::Settings))
+            }
+            Call::Served => reply(facts::served(&*host).await.map(Reply::Served)),
+            Call::Examine(probes) => {
+                one(Reply::Evidence(Box::new(observe::examine(&*host, &probes).await)))
+            }
+            Call::Fsync => {
+                reply(host.sync_times_us(ETCD_DATA).await.map(Fsync::of).map(Reply::Fsync))
+            }
+            Call::Objects => reply(observe::objects(&*host).boxed().await.map(Reply::Objects)),
+            Call::Measure(measurement) => match observe::measure(host, measurement).await {
+                Ok(samples) => samples.map(|sample| Ok(Reply::Sample(sample))).boxed(),
+                Err(error) => one(failed(&error)),
+            },
+            Call::Metrics { node } => {
+                let under_way = worker.under_way().await;
+                let readings = self.metrics.collect(&*host, &node, under_way).boxed().await;
+                reply(readings.map(|readings| Reply::Metrics(readings.text())))
+            }
+            Call::CheckDrift => reply(drift::start(&*host).await.map(|()| Reply::Recorded)),
+            Call::Audit { after } => {
+                let lines = worker
+                    .audit(after)
+                    .await
+                    .map(|lines| Ok(lines.map_or_else(|error| failed(&error), Reply::AuditLines)));
+                lines.chain(stream::iter([Ok(Reply::AuditEnd)])).boxed()
+            }
+            Call::Command(signed) => {
+                let executed = to_the_end(self.execute(caller, signed)).await;
+                executed.unwrap_or_else(one)
+            }
+            Call::PutBundle(json) => one(recorded(to_the_end(self.put(caller, json)).await)),
+            Call::RecordCertificate(key) => {
+                let change = FrontEndChange::Certificate { key };
+                let record = async move { worker.record(&caller, change).await };
+                one(recorded(to_the_end(record).await))
+            }
+        }
+    }
+
+    /// Executes a command if an operator signed it. The audit log names that operator, not the one
+    /// that the front end reports.
+    async fn execute(self, mut caller: Caller, signed: SignedCommand) -> Replies {
+        let Self { worker, operators, .. } = self;
+        let command = match operators.verify(&signed).await {
+            Ok((operator, command)) => {
+                caller.operator = operator;
+                command
+            }
+            Err(VerifyError::Trusted(error)) => return one(failed(&error)),
+            Err(VerifyError::Refused(refusal)) => {
+                let Caller { operator, address } = &caller;
+                tracing::warn!(%operator, %address, %refusal, "command rejected");
+                worker.refused(&caller, "a command", &refusal.to_string()).await;
+                return one(Reply::Refused(refusal));
+            }
+        };
+        let Caller { operator, address } = &caller;
+        match command {
+            Command::Claim(term) => one(match worker.claim(&caller, &term).await {
+                Ok(()) => Reply::Recorded,
+                Err(error) => rejected(error),
+            }),
+            Command::Ensure(order) => {
+                let (operation, goal) = (&order.operation, order.goal.id());
+                tracing::info!(%operator, %address, %operation, %goal, "operation requested");
+                let applied = order.goal.clone();
+                match worker.ensure(&caller, *order).await {
+                    Ok(events) => {
+                        if let Err(error) = drift::replace(&**worker.host(), &applied).await {
+                            tracing::warn!("cannot update the watched goals: {}", redacted(&error));
+                        }
+                        events.map(|event| Ok(Reply::Event(event))).boxed()
+                    }
+                    Err(error) => one(rejected(error)),
+                }
+            }
+            Command::Kubeconfig => {
+                tracing::info!(%operator, %address, "admin kubeconfig requested");
+                one(match worker.kubeconfig(&caller).await {
+                    Ok(kubeconfig) => Reply::Kubeconfig(kubeconfig),
+                    Err(error) => rejected(error),
+                })
+            }
+            Command::ListRepository => {
+                let files = worker.repository_files(&caller).await;
+                one(files.map_or_else(rejected, Reply::RepositoryFiles))
+            }
+            Command::ReadRepository { file, offset } => {
+                let part = backup::fetch::part(&**worker.host(), &file, offset).await;
+                reply(part.map(|part| Reply::RepositoryPart(BASE64_STANDARD.encode(part))))
+            }
+            Command::Watch(goals) => {
+                reply(drift::watch(&**worker.host(), &goals).await.map(|()| Reply::Recorded))
+            }
+        }
+    }
+
+    async fn put(self, caller: Caller, json: String) -> Result<(), PutError> {
+        let Self { worker, operators, .. } = self;
+        let record = async |generation| -> Result<(), PutError> {
+            Ok(worker.record(&caller, FrontEndChange::Bundle { generation }).await?)
+        };
+        operators.put(&json, record).await
+    }
+}
+
+/// Completes work that changes the ledger, the audit log or the trust bundle even if the caller
+/// disconnects, since memory and disk would differ otherwise.
+async fn to_the_end<T: Send + 'static>(
+    work: impl Future<Output = T> + Send + 'static,
+) -> Result<T, Reply> {
+    tokio::spawn(work).await.map_err(|error| failed(&error))
+}
+
+fn one(reply: Reply) -> Replies {
+    stream::iter([Ok(reply)]).boxed()
+}
+
+fn reply(result: Result<Reply, HostError>) -> Replies {
+    one(result.unwrap_or_else(|error| failed(&error)))
+}
+
+fn recorded<E: Error + 'static>(result: Result<Result<(), E>, Reply>) -> Reply {
+    match result {
+        Ok(Ok(())) => Reply::Recorded,
+        Ok(Err(error)) => failed(&error),
+        Err(failed) => failed,
+    }
+}
+
+fn rejected(error: RequestError) -> Reply {
+    match error {
+        RequestError::Refused(refusal) => Reply::Refused(refusal),
+        RequestError::Ledger(error) => failed(&error),
+        RequestError::Audit(error) => failed(&error),
+        RequestError::Host(error) => failed(&error),
+    }
+}
+
+fn failed(error: &(dyn Error + 'static)) -> Reply {
+    Reply::Failed { why: redacted(error) }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,185 @@
+//! `quorate-agent check-drift`: checks the goals that were last applied to the node, and records
+//! the result. Changes nothing else.
+//!
+//! It is a process of its own, which has a low priority and returns its memory afterwards.
+
+use std::time::Duration;
+
+use quorate_proto::{Drift, DriftRecord, Finding, Goal, Redactor, in_one_line};
+
+use crate::executor::ledger::{Ledger, LedgerError};
+use crate::goal;
+use crate::host::{Command, Host, Result, stored, within};
+
+/// Locked by the process that checks.
+pub const LOCK: &str = "/var/lib/quorate-executor/drift.lock";
+const WATCHED: &str = "/var/lib/quorate-executor/watched.json";
+const RECORD: &str = "/var/lib/quorate-executor/drift.json";
+/// A check that takes longer has no result, which is not drift.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
+/// Most characters of a line in the record.
+const LINE: usize = 300;
+
+/// Returns the result of the last check; `None` if there was none. A record that cannot be read is
+/// reported as drift.
+pub async fn record(host: &dyn Host) -> Result<Option<DriftRecord>> {
+    let at_s = host.clock_s().await;
+    let unreadable = |error| Some(DriftRecord { at_s, drifted: vec![in_one_line(&error)] });
+    Ok(stored::read(host, RECORD).await.unwrap_or_else(unreadable))
+}
+
+async fn set_record(host: &dyn Host, drifted: Vec<String>) -> Result<DriftRecord> {
+    let record = DriftRecord { at_s: host.clock_s().await, drifted };
+    stored::write(host, RECORD, &record).await?;
+    Ok(record)
+}
+
+/// Stores the goals to check from now on, which a run has just found satisfied.
+pub async fn watch(host: &dyn Host, goals: &[Goal]) -> Result<()> {
+    let text = serde_json::to_vec(goals).unwrap_or_default();
+    if host.read(WATCHED).await?.is_none_or(|former| former != text) {
+        host.write(WATCHED, &text, 0o600).await?;
+    }
+    if record(host).await?.is_some_and(|record| !record.drifted.is_empty()) {
+        set_record(host, Vec::new()).await?;
+    }
+    Ok(())
+}
+
+/// Replaces a watched goal by the one with the same ID that an operation applies. Its run may end
+/// before it has changed all nodes.
+pub async fn replace(host: &dyn Host, applied: &Goal) -> Result<()> {
+    let (mut goals, id) = (watched(host).await?, applied.id());
+    let Some(former) = goals.iter_mut().find(|it| it.id() == id && *it != applied) else {
+        return Ok(());
+    };
+    applied.clone_into(former);
+    host.write(WATCHED, &serde_json::to_vec(&goals).unwrap_or_default(), 0o600).await
+}
+
+async fn watched(host: &dyn Host) -> Result<Vec<Goal>> {
+    Ok(stored::read(host, WATCHED).await?.unwrap_or_default())
+}
+
+/// Starts a check in a unit of its own, unless there are no goals.
+///
+/// # Errors
+/// Also if the former check is still running.
+pub async fn start(host: &dyn Host) -> Result<()> {
+    if host.read(WATCHED).await?.is_none() {
+        return Ok(());
+    }
+    let args = [
+        "--quiet",
+        "--collect",
+        "--unit=quorate-drift",
+        "--description=quorate: check for drift",
+        "--nice=19",
+        "--property=CPUWeight=10",
+        "--property=IOSchedulingClass=idle",
+        "--property=RuntimeMaxSec=600",
+        "--property=ProtectSystem=yes",
+        "--property=NoNewPrivileges=yes",
+        "--property=LimitCORE=0",
+        "quorate-agent",
+        "check-drift",
+    ];
+    host.output_of(&Command::new("systemd-run", &args)).await.map(drop)
+}
+
+/// Checks the goals one at a time. Returns `None` if there are none, or a run changes the node.
+pub async fn check(
+    host: &dyn Host,
+    state_folder: &str,
+) -> Result<Option<DriftRecord>, LedgerError> {
+    let goals = match watched(host).await {
+        Ok(goals) => goals,
+        Err(error) => {
+            // The former record would go on saying that there is no drift.
+            set_record(host, vec![Redactor::default().text(&in_one_line(&error))]).await?;
+            return Err(error.into());
+        }
+    };
+    let before = Ledger::load(host, state_folder).await?;
+    if goals.is_empty() || before.content.under_way.is_some() {
+        return Ok(None);
+    }
+    let mut drifted = Vec::new();
+    for goal in &goals {
+        let found = match within(host, CHECK_TIMEOUT, goal::of(goal).check(host)).await {
+            Some(Ok(Finding::Drifted(drifts))) => {
+                let each = drifts.into_iter().map(Drift::without_secrets);
+                let each = each.map(|drift| format!("{}: {}", drift.what, drift.found));
+                each.collect::<Vec<_>>().join("; ")
+            }
+            Some(Ok(Finding::Refused { why })) => why,
+            Some(Ok(Finding::Satisfied | Finding::Unknown { .. }) | Err(_)) | None => continue,
+        };
+        let line = Redactor::default().text(&format!("{}: {found}", goal.id()));
+        drifted.push(line.chars().take(LINE).collect());
+    }
+    if Ledger::load(host, state_folder).await? != before {
+        return Ok(None);
+    }
+    Ok(Some(set_record(host, drifted).await?))
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_proto::goal::{HostGoal, Sysctls};
+    use quorate_proto::{OperationId, Term};
+
+    use super::*;
+    use crate::executor::ledger::{Begun, Content};
+    use crate::host::fake::FakeHost;
+
+    const STATE: &str = "/state";
+    /// A new machine has swap.
+    const GOALS: [Goal; 1] = [Goal::Host(HostGoal::SwapOff)];
+
+    #[tokio::test]
+    async fn drift_is_recorded_until_the_next_run() {
+        let host = FakeHost::bare();
+        assert_eq!(check(&host, STATE).await.unwrap(), None);
+        watch(&host, &GOALS).await.unwrap();
+        let before = host.changes();
+        check(&host, STATE).await.unwrap();
+        assert_eq!(host.history()[before..], [format!("writing {RECORD}")]);
+        assert_eq!(record(&host).await.unwrap().unwrap().drifted.len(), 1);
+        watch(&host, &GOALS).await.unwrap();
+        assert_eq!(record(&host).await.unwrap().unwrap().drifted, [""; 0]);
+    }
+
+    #[tokio::test]
+    async fn same_goals_are_not_written_again() {
+        let host = FakeHost::bare();
+        watch(&host, &GOALS).await.unwrap();
+        watch(&host, &GOALS).await.unwrap();
+        assert_eq!(host.changes(), 1);
+    }
+
+    #[tokio::test]
+    async fn applied_goal_replaces_the_watched_one() {
+        let host = FakeHost::bare();
+        let forwarding = |value: &str| {
+            let values = [("net.ipv4.ip_forward".to_owned(), value.to_owned())].into();
+            Goal::Host(HostGoal::Sysctls(Sysctls { values }))
+        };
+        watch(&host, &[forwarding("0")]).await.unwrap();
+        for applied in GOALS.into_iter().chain([forwarding("1")]) {
+            replace(&host, &applied).await.unwrap();
+        }
+        assert_eq!(watched(&host).await.unwrap(), [forwarding("1")]);
+    }
+
+    #[tokio::test]
+    async fn nothing_is_checked_during_an_operation() {
+        let host = FakeHost::bare();
+        watch(&host, &GOALS).await.unwrap();
+        let (operation, [goal]) = (OperationId("1".to_owned()), GOALS);
+        let under_way = Some(Begun { operation, term: Term::default(), goal, since_ms: 0 });
+        let mut ledger = Ledger::load(&host, STATE).await.unwrap();
+        ledger.put(&host, Content { under_way, ..Content::default() }).await.unwrap();
+        assert_eq!(check(&host, STATE).await.unwrap(), None);
+    }
+}

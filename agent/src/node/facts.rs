@@ -1,0 +1,181 @@
+//! Facts about the parts of Kubernetes on a node. `Host::machine` has those about the machine.
+
+mod ca_rotation;
+mod certificates;
+mod etcd_log;
+pub(crate) mod mounts;
+
+use std::time::Duration;
+
+use quorate_proto::goal::{HookPoint, kubelet_managers};
+use quorate_proto::{
+    EtcdFacts, EtcdPki, InForce, KubernetesFacts, NodeFacts, NodeName, Version, in_one_line,
+};
+use serde_json::Value;
+
+use crate::backup;
+use crate::executor::drift;
+use crate::goal::{balancers_in_use, external_etcd_version};
+use crate::host::{Command, Host, Result, within};
+use crate::kubeadm::kubeconfig::Kubeconfig;
+use crate::kubeadm::{
+    ADMIN_CONF, CA_KEY, ETCD_CA, ETCD_CA_KEY, ETCD_CLIENT, ETCD_CONFIG, ETCD_DATA, ETCD_ISSUED,
+    ETCD_SERVER, KUBELET_CONF, KUBELET_CONFIG, KUBELET_FLAGS, KUBELET_PEM, MANIFESTS,
+    SUPER_ADMIN_CONF, kubelet_flags, manifest, pki,
+};
+use crate::kubernetes::{nodes, workloads};
+use crate::node::{hosts_file, keepalived};
+
+pub(crate) use self::ca_rotation::{authority, of as ca_rotation};
+pub(crate) use self::certificates::{of as certificates, self_signed, served};
+pub(crate) use self::etcd_log::commit as etcd_commit;
+
+/// Describe must be fast, so a slower API server counts as unreachable.
+const API_WITHIN: Duration = Duration::from_secs(3);
+
+/// Returns the parts of a cluster that are on the disk of the node.
+pub async fn kubernetes(host: &dyn Host) -> Result<KubernetesFacts> {
+    let etcd_data = !host.list(ETCD_DATA).await?.is_empty();
+    let kubelet = manifest::yaml(&host.read(KUBELET_CONFIG).await?.unwrap_or_default());
+    Ok(KubernetesFacts {
+        ca: authority(host).await?,
+        ca_key: host.read(CA_KEY).await?.is_some(),
+        super_admin: host.read(SUPER_ADMIN_CONF).await?.is_some(),
+        kubelet_conf: host.read(KUBELET_CONF).await?.is_some(),
+        static_pods: static_pods(host).await?,
+        etcd_data,
+        kubelet_version: kubelet_version(host).await,
+        in_force: in_force(host, etcd_data, &kubelet).await?,
+        etcd_pki: etcd_pki(host).await?,
+        certificates: certificates::of(host, &kubelet).await?,
+        ca_rotation: ca_rotation::of(host).await?,
+        backup: backup::reported(host).await,
+        restore: backup::restore::record(host).await?,
+        servers: backup::servers::reported(host).await?,
+        etcd_database: None,
+        drift: drift::record(host).await?,
+        hooks: host.list(HookPoint::FOLDER).await?,
+        restricted_folders: mounts::restricted(host).await?,
+        containerd_version: containerd_version(host).await,
+        ..KubernetesFacts::default()
+    })
+}
+
+/// Returns the public parts of the certificates for external etcd.
+async fn etcd_pki(host: &dyn Host) -> Result<EtcdPki> {
+    let mut pki = EtcdPki {
+        member_request: host.text(&format!("{ETCD_SERVER}.csr")).await?,
+        client_request: host.text(&format!("{ETCD_CLIENT}.csr")).await?,
+        ..EtcdPki::default()
+    };
+    for file in host.list(ETCD_ISSUED).await? {
+        let node = file.strip_suffix(".crt").and_then(|node| NodeName::try_from(node).ok());
+        let certificate = host.text(&format!("{ETCD_ISSUED}/{file}")).await?;
+        pki.issued.extend(node.zip(certificate));
+    }
+    if host.read(ETCD_CA_KEY).await?.is_some() {
+        pki.authority = host.text(ETCD_CA).await?;
+    }
+    Ok(pki)
+}
+
+/// Returns the settings in the files of the node. They are known even if no service answers.
+async fn in_force(host: &dyn Host, etcd_data: bool, kubelet: &Value) -> Result<InForce> {
+    let api_server = manifest::read(host, "kube-apiserver").await?.unwrap_or_default();
+    let manager = manifest::read(host, "kube-controller-manager").await?.unwrap_or_default();
+    let owned = |value: Option<&str>| value.map(str::to_owned);
+    let flags = kubelet_flags(&host.read(KUBELET_FLAGS).await?.unwrap_or_default());
+    let flag = |name: &str| flags.get(name).map(String::as_str);
+    let pem = host.read(KUBELET_PEM).await?.unwrap_or_default();
+    let endpoint = endpoint(host).await?;
+    let hosts = host.text(hosts_file::PATH).await?.unwrap_or_default();
+    let failover = host.text(keepalived::PATH).await?.unwrap_or_default();
+    Ok(InForce {
+        name: owned(manager.arg("cluster-name")),
+        version: api_server.tag().parse().ok(),
+        node_local: endpoint.as_deref().is_some_and(|endpoint| is_local(endpoint, &hosts)),
+        endpoint,
+        api_port: owned(api_server.arg("secure-port")),
+        pod_subnet: owned(manager.arg("cluster-cidr")),
+        service_subnet: owned(api_server.arg("service-cluster-ip-range")),
+        etcd_servers: owned(api_server.arg("etcd-servers")),
+        etcd_prefix: owned(api_server.arg("etcd-prefix")),
+        encryption: owned(api_server.arg("encryption-provider-config")),
+        etcd_version: external_etcd_version(host).await?.filter(|_| etcd_data),
+        token_issuer: owned(api_server.arg("service-account-issuer")),
+        dns_domain: owned(kubelet.get("clusterDomain").and_then(Value::as_str)),
+        cgroup_driver: owned(kubelet.get("cgroupDriver").and_then(Value::as_str)),
+        balances: !balancers_in_use(host).await?.is_empty(),
+        virtual_ip: owned(keepalived::virtual_ip(&failover)),
+        node_ip: owned(flag("node-ip")),
+        kubelet_managers: kubelet.as_object().map(|it| kubelet_managers(it, flag)),
+        kubelet_node: pki::common_name(&pem)
+            .and_then(|name| Some(name.strip_prefix("system:node:")?.to_owned())),
+    })
+}
+
+/// On a control plane, kubelet.conf has the API server of the node. Its admin.conf may be missing
+/// while it is replaced.
+pub(crate) async fn endpoint(host: &dyn Host) -> Result<Option<String>> {
+    let is_control_plane = host.read(CA_KEY).await?.is_some();
+    let path = if is_control_plane { ADMIN_CONF } else { KUBELET_CONF };
+    let Some(content) = host.read(path).await? else { return Ok(None) };
+    let server = Kubeconfig::parse(&content).map(|config| config.server).ok();
+    Ok(server.and_then(|url| Some(url.strip_prefix("https://")?.to_owned())))
+}
+
+/// Returns whether quorate's lines in /etc/hosts have the name of an endpoint at 127.0.0.1.
+fn is_local(endpoint: &str, hosts: &str) -> bool {
+    let host = endpoint.rsplit_once(':').map_or(endpoint, |(host, _)| host);
+    let (own, _) = hosts_file::split(hosts);
+    let mut entries = own.into_iter().filter_map(hosts_file::entry);
+    entries.any(|(address, names)| address == "127.0.0.1" && names.contains(&host))
+}
+
+/// Returns the answer of this node's own etcd member; `None` if there is none or it is unreachable.
+pub async fn etcd(host: &dyn Host) -> Option<EtcdFacts> {
+    let has_pod = static_pods(host).await.is_ok_and(|pods| pods.iter().any(|pod| pod == "etcd"));
+    if has_pod || host.read(ETCD_CONFIG).await.is_ok_and(|config| config.is_some()) {
+        host.etcd(&[]).await.ok()
+    } else {
+        None
+    }
+}
+
+/// Returns all nodes of the cluster from the API server on this node; `None` if they are unknown.
+pub async fn nodes(host: &dyn Host) -> Option<Vec<NodeFacts>> {
+    of_api_server(host, nodes::list(host)).await
+}
+
+/// Returns the workloads of others that lack ready pods; `None` if they are unknown.
+pub(crate) async fn troubled_workloads(host: &dyn Host) -> Option<Vec<String>> {
+    of_api_server(host, Box::pin(workloads::troubled(host))).await
+}
+
+async fn of_api_server<T>(
+    host: &dyn Host,
+    read: impl Future<Output = Result<T>> + Send,
+) -> Option<T> {
+    static_pods(host).await.ok()?.iter().find(|pod| *pod == "kube-apiserver")?;
+    let read = within(host, API_WITHIN, read).await?;
+    read.inspect_err(|error| tracing::debug!("a fact is unknown: {}", in_one_line(error))).ok()
+}
+
+/// Returns the names of the static pods. The kubelet's package has a hidden file in their folder.
+pub(crate) async fn static_pods(host: &dyn Host) -> Result<Vec<String>> {
+    let files = host.list(MANIFESTS).await?;
+    let pods = files.iter().filter_map(|file| file.strip_suffix(".yaml"));
+    Ok(pods.map(str::to_owned).collect())
+}
+
+async fn kubelet_version(host: &dyn Host) -> Option<Version> {
+    // It fails if the kubelet is not installed.
+    let output = host.run_remembered(&Command::new("kubelet", &["--version"])).await.ok()?;
+    output.stdout.trim().strip_prefix("Kubernetes ")?.parse().ok()
+}
+
+/// containerd prints `containerd PACKAGE VERSION COMMIT`.
+async fn containerd_version(host: &dyn Host) -> Option<String> {
+    let output = host.run_remembered(&Command::new("containerd", &["--version"])).await.ok()?;
+    output.stdout.split_whitespace().nth(2).map(str::to_owned)
+}

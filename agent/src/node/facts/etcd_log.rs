@@ -1,0 +1,93 @@
+//! Reads the write-ahead log of etcd. A member that has started without a quorum answers no client,
+//! so nothing else shows how new its data are.
+//!
+//! The format is that of `server/storage/wal` in etcd v3.5 to v3.7: each record follows its length
+//! as a little-endian `u64`, whose highest byte has the length of the padding after it.
+
+use std::time::Duration;
+
+use prost::Message as _;
+use quorate_proto::generated::etcd::{HardState, WalRecord};
+
+use crate::host::{Host, Result};
+use crate::kubeadm::paths::ETCD_WAL;
+
+/// The type of records with a [`HardState`].
+const STATE: i64 = 3;
+/// Bytes. No such record is longer.
+const LONGEST_STATE: usize = 64;
+/// Bytes that are read together. A file has 64 MB.
+const PART: usize = 1 << 20;
+/// Describe must be fast.
+const DEADLINE: Duration = Duration::from_millis(1_500);
+
+/// Returns the raft index of the last committed entry; `None` if the log cannot be read in time.
+pub(crate) async fn commit(host: &dyn Host) -> Option<u64> {
+    tokio::select! {
+        biased;
+        found = last_commit(host) => found.ok()?,
+        () = host.pause(DEADLINE) => None,
+    }
+}
+
+async fn last_commit(host: &dyn Host) -> Result<Option<u64>> {
+    // Each file repeats the state at its beginning.
+    let files = host.list(ETCD_WAL).await?;
+    let Some(newest) = files.iter().rfind(|name| name.ends_with(".wal")) else { return Ok(None) };
+    let path = format!("{ETCD_WAL}/{newest}");
+    let (mut offset, mut commit) = (0, None);
+    loop {
+        let part = host.read_part(&path, offset, PART).await?;
+        let mut at = 0;
+        while let Some((record, length)) = part.get(at..).and_then(frame) {
+            commit = commit_in(record).or(commit);
+            at += length;
+        }
+        // The rest of the file is allocated, and has zeros.
+        if at == 0 {
+            return Ok(commit);
+        }
+        offset += u64::try_from(at).unwrap_or_default();
+    }
+}
+
+/// Returns the record at the beginning, or nothing of a long one, and the length of its frame.
+fn frame(bytes: &[u8]) -> Option<(&[u8], usize)> {
+    let ([a, b, c, d, .., highest], rest) = bytes.split_first_chunk::<8>()?;
+    let length = usize::try_from(u32::from_le_bytes([*a, *b, *c, *d])).ok().filter(|it| *it > 0)?;
+    let record = if length > LONGEST_STATE { &[] } else { rest.get(..length)? };
+    Some((record, 8 + length + usize::from(highest & 7)))
+}
+
+fn commit_in(record: &[u8]) -> Option<u64> {
+    let record = WalRecord::decode(record).ok().filter(|record| record.r#type == STATE)?;
+    Some(HardState::decode(&*record.data).ok()?.commit)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::host::fake::FakeHost;
+
+    fn framed(r#type: i64, data: Vec<u8>) -> Vec<u8> {
+        let record = WalRecord { r#type, data }.encode_to_vec();
+        let padding = record.len().next_multiple_of(8) - record.len();
+        let highest = if padding == 0 { 0 } else { (0x80 | padding) << 56 };
+        [&(record.len() | highest).to_le_bytes()[..], &record, &vec![0; padding]].concat()
+    }
+
+    #[tokio::test]
+    async fn last_whole_state_has_the_commit() {
+        let state = |commit| framed(STATE, HardState { commit }.encode_to_vec());
+        let entry = |bytes| framed(2, vec![0x18; bytes]);
+        let log = [state(7), entry(3 * PART + 1), state(900), entry(2)].concat();
+        let torn = state(901)[..10].to_vec();
+        for end in [vec![0; 4_096], torn, Vec::new()] {
+            let host = FakeHost::bare();
+            let files = [("0-0.wal", state(1)), ("1-5.wal", [&log[..], &end].concat())];
+            host.state().files.extend(files.map(|(name, it)| (format!("{ETCD_WAL}/{name}"), it)));
+            host.state().put(&format!("{ETCD_WAL}/2.tmp"), "");
+            assert_eq!(commit(&host).await, Some(900));
+        }
+    }
+}

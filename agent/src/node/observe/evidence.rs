@@ -1,0 +1,242 @@
+//! Collects the evidence for a diagnosis. A part that cannot be read is named, and the others are
+//! still returned.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use futures_util::future::join_all;
+use quorate_proto::diagnosis::{
+    Component, Disk, DnsAnswer, DnsProbes, EtcdEvidence, Evidence, Link, ManifestFile, Probes,
+    RunState,
+};
+use quorate_proto::metrics::Histogram;
+use quorate_proto::plain;
+use serde_json::Value;
+
+use super::etcd::{self, EtcdMetrics, whole};
+use super::servers::{Servers, readiness};
+use super::{logs, needrestart, package_keys};
+use crate::executor::failure::redacted;
+use crate::goal::backends;
+use crate::host::{Command, Host, HostError, Result, within};
+use crate::kubeadm::MANIFESTS;
+use crate::kubeadm::manifest::{self, COMPONENTS};
+use crate::node::{cni, facts};
+
+const SERVICES: [&str; 7] =
+    ["containerd", "kubelet", "etcd", "haproxy", "nginx", "keepalived", "quorate-executor"];
+const FOLDERS: [&str; 5] =
+    ["/", "/var/lib/etcd", "/var/lib/containerd", "/var/lib/kubelet", "/var/log"];
+/// The names of the interfaces of pods begin like this.
+const OF_PODS: [&str; 3] = ["veth", "cali", "lxc"];
+/// Leases alone make an idle cluster write several times within this time.
+const FSYNC_WINDOW: Duration = Duration::from_secs(2);
+/// Queries at each DNS server.
+const QUERIES: usize = 4;
+/// systemd, or a mount, may hang.
+const DEADLINE: Duration = Duration::from_secs(3);
+
+/// Examines the node. It takes a few seconds, and some twenty short programs.
+pub(crate) async fn examine(host: &dyn Host, probes: &Probes) -> Evidence {
+    let (mut evidence, probed) =
+        tokio::join!(of_machine(host).boxed(), probe(host, probes).boxed());
+    let Evidence { api_server, endpoint, etcd, served, ports, dns, missing, .. } = probed;
+    evidence.missing.extend(missing);
+    Evidence { api_server, endpoint, etcd, served, ports, dns, ..evidence }
+}
+
+/// Returns a part of the evidence, or notes why it is missing.
+fn or_note<T: Default>(part: Result<T>, missing: &mut Vec<String>) -> T {
+    part.unwrap_or_else(|error| {
+        missing.push(redacted(&error));
+        T::default()
+    })
+}
+
+async fn of_machine(host: &dyn Host) -> Evidence {
+    let mut missing = Vec::new();
+    let mut components = Vec::new();
+    let states = or_note(services(host).await, &mut missing);
+    let mut journals = Vec::new();
+    for (name, _) in &states {
+        journals.push(logs::of_service(host, name));
+    }
+    // Together, so that a disk that hangs costs its deadline only once.
+    let (journals, pod_logs) =
+        tokio::join!(join_all(journals), within(host, DEADLINE, logs::of_pods(host)));
+    for ((name, state), log) in states.into_iter().zip(journals) {
+        components.push(Component { name, state, log: or_note(log, &mut missing) });
+    }
+    let late = || Err(HostError::WaitTimeout("reading the logs of pods timed out".to_owned()));
+    let mut pod_logs = or_note(pod_logs.unwrap_or_else(late), &mut missing);
+    let manifests = or_note(manifests(host).await, &mut missing);
+    let is_defined = |name: &&str| manifests.iter().any(|it| it.pod.as_deref() == Some(name));
+    for name in COMPONENTS.into_iter().filter(is_defined) {
+        let runs = !or_note(host.processes(name).await, &mut missing).is_empty();
+        let state = if runs { RunState::Running } else { RunState::Exited };
+        let at = pod_logs.iter().position(|it| it.container == name);
+        let log = at.map(|at| pod_logs.remove(at).log).unwrap_or_default();
+        // A control plane may also have the unused service of a package.
+        components.retain(|service| service.name != name);
+        components.push(Component { name: name.to_owned(), state, log });
+    }
+    let cni = or_note(cni::configurations(host).await, &mut missing);
+    Evidence {
+        components,
+        manifests,
+        pod_logs,
+        backends: backends(host).await,
+        disks: or_note(disks(host).await, &mut missing),
+        links: or_note(links(host).await, &mut missing),
+        restarted: or_note(needrestart::restarted(host).await.map(Some), &mut missing),
+        package_keys: or_note(package_keys::ends_s(host).await, &mut missing),
+        cni: cni.iter().map(|file| plain(file).into_owned()).collect(),
+        missing,
+        ..Evidence::default()
+    }
+}
+
+/// Returns the evidence that may have to wait for other machines.
+async fn probe(host: &dyn Host, probes: &Probes) -> Evidence {
+    let mut missing = Vec::new();
+    let servers = or_note(Servers::of(host).await, &mut missing);
+    let mut ports = Vec::new();
+    for &port in probes.ports.iter().take(Probes::MOST) {
+        ports.push(host.port_state(port).map(move |state| (port, state)));
+    }
+    let (api_server, endpoint, etcd, served, ports, dns) = tokio::join!(
+        readiness(host, servers.api_server.as_deref()),
+        readiness(host, servers.endpoint.as_deref()),
+        of_etcd(host, servers.etcd),
+        facts::served(host).boxed(),
+        join_all(ports),
+        of_dns(host, probes.dns.as_ref()),
+    );
+    let (served, ports) = (or_note(served, &mut missing), ports.into_iter().collect());
+    Evidence { api_server, endpoint, etcd, served, ports, dns, missing, ..Evidence::default() }
+}
+
+/// Returns the states of the installed services.
+async fn services(host: &dyn Host) -> Result<Vec<(String, RunState)>> {
+    let args = [&["show", "--property=Id,LoadState,ActiveState", "--"][..], &SERVICES].concat();
+    let shown = host.output_of(&Command::new("systemctl", &args).within(DEADLINE)).await?;
+    let service = |properties: &str| {
+        let value = |key| properties.lines().find_map(|line| line.strip_prefix(key));
+        let state = match value("ActiveState=")? {
+            "active" | "reloading" => RunState::Running,
+            "inactive" | "deactivating" => RunState::Stopped,
+            _ => RunState::Exited,
+        };
+        let name = value("Id=")?.trim_end_matches(".service").to_owned();
+        (value("LoadState=")? != "not-found").then_some((name, state))
+    };
+    Ok(shown.split("\n\n").filter_map(service).collect())
+}
+
+/// The kubelet reads all files whose name does not begin with a dot.
+async fn manifests(host: &dyn Host) -> Result<Vec<ManifestFile>> {
+    let mut manifests = Vec::new();
+    for file in host.list(MANIFESTS).await?.iter().filter(|file| !file.starts_with('.')) {
+        // The kubelet skips folders.
+        let Ok(Some(content)) = host.read(&format!("{MANIFESTS}/{file}")).await else { continue };
+        let pod = manifest::yaml(&content);
+        let name = pod.pointer("/spec/containers/0").map(|_| manifest::name(&pod));
+        let pod = name.map(|name| plain(name).into_owned());
+        manifests.push(ManifestFile { file: plain(file).into_owned(), pod });
+    }
+    Ok(manifests)
+}
+
+async fn disks(host: &dyn Host) -> Result<Vec<Disk>> {
+    let args = [&["--block-size=1", "--output=size,avail,itotal,iavail,target"][..], &FOLDERS];
+    // It fails for the folders that the node does not have, and lists the others.
+    let listed = host.run(&Command::new("df", &args.concat()).within(DEADLINE)).await?.stdout;
+    let mut disks: Vec<Disk> = Vec::new();
+    for line in listed.lines().skip(1) {
+        let mut words = line.split_whitespace();
+        let [bytes, free_bytes, inodes, free_inodes] =
+            [(); 4].map(|()| words.next().and_then(|it| it.parse().ok()).unwrap_or_default());
+        let mount = words.collect::<Vec<_>>().join(" ");
+        if disks.iter().all(|known| known.mount != mount) {
+            disks.push(Disk { mount, bytes, free_bytes, inodes, free_inodes });
+        }
+    }
+    Ok(disks)
+}
+
+async fn links(host: &dyn Host) -> Result<Vec<Link>> {
+    let listed = host.output_of(&Command::new("ip", &["-json", "address"])).await?;
+    let links: Value = serde_json::from_str(&listed).unwrap_or_default();
+    let link = |link: &Value| {
+        let text = |key| link.get(key).and_then(Value::as_str).map(str::to_owned);
+        let list = |key| link.get(key).and_then(Value::as_array).into_iter().flatten();
+        Some(Link {
+            name: text("ifname").filter(|it| !OF_PODS.iter().any(|pod| it.starts_with(pod)))?,
+            mtu: link.get("mtu").and_then(Value::as_u64).unwrap_or_default(),
+            master: text("master"),
+            parent: text("link"),
+            is_up: list("flags").any(|flag| flag == "LOWER_UP"),
+            addresses: list("addr_info")
+                .filter_map(|it| it.get("local")?.as_str()?.parse().ok())
+                .collect(),
+        })
+    };
+    Ok(links.as_array().into_iter().flatten().filter_map(link).collect())
+}
+
+async fn of_etcd(host: &dyn Host, server: Option<SocketAddr>) -> Option<EtcdEvidence> {
+    let server = server?;
+    let (first, alarm) = tokio::join!(EtcdMetrics::read(host, server), etcd::alarm(host, server));
+    let metrics = first.ok()?;
+    let fsync = metrics.histogram(etcd::FSYNC).unwrap_or_default();
+    let mut means = Vec::new();
+    let mut before = fsync.clone();
+    // Any disk stalls now and then, so a slow one has to be slow twice.
+    while means.len() < 2 && means.iter().all(|ms| *ms >= EtcdEvidence::SLOW_MS) {
+        host.pause(FSYNC_WINDOW).await;
+        let now =
+            EtcdMetrics::read(host, server).await.ok().and_then(|it| it.histogram(etcd::FSYNC));
+        let Some(now) = now.filter(|now| now.count() > before.count()) else { break };
+        means.push(whole((now.sum - before.sum) * 1_000.0) / (now.count() - before.count()));
+        before = now;
+    }
+    Some(EtcdEvidence {
+        alarm: alarm.map(str::to_owned),
+        database_bytes: metrics.value(etcd::DATABASE).map_or(0, whole),
+        quota_bytes: metrics.value(etcd::QUOTA).map_or(0, whole),
+        fsync_now_ms: means.into_iter().min(),
+        fsync_p99_ms: p99_ms(&fsync),
+    })
+}
+
+/// Returns the lower bound of the bucket with the 99th percentile.
+fn p99_ms(histogram: &Histogram) -> Option<u64> {
+    let (all, mut counted, mut lower) = (histogram.count(), 0, 0.0);
+    for &(bound, count) in &histogram.buckets {
+        counted += count;
+        if counted * 100 >= all * 99 {
+            break;
+        }
+        lower = bound;
+    }
+    (all > 0).then(|| whole(lower * 1_000.0))
+}
+
+async fn of_dns(host: &dyn Host, probes: Option<&DnsProbes>) -> BTreeMap<IpAddr, DnsAnswer> {
+    let Some(DnsProbes { name, servers }) = probes else { return BTreeMap::new() };
+    let mut asked = Vec::new();
+    for &server in servers.iter().take(Probes::MOST) {
+        asked.push(async move {
+            let queries = [(); QUERIES].map(|()| host.resolve(name, SocketAddr::new(server, 53)));
+            let answer = match join_all(queries).await.iter().filter(|it| it.is_ok()).count() {
+                0 => DnsAnswer::Never,
+                QUERIES => DnsAnswer::Always,
+                _ => DnsAnswer::Sometimes,
+            };
+            (server, answer)
+        });
+    }
+    join_all(asked).await.into_iter().collect()
+}
