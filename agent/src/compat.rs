@@ -6,8 +6,8 @@ use quorate_proto::compat;
 use serde_json::Value;
 
 use crate::enrol::identity::{NodeIdentity, NodeIdentityError};
+use crate::enrol::trusted::{self, Trusted, TrustedError};
 use crate::executor::ledger::Content;
-use crate::executor::operators::{self, Trusted, TrustedError};
 use crate::host::{Files, HostError, stored};
 use crate::settings::Settings;
 
@@ -31,7 +31,7 @@ pub async fn migrate(host: &dyn Files, settings: &Settings) -> Result<(), Migrat
     if stored::check_folder(host, state_folder).await? {
         return Ok(());
     }
-    if host.read(&operators::path(state_folder)).await?.is_none()
+    if host.read(&trusted::path(state_folder)).await?.is_none()
         && let Some(identity) = NodeIdentity::load(host, identity_folder).await?
     {
         let unfit = |source| NodeIdentityError::Unfit { folder: identity_folder.clone(), source };

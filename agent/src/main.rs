@@ -9,11 +9,11 @@ use futures_util::FutureExt as _;
 use quorate_agent::backup;
 use quorate_agent::cli::{Cli, Command, EnrolArgs, STDIN};
 use quorate_agent::enrol::identity::{self, NodeIdentity, NodeIdentityError};
+use quorate_agent::enrol::trusted::{self, Trusted, TrustedError};
 use quorate_agent::enrol::{self, EnrolError, Enrolment, Remedy, token_file, unclaimed};
 use quorate_agent::executor::drift;
 use quorate_agent::executor::execute::{self, ExecuteError};
 use quorate_agent::executor::ledger::LedgerError;
-use quorate_agent::executor::operators::{self, Trusted, TrustedError};
 use quorate_agent::frontend::monitor::{self, MetricsError};
 use quorate_agent::frontend::serve::{self, ServeError};
 use quorate_agent::host::linux::user::{self, UserError};
@@ -154,7 +154,7 @@ async fn command(cli: &Cli) -> Result<(), CommandError> {
             let folder = &settings.identity_folder;
             // First, as the folder of the identity belongs to the front end, which may prevent that
             // its files are removed.
-            operators::remove(&*host, &settings.state_folder).await?;
+            trusted::remove(&*host, &settings.state_folder).await?;
             let removed = identity::remove(&*host, folder).await.map_err(CommandError::Reset)?;
             say(if removed {
                 "the identity of this node is removed; next: systemctl stop quorate-agent, then \

@@ -23,6 +23,7 @@ mod endpoint;
 mod enrol;
 mod etcd_space;
 mod house;
+mod layers;
 mod maintain;
 mod node_and_site;
 mod pairs;

@@ -19,9 +19,10 @@ use quorate::site::{
 use quorate::spec::{self, ClusterSpec, Role};
 use quorate::store::{Approval, StoredCertificate};
 use quorate_agent::enrol::identity::NodeIdentity;
+use quorate_agent::enrol::trusted::Trusted;
 use quorate_agent::enrol::{EnrolError, Enrolment, enrol};
 use quorate_agent::executor::dispatch::Dispatcher;
-use quorate_agent::executor::operators::{Operators, Trusted};
+use quorate_agent::executor::operators::Operators;
 use quorate_agent::executor::worker::Worker;
 use quorate_agent::frontend::trust::Trust;
 use quorate_agent::frontend::{server, trust};

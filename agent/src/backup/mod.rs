@@ -23,8 +23,8 @@ use serde::de::DeserializeOwned;
 
 use self::repository::{Listed, Repository};
 use self::temporary_etcd::{Contents, Programs};
-use crate::goal::external_etcd_version;
 use crate::host::{Command, Host, HostError, Result, stored};
+use crate::kubeadm::external_etcd;
 use crate::kubeadm::{
     ETCD_CA, ETCD_CA_KEY, ETCD_CONFIG, ETCD_DATA, KUBELET_CONFIG, KUBELET_FLAGS, manifest,
 };
@@ -185,7 +185,7 @@ async fn back_up(host: &dyn Host, plan: &BackupPlan, repository: &Repository<'_>
     let has_member = !host.list(ETCD_DATA).await?.is_empty();
     let now_s = host.clock_s().await;
     // No other node has the key.
-    let has_authority = external_etcd_version(host).await?.is_some()
+    let has_authority = external_etcd::used_version(host).await?.is_some()
         && host.read_secret(ETCD_CA_KEY).await?.is_some();
     let request = host.text(REQUESTED).await?;
     let before = Occasion::ALL.into_iter().find(|it| Some(it.to_string()) == request);

@@ -6,8 +6,8 @@ use serde_json::Value;
 
 use super::restore;
 use super::temporary_etcd::version_of;
-use crate::goal::external_etcd_version;
 use crate::host::{Host, Result};
+use crate::kubeadm::external_etcd;
 use crate::kubeadm::manifest::{self, StaticPod};
 use crate::kubeadm::{CA_KEY, ETCD_CONFIG, ETCD_DATA, ETCD_SERVER};
 
@@ -44,7 +44,7 @@ pub(crate) async fn of(host: &dyn Host, restore: Option<&Restore>) -> Result<Ser
     let Some(quota_bytes) = quota(host, pod.as_ref()).await? else { return Ok(servers) };
     let etcd = match pod {
         Some(pod) => version_of(&pod.image).ok(),
-        None if had_data(host, restore).await? => external_etcd_version(host).await?,
+        None if had_data(host, restore).await? => external_etcd::used_version(host).await?,
         None => None,
     };
     Ok(Servers { etcd, quota_bytes, ..servers })

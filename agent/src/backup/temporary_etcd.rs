@@ -6,8 +6,8 @@ use std::time::Duration;
 use quorate_proto::{Restore, Version, VersionError};
 
 use super::{FOLDER, RESTORED, image, remove, servers, service};
-use crate::goal::external_etcd_version;
 use crate::host::{Command, Host, HostError, Result};
+use crate::kubeadm::external_etcd;
 use crate::kubeadm::manifest::StaticPod;
 use crate::kubeadm::{ETCD_CA, ETCD_SERVER, manifest};
 
@@ -86,7 +86,7 @@ impl Programs {
 /// Returns the release of the external etcd on this node: that of its member or, on a new machine,
 /// the newest one; `None` on a control plane.
 async fn external_version(host: &dyn Host, is_new: bool) -> Result<Option<Version>> {
-    let used = external_etcd_version(host).await?;
+    let used = external_etcd::used_version(host).await?;
     if used.is_some() || !is_new {
         return Ok(used);
     }

@@ -6,6 +6,7 @@
 
 pub mod identity;
 pub mod token_file;
+pub mod trusted;
 pub mod unclaimed;
 
 #[cfg(test)]
@@ -25,7 +26,7 @@ use quorate_trust::{
 use tonic::{Code, Status};
 
 use crate::enrol::identity::{NodeIdentity, NodeIdentityError, path, read};
-use crate::executor::operators::TrustedError;
+use crate::enrol::trusted::TrustedError;
 use crate::host::linux::user::UserError;
 use crate::host::{Host, HostError};
 

@@ -18,7 +18,7 @@ use super::*;
 use crate::host::Files as _;
 use crate::host::fake::FakeHost;
 
-const FOLDER: &str = crate::enrol::identity::FOLDER;
+const FOLDER: &str = identity::FOLDER;
 
 /// Grants every claim with a valid proof, after `losses` lost answers and `waits` answers to wait.
 struct Coordinator {
@@ -256,17 +256,17 @@ async fn full_disk_leaves_no_partial_identity() {
 #[tokio::test]
 async fn node_enrols_again_after_reset() {
     let (site, disk) = (Site::start(0).await, FakeHost::bare());
-    assert!(!crate::enrol::identity::remove(&disk, FOLDER).await.unwrap());
+    assert!(!identity::remove(&disk, FOLDER).await.unwrap());
     site.enrol(&disk, &site.token).await.unwrap();
     disk.interrupt_after(1);
-    assert!(crate::enrol::identity::remove(&disk, FOLDER).await.is_err());
+    assert!(identity::remove(&disk, FOLDER).await.is_err());
     assert!(disk.revive());
     assert_eq!(
         NodeIdentity::load(&disk, FOLDER).await.unwrap(),
         None,
         "the certificate must be removed first"
     );
-    assert!(crate::enrol::identity::remove(&disk, FOLDER).await.unwrap());
+    assert!(identity::remove(&disk, FOLDER).await.unwrap());
     assert_eq!(disk.list(FOLDER).await.unwrap(), [""; 0]);
     site.enrol(&disk, &site.token).await.unwrap();
 }

@@ -14,12 +14,13 @@ use quorate_proto::wire::node::SignedCommand;
 use quorate_trust::BundleError;
 
 use crate::backup;
+use crate::enrol::trusted::TrustedError;
 use crate::executor::audit::AuditError;
 use crate::executor::drift;
-use crate::executor::failure::redacted;
-use crate::executor::operators::{Operators, TrustedError, VerifyError};
+use crate::executor::operators::{Operators, VerifyError};
 use crate::executor::worker::{RequestError, Worker};
 use crate::host::HostError;
+use crate::host::redacted;
 use crate::kubeadm::ETCD_DATA;
 use crate::kubernetes::config_maps;
 use crate::node::facts;

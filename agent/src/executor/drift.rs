@@ -10,23 +10,15 @@ use quorate_proto::{Drift, DriftRecord, Finding, Goal, Redactor, in_one_line};
 use crate::executor::ledger::{Ledger, LedgerError};
 use crate::goal;
 use crate::host::{Command, Host, Result, stored, within};
+use crate::node::drift::{RECORD, record};
 
 /// Locked by the process that checks.
 pub const LOCK: &str = "/var/lib/quorate-executor/drift.lock";
 const WATCHED: &str = "/var/lib/quorate-executor/watched.json";
-const RECORD: &str = "/var/lib/quorate-executor/drift.json";
 /// A check that takes longer has no result, which is not drift.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
 /// Most characters of a line in the record.
 const LINE: usize = 300;
-
-/// Returns the result of the last check; `None` if there was none. A record that cannot be read is
-/// reported as drift.
-pub async fn record(host: &dyn Host) -> Result<Option<DriftRecord>> {
-    let at_s = host.clock_s().await;
-    let unreadable = |error| Some(DriftRecord { at_s, drifted: vec![in_one_line(&error)] });
-    Ok(stored::read(host, RECORD).await.unwrap_or_else(unreadable))
-}
 
 async fn set_record(host: &dyn Host, drifted: Vec<String>) -> Result<DriftRecord> {
     let record = DriftRecord { at_s: host.clock_s().await, drifted };

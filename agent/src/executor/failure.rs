@@ -1,9 +1,7 @@
 //! Explains errors to people.
 
-use std::error::Error;
-
 use quorate_proto::diagnosis::Cause;
-use quorate_proto::{ActivityKind, Failure, Redactor, causes, in_one_line};
+use quorate_proto::{ActivityKind, Failure, causes};
 
 use crate::host::{Host, HostError};
 use crate::kubeadm::{etcd_log, journal};
@@ -74,11 +72,6 @@ fn got_no_answer(output: &[String]) -> bool {
 }
 
 const FIX_AND_REPEAT: &str = "fix that, then run the same command again, which continues from here";
-
-/// Returns an error and its causes in one line. Secrets in the texts are hidden by their shape.
-pub fn redacted(error: &(dyn Error + 'static)) -> String {
-    Redactor::default().text(&in_one_line(error))
-}
 
 /// Returns the failure of a goal whose code panicked.
 pub fn of_panic(payload: &(dyn std::any::Any + Send)) -> Failure {

@@ -13,40 +13,14 @@ use std::time::{Duration, UNIX_EPOCH};
 use quorate_proto::stored::{self, FormatError};
 use quorate_proto::wire::node::SignedCommand;
 use quorate_proto::wire::{Command, Statement};
-use quorate_proto::{NodeName, Refusal, in_one_line};
-use quorate_trust::{
-    BundleError, CommandVerifier, OperatorName, Policy, SignedBundle, TrustBundle,
-};
-use serde::{Deserialize, Serialize};
+use quorate_proto::{Refusal, in_one_line};
+use quorate_trust::{BundleError, CommandVerifier, OperatorName, Policy, SignedBundle};
 use tokio::sync::Mutex;
 
-use crate::executor::failure::redacted;
-use crate::frontend::access::missing_role;
-use crate::host::stored::mark_folder;
-use crate::host::{Files, Host, HostError};
-
-/// Name of the file in the state folder.
-const FILE: &str = "trust.json";
-
-/// The name of this node, and its newest trust bundle.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Trusted {
-    pub node: NodeName,
-    pub bundle: TrustBundle,
-}
-
-/// Why the file of the trust bundle cannot be used.
-#[derive(Debug, thiserror::Error)]
-pub enum TrustedError {
-    #[error(transparent)]
-    Host(#[from] HostError),
-    #[error(
-        "{path} is missing or damaged, so no command can be verified; run `quorate-agent \
-         reset --identity` on the node and enrol it again"
-    )]
-    Unusable { path: String },
-}
+use crate::enrol::trusted::{Trusted, TrustedError, path};
+use crate::host::redacted;
+use crate::host::{Host, HostError};
+use crate::socket::caller::missing_role;
 
 /// Why a command is not executed.
 #[derive(Debug, thiserror::Error)]
@@ -55,26 +29,6 @@ pub enum VerifyError {
     Refused(#[from] Refusal),
     #[error(transparent)]
     Trusted(#[from] TrustedError),
-}
-
-impl Trusted {
-    /// Writes the file at the enrolment of the node.
-    pub async fn store(&self, host: &dyn Files, state_folder: &str) -> Result<(), TrustedError> {
-        // Plain data always serialises.
-        let text = serde_json::to_vec_pretty(self).unwrap_or_default();
-        Ok(host.write(&path(state_folder), &text, 0o600).await?)
-    }
-}
-
-/// Removes the file together with the identity of the node.
-pub async fn remove(host: &dyn Files, state_folder: &str) -> Result<(), TrustedError> {
-    // Without the mark, the next executor would take a bundle from the front end's folder.
-    mark_folder(host, state_folder).await?;
-    Ok(host.remove(&path(state_folder)).await?)
-}
-
-pub(crate) fn path(state_folder: &str) -> String {
-    format!("{}/{FILE}", state_folder.trim_end_matches('/'))
 }
 
 /// The operators whose commands this node executes.

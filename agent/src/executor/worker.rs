@@ -184,7 +184,7 @@ impl Worker {
         }
         if etcd.is_some() {
             kubernetes.etcd_database =
-                crate::goal::own_database(host).await.ok().map(|(_, own)| own);
+                crate::node::etcd_space::own(host).await.ok().map(|(_, own)| own);
         }
         Ok(Facts {
             node: node.clone(),

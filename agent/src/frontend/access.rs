@@ -6,14 +6,12 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use quorate_trust::{
-    OperatorName, Peer, Policy, Right, Role, SiteId, TrustBundle, TrustError, Who,
-};
+use quorate_trust::{Peer, Policy, Right, SiteId, TrustBundle, TrustError, Who};
 use tokio::sync::watch;
 use tonic::service::Interceptor;
 use tonic::{Request, Status};
 
-use crate::socket::caller::Caller;
+use crate::socket::caller::{Caller, missing_role};
 
 /// Checks callers against the newest trust bundle.
 #[derive(Clone)]
@@ -81,18 +79,6 @@ impl Interceptor for Access {
         self.check(request.extensions().get::<Peer>())?;
         Ok(request)
     }
-}
-
-/// Returns the message for an operator whose role does not include a right; `None` if it does.
-pub fn missing_role(name: &OperatorName, role: Role, right: Right) -> Option<String> {
-    let least = right.least();
-    (role < least).then(|| {
-        format!(
-            "{right} requires the role {least}, but {name} is {}; a site administrator can \
-             run `quorate operator issue {name} --role {least}`",
-            role.with_article()
-        )
-    })
 }
 
 const NO_CERTIFICATE: &str = "this call requires an operator's certificate";

@@ -18,8 +18,8 @@ use quorate_trust::{Peer, Right};
 use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Response, Status};
 
-use crate::executor::failure::redacted;
 use crate::frontend::access::Access;
+use crate::host::redacted;
 use crate::socket::caller::Caller;
 use crate::socket::{
     Call, CallFailed, Execute, FrameError, Replies, Reply, Request as ExecutorRequest,

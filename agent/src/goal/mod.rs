@@ -19,11 +19,6 @@ mod wait;
 use async_trait::async_trait;
 use quorate_proto::{Drift, Finding, Goal};
 
-pub(crate) use self::balancer::{
-    answers as balancer_answers, backends, in_use as balancers_in_use,
-};
-pub(crate) use self::etcd::space::own as own_database;
-pub(crate) use self::etcd::used_version as external_etcd_version;
 pub use crate::host::work::Work;
 use crate::host::{Host, HostError, Result};
 

@@ -4,9 +4,8 @@ use quorate_proto::Drift;
 use time::OffsetDateTime;
 
 use crate::host::{Host, Result};
+pub(super) use crate::node::WRITTEN;
 
-/// The first line of files with comments that quorate overwrites as a whole.
-pub(super) const WRITTEN: &str = "# Written by quorate: changes to this file are overwritten.\n";
 /// Follows the name of a file in that of its copy, before the time.
 pub(super) const BACKUP: &str = ".quorate-backup-";
 

@@ -4,7 +4,7 @@
 //! Therefore the agent first writes systemd's invocation ID of the running service to /run. A
 //! service with this ID runs with the older configuration.
 
-use super::host::service_running::ServiceState;
+use crate::host::systemd::ServiceState;
 use crate::host::{Host, Result};
 
 fn path(service: &ServiceState) -> String {

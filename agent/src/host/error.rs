@@ -1,5 +1,7 @@
 //! Errors of operations on a host.
 
+use quorate_proto::{Redactor, in_one_line};
+
 /// The result of an operation on the host.
 pub type Result<T, E = HostError> = std::result::Result<T, E>;
 
@@ -54,4 +56,9 @@ impl HostError {
         let Self::Io { attempt, source } = self else { return false };
         attempt.starts_with("running ") && source.kind() == std::io::ErrorKind::NotFound
     }
+}
+
+/// Returns an error and its causes in one line. Secrets in the texts are hidden by their shape.
+pub fn redacted(error: &(dyn std::error::Error + 'static)) -> String {
+    Redactor::default().text(&in_one_line(error))
 }

@@ -10,6 +10,7 @@ pub mod linux;
 pub mod progress;
 mod services;
 pub(crate) mod stored;
+pub(crate) mod systemd;
 pub mod work;
 
 use std::time::Duration;
@@ -18,7 +19,7 @@ use async_trait::async_trait;
 use quorate_proto::{Machine, Secret, Sha256};
 
 pub use self::command::{Command, Output, Profile, Unit};
-pub use self::error::{HostError, Result};
+pub use self::error::{HostError, Result, redacted};
 use self::progress::Progress;
 pub use self::services::{
     ApiAnswer, ApiMethod, ApiRequest, ApiServer, Cri, Dns, Etcd, KubeApi, MemberChange, OWN_MEMBER,

@@ -3,6 +3,7 @@
 pub mod config;
 pub mod dialect;
 pub mod etcd_log;
+pub(crate) mod external_etcd;
 pub mod journal;
 pub mod kubeconfig;
 pub mod manifest;

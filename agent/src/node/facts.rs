@@ -14,9 +14,8 @@ use quorate_proto::{
 use serde_json::Value;
 
 use crate::backup;
-use crate::executor::drift;
-use crate::goal::{balancers_in_use, external_etcd_version};
 use crate::host::{Command, Host, Result, within};
+use crate::kubeadm::external_etcd;
 use crate::kubeadm::kubeconfig::Kubeconfig;
 use crate::kubeadm::{
     ADMIN_CONF, CA_KEY, ETCD_CA, ETCD_CA_KEY, ETCD_CLIENT, ETCD_CONFIG, ETCD_DATA, ETCD_ISSUED,
@@ -24,6 +23,8 @@ use crate::kubeadm::{
     SUPER_ADMIN_CONF, kubelet_flags, manifest, pki,
 };
 use crate::kubernetes::{nodes, workloads};
+use crate::node::balancers;
+use crate::node::drift;
 use crate::node::{hosts_file, keepalived};
 
 pub(crate) use self::ca_rotation::{authority, of as ca_rotation};
@@ -101,11 +102,11 @@ async fn in_force(host: &dyn Host, etcd_data: bool, kubelet: &Value) -> Result<I
         etcd_servers: owned(api_server.arg("etcd-servers")),
         etcd_prefix: owned(api_server.arg("etcd-prefix")),
         encryption: owned(api_server.arg("encryption-provider-config")),
-        etcd_version: external_etcd_version(host).await?.filter(|_| etcd_data),
+        etcd_version: external_etcd::used_version(host).await?.filter(|_| etcd_data),
         token_issuer: owned(api_server.arg("service-account-issuer")),
         dns_domain: owned(kubelet.get("clusterDomain").and_then(Value::as_str)),
         cgroup_driver: owned(kubelet.get("cgroupDriver").and_then(Value::as_str)),
-        balances: !balancers_in_use(host).await?.is_empty(),
+        balances: !balancers::in_use(host).await?.is_empty(),
         virtual_ip: owned(keepalived::virtual_ip(&failover)),
         node_ip: owned(flag("node-ip")),
         kubelet_managers: kubelet.as_object().map(|it| kubelet_managers(it, flag)),

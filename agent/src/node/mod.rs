@@ -1,7 +1,14 @@
 //! Reads the node: its facts, evidence for diagnoses, and the files of its programs.
 
+pub(crate) mod balancers;
 pub(crate) mod cni;
+pub(crate) mod drift;
+pub(crate) mod etcd_space;
 pub mod facts;
+pub(crate) mod haproxy;
 pub mod hosts_file;
 pub mod keepalived;
 pub(crate) mod observe;
+
+/// The first line of files with comments that quorate overwrites as a whole.
+pub(crate) const WRITTEN: &str = "# Written by quorate: changes to this file are overwritten.\n";

@@ -3,14 +3,12 @@
 use std::fs;
 use std::path::Path;
 
-use quorate_agent::enrol::identity;
-use quorate_agent::executor::audit::Audit;
-use quorate_agent::executor::drift;
-use quorate_agent::executor::ledger::Ledger;
-use quorate_agent::executor::operators::{self, Trusted};
+use quorate_agent::audit::Audit;
 use quorate_agent::host::fake::FakeHost;
+use quorate_agent::ledger::Ledger;
+use quorate_agent::operators::{self, Trusted};
 use quorate_agent::settings::{self, Settings};
-use quorate_agent::{backup, compat};
+use quorate_agent::{backup, compat, drift, identity};
 use quorate_proto::audit::{Entry, Whole};
 use quorate_proto::goal::BackupPlan;
 use quorate_proto::{Goal, stored};

@@ -11,7 +11,8 @@ use quorate_proto::wire::{Command, OperationRequest, node};
 use quorate_proto::{Goal, NodeName, OperationId, RunId, Secret, Term};
 use quorate_trust::calls::trust_client::TrustClient;
 use quorate_trust::{
-    Contact, Credentials, NodeKey, Roots, SigningRequest, calls, explain, incoming, node_channel,
+    Contact, Credentials, NodeKey, OperatorName, Role, Roots, SigningRequest, calls, explain,
+    incoming, node_channel,
 };
 use rcgen::{
     CertificateParams, DistinguishedName, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,

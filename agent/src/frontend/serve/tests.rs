@@ -17,7 +17,8 @@ use quorate_trust::{
 use tokio::net::{TcpListener, UnixListener};
 
 use super::*;
-use crate::executor::operators::{Trusted, fake};
+use crate::enrol::trusted::Trusted;
+use crate::executor::operators::fake;
 use crate::frontend::access::Access;
 use crate::goal;
 use crate::host::fake::FakeHost;

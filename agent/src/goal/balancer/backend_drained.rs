@@ -9,9 +9,10 @@ use std::time::Duration;
 
 use quorate_proto::{Drift, Finding, NodeName};
 
-use super::haproxy::{self, Server, ServerState};
+use super::haproxy;
 use crate::goal::{Work, wait};
 use crate::host::{Host, Result};
+use crate::node::haproxy::{Server, ServerState, read_servers};
 
 /// Nearly all requests take less than a second. Kubelets and controllers keep their connections for
 /// hours in any case.
@@ -20,7 +21,7 @@ const GRACE_S: u64 = 5;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) async fn check(host: &dyn Host, node: &NodeName) -> Result<Finding> {
-    let servers = haproxy::read_servers(host).await?;
+    let servers = read_servers(host).await?;
     let Some(server) = servers.get(node.as_str()) else { return Ok(Finding::Satisfied) };
     let what = format!("backend {node}");
     Ok(Finding::from_drifts(match server.state {
@@ -38,7 +39,7 @@ pub(super) async fn check(host: &dyn Host, node: &NodeName) -> Result<Finding> {
 
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &NodeName) -> Result<()> {
     // A server in maintenance has no connections either, and draining would end the maintenance.
-    let servers = haproxy::read_servers(host).await?;
+    let servers = read_servers(host).await?;
     let state = servers.get(node.as_str()).map(|server| server.state);
     let can_drain = matches!(state, Some(ServerState::Up | ServerState::Down));
     if can_drain && has_alternative(node, &servers) {
@@ -116,7 +117,7 @@ mod tests {
         host.state().haproxy.down.insert("cp-2".to_owned());
         apply(&drained("cp-2"), &host).await.unwrap();
         host.state().haproxy.down.clear();
-        let servers = haproxy::read_servers(&host).await.unwrap();
+        let servers = read_servers(&host).await.unwrap();
         assert_eq!(servers["cp-2"].state, ServerState::Drained);
     }
 }

@@ -6,16 +6,17 @@ use std::time::Duration;
 
 use quorate_proto::{Drift, Finding, NodeName};
 
-use super::haproxy::{self, Server, ServerState};
+use super::haproxy;
 use crate::goal::{Work, wait};
 use crate::host::{Host, Result};
+use crate::node::haproxy::{Server, ServerState, read_servers};
 
 /// HAProxy reports a server as up 1.5 s after it is ready, and it is ready before this goal is
 /// applied.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) async fn check(host: &dyn Host, node: &NodeName) -> Result<Finding> {
-    let found = match haproxy::read_servers(host).await?.remove(node.as_str()) {
+    let found = match read_servers(host).await?.remove(node.as_str()) {
         Some(Server { state: ServerState::Up, .. }) => return Ok(Finding::Satisfied),
         Some(server) => server.status,
         None => "not configured".to_owned(),
@@ -25,7 +26,7 @@ pub(super) async fn check(host: &dyn Host, node: &NodeName) -> Result<Finding> {
 
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &NodeName) -> Result<()> {
     // A server that is down may have been drained before. Maintenance is ended only by a person.
-    let state = haproxy::read_servers(host).await?.get(node.as_str()).map(|server| server.state);
+    let state = read_servers(host).await?.get(node.as_str()).map(|server| server.state);
     if matches!(state, Some(ServerState::Drained | ServerState::Down)) {
         haproxy::put_back(host, node).await?;
     }

@@ -10,7 +10,6 @@
 //! DOWN while it fails. `on-marked-down` then closes its sessions. A reload ends a drain (tested
 //! with HAProxy 2.6).
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use async_trait::async_trait;
@@ -20,12 +19,9 @@ use quorate_proto::{NodeName, Sha256};
 use super::{Balancer, Config, WRITTEN, other_services, validate};
 use crate::goal::Work;
 use crate::host::{Command, Host, Result};
+use crate::node::balancers::HAPROXY_CONFIG;
+use crate::node::haproxy::{BACKEND, SOCKET};
 use quorate_proto::Finding;
-
-/// The path in kubeadm's guide for highly available clusters. Not every distribution has a folder
-/// /run/haproxy.
-const SOCKET: &str = "/run/haproxy.sock";
-const BACKEND: &str = "kubernetes-backend";
 
 pub(super) struct HaProxy(pub(super) HealthCheck);
 
@@ -36,7 +32,7 @@ impl Balancer for HaProxy {
     }
 
     fn path(&self) -> &'static str {
-        "/etc/haproxy/haproxy.cfg"
+        HAPROXY_CONFIG
     }
 
     fn config(&self, goal: &LoadBalancer) -> Config {
@@ -83,11 +79,6 @@ impl Balancer for HaProxy {
     }
 }
 
-/// Returns the API servers by node, with the state that HAProxy reports.
-pub(super) async fn read_servers(host: &dyn Host) -> Result<BTreeMap<String, Server>> {
-    Ok(servers(&host.ask_socket(SOCKET, "show stat").await?))
-}
-
 /// Opens no new connections to the API server of a node until `put_back` or a reload.
 pub(super) async fn drain(host: &dyn Host, node: &NodeName) -> Result<()> {
     set_state(host, node, "drain").await
@@ -96,28 +87,6 @@ pub(super) async fn drain(host: &dyn Host, node: &NodeName) -> Result<()> {
 /// Ends a drain: the state depends on the health check again.
 pub(super) async fn put_back(host: &dyn Host, node: &NodeName) -> Result<()> {
     set_state(host, node, "ready").await
-}
-
-/// An API server as HAProxy reports it.
-pub(super) struct Server {
-    /// The status as the program prints it.
-    pub status: String,
-    pub state: ServerState,
-    /// Open connections.
-    pub sessions: u64,
-    /// Seconds since the last change of the state.
-    pub unchanged_s: u64,
-}
-
-/// Whether an API server gets new connections.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum ServerState {
-    Up,
-    /// The health check fails. The server may also be drained.
-    Down,
-    Drained,
-    /// A person disabled the server.
-    Maintenance,
 }
 
 /// Ignores the reply, because the next check reads the state. "No such server." is correct after a
@@ -183,37 +152,6 @@ backend {BACKEND}
     )
 }
 
-/// Returns the servers of quorate's backend from the output of `show stat`, which is CSV. Only
-/// later columns can have quotes.
-fn servers(table: &str) -> BTreeMap<String, Server> {
-    let mut lines = table.lines().map(|line| line.split(',').collect::<Vec<_>>());
-    let heading = lines.next().unwrap_or_default();
-    let column = |name: &str| heading.iter().position(|field| *field == name);
-    let server = |row: Vec<&str>| -> Option<(String, Server)> {
-        let field = |name: &str| row.get(column(name)?).copied();
-        let number = |name: &str| field(name)?.parse().ok();
-        let status = field("status")?;
-        let server = Server {
-            state: state(status),
-            status: status.to_owned(),
-            sessions: number("scur").unwrap_or_default(),
-            unchanged_s: number("lastchg").unwrap_or_default(),
-        };
-        (field("# pxname")? == BACKEND).then_some((field("svname")?.to_owned(), server))
-    };
-    lines.filter_map(server).collect()
-}
-
-/// Parses a status. `UP 2/3` is up after one failed check, and `MAINT (via ...)` names the cause.
-fn state(status: &str) -> ServerState {
-    match status.split(' ').next().unwrap_or_default() {
-        "UP" => ServerState::Up,
-        "DRAIN" => ServerState::Drained,
-        "MAINT" => ServerState::Maintenance,
-        _ => ServerState::Down,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use quorate_proto::goal::BalancerProgram;
@@ -247,26 +185,5 @@ mod tests {
         let other = config(HealthCheck::Tcp, &["10.0.0.1"]);
         assert_ne!(one.description, other.description);
         assert!(one.text.contains(&format!("    description \"{}\"\n", one.description)));
-    }
-
-    const TABLE: &str = "# pxname,svname,scur,status,lastchg,last_chk,\n\
-        kubernetes-frontend,FRONTEND,9,OPEN,,,\n\
-        other,cp-1,0,DOWN,3,,\n\
-        kubernetes-backend,cp-1,7,UP,60,\"Layer7, wrong \"\"status\"\"\",\n\
-        kubernetes-backend,cp-2,0,DOWN 1/2,0,,\n\
-        kubernetes-backend,cp-3,0,UP 2/3,0,,\n\
-        kubernetes-backend,cp-4,2,DRAIN,4,,\n\
-        kubernetes-backend,cp-5,0,MAINT (resolution),0,,\n\n";
-
-    #[test]
-    fn server_that_failed_one_check_is_up() {
-        use ServerState::{Down, Drained, Maintenance, Up};
-        let found = servers(TABLE);
-        let states: Vec<ServerState> = found.values().map(|server| server.state).collect();
-        assert_eq!(states, [Up, Down, Up, Drained, Maintenance]);
-        let sessions: Vec<_> =
-            found.values().map(|server| (server.sessions, server.unchanged_s)).collect();
-        assert_eq!(sessions, [(7, 60), (0, 0), (0, 0), (2, 4), (0, 0)]);
-        assert_eq!(servers("nonsense").len(), 0);
     }
 }

@@ -9,10 +9,11 @@ use std::time::Duration;
 use quorate_proto::goal::LoadBalancer;
 use quorate_proto::{ActivityKind, Drift, Finding};
 
-use super::{Balancer, Config, drop_in_path, in_use, program};
-use crate::goal::host::service_running::{ServiceState, reload_units, systemctl};
+use super::{Balancer, Config, drop_in_path, program};
 use crate::goal::{Work, own_file};
+use crate::host::systemd::{ServiceState, reload_units, systemctl};
 use crate::host::{Host, HostError, Result};
+use crate::node::balancers::in_use;
 
 /// New workers reply some 50 ms after the reload; after ten seconds the reload has failed.
 const RELOAD_TIMEOUT_MS: u64 = 10_000;

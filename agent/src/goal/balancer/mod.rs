@@ -10,21 +10,15 @@ mod other_services;
 mod selinux;
 mod virtual_ip;
 
-use std::collections::BTreeMap;
-
 use async_trait::async_trait;
 use quorate_proto::goal::{BalancerGoal, BalancerProgram, HealthCheck, LoadBalancer};
 use quorate_proto::{Finding, Secret};
 
 use self::haproxy::HaProxy;
 use self::nginx::Nginx;
-use super::host::service_running::ServiceState;
 use super::own_file::WRITTEN;
 use super::{Work, modules};
 use crate::host::{Command, Host, HostError, Profile, Result, Unit};
-
-/// The programs that quorate supports.
-const PROGRAMS: [&dyn Balancer; 2] = [&HaProxy(HealthCheck::Readyz), &Nginx];
 
 /// Returns the implementation of a program.
 pub(in crate::goal) fn program(program: BalancerProgram) -> &'static dyn Balancer {
@@ -37,39 +31,6 @@ pub(in crate::goal) fn program(program: BalancerProgram) -> &'static dyn Balance
 
 fn drop_in_path(unit: &str) -> String {
     format!("/etc/systemd/system/{unit}.service.d/quorate.conf")
-}
-
-/// Returns the services with a configuration of quorate, which run or would run after a reboot.
-pub(crate) async fn in_use(host: &dyn Host) -> Result<Vec<&'static str>> {
-    let mut found = Vec::new();
-    for program in PROGRAMS {
-        let config = host.text(program.path()).await?;
-        if config.is_some_and(|config| config.starts_with(WRITTEN))
-            && ServiceState::of(host, program.unit()).await?.in_use()
-        {
-            found.push(program.unit());
-        }
-    }
-    Ok(found)
-}
-
-/// Returns whether a program answers that quorate has configured; `None` if there is none.
-pub(crate) async fn answers(host: &dyn Host) -> Option<bool> {
-    let mut answers = None;
-    for program in PROGRAMS {
-        let config = host.text(program.path()).await.unwrap_or_default();
-        if answers != Some(true) && config.is_some_and(|config| config.starts_with(WRITTEN)) {
-            answers = Some(program.description(host).await.is_ok());
-        }
-    }
-    answers
-}
-
-/// Returns the status of each API server at HAProxy, such as `UP`; nothing if it does not run.
-pub(crate) async fn backends(host: &dyn Host) -> BTreeMap<String, String> {
-    let servers = haproxy::read_servers(host).await.unwrap_or_default().into_iter();
-    // The last row has the sums.
-    servers.filter(|(name, _)| name != "BACKEND").map(|(name, it)| (name, it.status)).collect()
 }
 
 modules!(BalancerGoal {

@@ -16,8 +16,8 @@ use quorate_proto::{Finding, Sha256};
 use super::{Balancer, Config, WRITTEN, other_services, validate};
 use crate::goal::{Work, own_file};
 use crate::host::{Command, Host, Result};
+use crate::node::balancers::{NGINX_CONFIG, NGINX_SOCKET as SOCKET};
 
-const SOCKET: &str = "/run/nginx-quorate.sock";
 const AVOIDED: &str = "5s";
 
 pub(super) struct Nginx;
@@ -29,7 +29,7 @@ impl Balancer for Nginx {
     }
 
     fn path(&self) -> &'static str {
-        "/etc/nginx/nginx.conf"
+        NGINX_CONFIG
     }
 
     /// Debian's unit does not restart nginx, and waits for open connections when it stops. A killed

@@ -16,8 +16,8 @@ use quorate_proto::{ActivityKind, Drift, Finding};
 use serde::Deserialize;
 
 use super::{WRITTEN, drop_in_path, other_services, validate};
-use crate::goal::host::service_running::{ServiceState, reload_units, systemctl};
 use crate::goal::{Work, own_file, pending_restart};
+use crate::host::systemd::{ServiceState, reload_units, systemctl};
 use crate::host::{Command, Host, HostError, Result};
 use crate::node::keepalived::PATH as CONFIG;
 

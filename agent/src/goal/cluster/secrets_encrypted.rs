@@ -13,9 +13,9 @@ use quorate_proto::{ActivityKind, Drift, EtcdDatabase, Finding, in_one_line};
 use serde_json::json;
 
 use crate::goal::Work;
-use crate::goal::etcd::space;
 use crate::host::{Host, HostError, Result, Upkeep};
 use crate::kubernetes::{all, by_quorate, config_maps, list, namespaced, unless_gone};
+use crate::node::etcd_space;
 
 const RECORD: &str = "quorate-encryption";
 /// Secrets of one page, and most writes between two looks at etcd. The API server reads their data
@@ -70,8 +70,9 @@ async fn make_room(host: &dyn Host, work: &Work<'_>) -> Result<u64> {
     loop {
         host.pause(COMMIT * (1 << compactions)).await;
         let (mut fitting, mut full) = (u64::from(PAGE), None);
-        for (url, database) in space::of_api_server(host).await? {
-            let quota = space::quota(host, &database).await?.unwrap_or(EtcdDatabase::DEFAULT_QUOTA);
+        for (url, database) in etcd_space::of_api_server(host).await? {
+            let quota =
+                etcd_space::quota(host, &database).await?.unwrap_or(EtcdDatabase::DEFAULT_QUOTA);
             let reserve = quota / RESERVE;
             // The quota limits the file, which grows if its free pages are too scattered.
             let taken = database.bytes.max(database.used_bytes + reserve) + reserve;

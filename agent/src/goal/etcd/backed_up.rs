@@ -9,8 +9,8 @@ use serde::Serialize;
 
 use crate::backup::{self, PASSWORD, SETTINGS};
 use crate::goal::host::packages;
-use crate::goal::host::service_running::{ServiceState, reload_units, systemctl_within};
 use crate::goal::{Work, own_file};
+use crate::host::systemd::{ServiceState, reload_units, systemctl_within};
 use crate::host::{Command, Host, HostError, Profile, Result, Unit};
 
 pub(super) const SERVICE: &str = "quorate-backup";

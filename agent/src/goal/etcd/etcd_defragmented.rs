@@ -6,10 +6,10 @@ use std::time::Duration;
 use quorate_proto::goal::Defragmentation;
 use quorate_proto::{ActivityKind, Drift, EtcdDatabase, Finding};
 
-use super::space;
 use crate::goal::{Work, wait};
 use crate::host::{Command, Host, HostError, Result, Upkeep};
 use crate::kubeadm::ETCD_DATA;
+use crate::node::etcd_space;
 
 /// The ID of the last request. Sizes do not show its end, since a busy member soon has free pages
 /// again.
@@ -21,13 +21,13 @@ pub(super) async fn check(host: &dyn Host, request: &Defragmentation) -> Result<
     if host.text(ANSWERED).await?.as_ref() == Some(&request.id) {
         return Ok(Finding::Satisfied);
     }
-    let (_, own) = space::own(host).await?;
+    let (_, own) = etcd_space::own(host).await?;
     let found = format!("{} MiB, {} MiB in use", own.bytes >> 20, own.used_bytes >> 20);
     let compacted = if request.compact.is_some() { "compacted and " } else { "" };
     let drift = Drift::new("the database of etcd", found, format!("{compacted}defragmented"));
     // A full etcd accepts no write that this could interrupt, and a lost member can only be removed
     // after the alarm.
-    let is_stuck = own.is_full() && space::of_api_server(host).await.is_err();
+    let is_stuck = own.is_full() && etcd_space::of_api_server(host).await.is_err();
     Ok(Finding::Drifted(vec![if is_stuck { drift } else { drift.in_use() }]))
 }
 
@@ -41,12 +41,12 @@ pub(super) async fn apply(
     }
     let what = "all etcd members answer, and have a leader";
     wait::until(|| answering(host), host, work, what, TIMEOUT).await?;
-    let (url, before) = space::own(host).await?;
+    let (url, before) = etcd_space::own(host).await?;
     if let Some(revision) = request.compact {
         work.progress.doing(ActivityKind::Own, format!("compacting up to revision {revision}"));
         host.maintain_etcd(url, Upkeep::Compact { revision }).await?;
     }
-    check_disk(host, &space::own(host).await?.1).await?;
+    check_disk(host, &etcd_space::own(host).await?.1).await?;
     work.progress.doing(ActivityKind::Own, format!("defragmenting {} MiB", before.bytes >> 20));
     host.maintain_etcd(url, Upkeep::Defragment).await?;
     wait::until(|| answering(host), host, work, what, TIMEOUT).await?;
@@ -55,11 +55,11 @@ pub(super) async fn apply(
 
 /// Returns whether the voters work. Their health does not show that during an alarm.
 async fn answering(host: &dyn Host) -> Result<Finding> {
-    let (_, own) = space::own(host).await?;
+    let (_, own) = etcd_space::own(host).await?;
     if own.is_full() && own.has_leader {
         return Ok(Finding::Satisfied);
     }
-    let voters = space::of_api_server(host).await?.into_iter();
+    let voters = etcd_space::of_api_server(host).await?.into_iter();
     let alone = voters.filter(|(_, database)| !database.has_leader);
     Ok(Finding::from_drifts(alone.map(|(url, _)| Drift::new(url, "no leader", "a leader"))))
 }

@@ -7,9 +7,10 @@ use std::time::Duration;
 use quorate_proto::goal::EtcdRelease;
 use quorate_proto::{ActivityKind, Drift, Finding, Version};
 
-use super::etcd_member::external::{REPLACEMENT, used_version};
+use super::etcd_member::external::REPLACEMENT;
 use crate::goal::{Work, archive};
 use crate::host::{Command, Host, HostError, Profile, Result, Unit};
+use crate::kubeadm::external_etcd::used_version;
 
 const FOLDER: &str = "/usr/local/bin";
 /// Unpacking takes seconds on a slow disk.

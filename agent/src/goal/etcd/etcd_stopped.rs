@@ -10,9 +10,9 @@ use quorate_proto::{Drift, Finding, Restore, RestoreRecord, RestoreStage};
 
 use crate::backup;
 use crate::backup::restore::{self, make_folder, rename};
-use crate::goal::host::service_running::{ServiceState, systemctl};
 use crate::goal::replacement::Replacement;
 use crate::goal::{Work, wait};
+use crate::host::systemd::{ServiceState, systemctl};
 use crate::host::{Command, Host, Process, Result};
 use crate::kubeadm::manifest::StaticPod;
 use crate::kubeadm::{ETCD_DATA, manifest};

@@ -22,14 +22,12 @@ mod restore_aborted;
 mod restore_ended;
 mod restore_prepared;
 mod servers_resumed;
-pub(crate) mod space;
 mod spec_copied;
 #[cfg(test)]
 pub(in crate::goal) mod tests;
 
 use quorate_proto::goal::EtcdGoal;
 
-pub(crate) use self::etcd_member::external::used_version;
 pub(in crate::goal) use self::etcd_member::hand_over_lead;
 use super::modules;
 

@@ -5,7 +5,7 @@ use quorate_proto::{Drift, Finding, Restore, RestoreRecord, RestoreStage};
 
 use crate::backup::restore::{self, remove, rename};
 use crate::goal::Work;
-use crate::goal::host::service_running::{ServiceState, systemctl};
+use crate::host::systemd::{ServiceState, systemctl};
 use crate::host::{Command, Host, Result};
 use crate::kubeadm::{ETCD_DATA, manifest};
 

@@ -11,9 +11,9 @@ use serde_json::Value;
 
 use super::etcd_member::external;
 use crate::backup::{restore, servers};
-use crate::goal::host::service_running::ServiceState;
 use crate::goal::kubeadm::api_server::readiness;
 use crate::goal::{Work, wait};
+use crate::host::systemd::ServiceState;
 use crate::host::{ApiServer, Command, Host, HostError, MemberChange, Result};
 use crate::kubeadm::manifest::{self, StaticPod};
 use crate::kubeadm::{ETCD_CONFIG, ETCD_WAL};

@@ -12,8 +12,8 @@ use ipnet::IpNet;
 use quorate_proto::goal::Firewall;
 use quorate_proto::{ActivityKind, Drift, Finding};
 
-use super::service_running::ServiceState;
 use crate::goal::Work;
+use crate::host::systemd::ServiceState;
 use crate::host::{Command, Host, HostError, Profile, Result, Unit};
 
 const FIREWALLD: &str = "/etc/firewalld/firewalld.conf";

@@ -7,9 +7,9 @@
 use quorate_proto::goal::Proxy;
 use quorate_proto::{ActivityKind, Drift, Finding};
 
-use super::service_running::reload_units;
 use crate::goal::Work;
 use crate::goal::own_file::{self, WRITTEN};
+use crate::host::systemd::reload_units;
 use crate::host::{Command, Host, PROXY_VARIABLES, Result};
 
 const VARIABLES: &str = "/etc/quorate/proxy.env";

@@ -6,11 +6,12 @@ use k8s_openapi::api::core::v1::Node;
 use quorate_proto::goal::{KubeNode, Reboot, Service};
 use quorate_proto::{ActivityKind, Drift, Finding};
 
-use super::service_running::{ServiceState, systemctl_within};
 use crate::goal::kubeadm::api_server;
-use crate::goal::{Work, balancers_in_use, others_serve, wait};
+use crate::goal::{Work, others_serve, wait};
+use crate::host::systemd::{ServiceState, systemctl_within};
 use crate::host::{Command, Host, HostError, Result};
 use crate::kubernetes::nodes;
+use crate::node::balancers;
 
 /// A service can delay the shutdown by its timeout, which is 90 s by default. The agent ends with
 /// it, and starts again after the boot.
@@ -89,7 +90,7 @@ pub(super) async fn serving(host: &dyn Host, node: &KubeNode) -> Result<Finding>
         }
     }
     let mut stopped = Vec::new();
-    for unit in balancers_in_use(host).await?.into_iter().chain(["keepalived"]) {
+    for unit in balancers::in_use(host).await?.into_iter().chain(["keepalived"]) {
         let service = ServiceState::of(host, unit).await?;
         if service.in_use() && !service.active() {
             stopped.push(Drift::new(format!("service {unit}"), "not active", "active"));

@@ -1,15 +1,11 @@
 //! Goal: a service is active, now and after a reboot.
 
-use std::time::Duration;
-
 use quorate_proto::goal::Service;
-use quorate_proto::{ActivityKind, Drift, Finding};
+use quorate_proto::{ActivityKind, Finding};
 
 use crate::goal::Work;
-use crate::host::{Command, Host, HostError, Result};
-
-/// systemd's own timeout for the start of a service is 90 s.
-const DEADLINE: Duration = Duration::from_secs(100);
+use crate::host::systemd::ServiceState;
+use crate::host::{Host, HostError, Result};
 
 pub(super) async fn check(host: &dyn Host, service: &Service) -> Result<Finding> {
     let state = ServiceState::of(host, &service.unit).await?;
@@ -26,142 +22,4 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, service: &Service) -
         )));
     }
     state.enable_and_start(host).await
-}
-
-/// Runs `systemctl VERB` for a service, such as `restart`.
-pub(in crate::goal) async fn systemctl(host: &dyn Host, verb: &str, unit: &str) -> Result<()> {
-    systemctl_within(host, verb, unit, DEADLINE).await
-}
-
-/// Runs `systemctl VERB` for a service that may take longer than others.
-pub(in crate::goal) async fn systemctl_within(
-    host: &dyn Host,
-    verb: &str,
-    unit: &str,
-    deadline: Duration,
-) -> Result<()> {
-    let command = Command::new("systemctl", &[verb, "--", &format!("{unit}.service")]);
-    host.output_of(&command.within(deadline)).await.map(drop)
-}
-
-/// Lets systemd read changed units.
-pub(in crate::goal) async fn reload_units(host: &dyn Host) -> Result<()> {
-    host.output_of(&Command::new("systemctl", &["daemon-reload"])).await.map(drop)
-}
-
-/// The state of a service, from `systemctl show`.
-#[derive(Debug, PartialEq, Eq)]
-pub(in crate::goal) struct ServiceState {
-    /// Without `.service`.
-    pub(in crate::goal) unit: String,
-    /// Such as `notify` or `oneshot`.
-    kind: String,
-    load: String,
-    active: String,
-    enabled: String,
-    /// systemd's ID of one run of the service, from start to stop.
-    pub(in crate::goal) invocation: String,
-}
-
-impl ServiceState {
-    /// Reads the state.
-    pub(in crate::goal) async fn of(host: &dyn Host, unit: &str) -> Result<Self> {
-        let properties = "--property=Type,LoadState,ActiveState,UnitFileState,InvocationID";
-        let args = ["show", properties, "--", &format!("{unit}.service")];
-        let shown = host.output_of(&Command::new("systemctl", &args)).await?;
-        let value = |key: &str| {
-            let mut lines = shown.lines();
-            let value = lines.find_map(|line| line.strip_prefix(key)?.strip_prefix('='));
-            value.unwrap_or_default().to_owned()
-        };
-        Ok(Self {
-            unit: unit.to_owned(),
-            kind: value("Type"),
-            load: value("LoadState"),
-            active: value("ActiveState"),
-            enabled: value("UnitFileState"),
-            invocation: value("InvocationID"),
-        })
-    }
-
-    /// Returns whether systemd knows the unit.
-    pub(in crate::goal) fn installed(&self) -> bool {
-        self.load != "not-found"
-    }
-
-    /// Returns whether a start of the service ends with its program.
-    pub(in crate::goal) fn runs_to_its_end(&self) -> bool {
-        self.kind == "oneshot"
-    }
-
-    /// Returns whether the service runs. A reloading service does.
-    pub(in crate::goal) fn active(&self) -> bool {
-        matches!(self.active.as_str(), "active" | "reloading")
-    }
-
-    /// Returns whether the service runs, or systemd is starting it.
-    pub(in crate::goal) fn active_or_starting(&self) -> bool {
-        self.active() || self.active == "activating"
-    }
-
-    /// Returns whether the service starts at boot. Static units are started by other units.
-    fn enabled(&self) -> bool {
-        matches!(self.enabled.as_str(), "enabled" | "static" | "alias" | "generated")
-    }
-
-    /// Returns whether its last run failed.
-    pub(in crate::goal) fn failed(&self) -> bool {
-        self.active == "failed"
-    }
-
-    /// Returns whether the service runs or starts at boot.
-    pub(in crate::goal) fn in_use(&self) -> bool {
-        self.active() || self.enabled()
-    }
-
-    /// Returns the differences from an active and enabled service.
-    pub(in crate::goal) fn drifts(&self) -> Vec<Drift> {
-        let what = format!("service {}", self.unit);
-        if !self.installed() {
-            return vec![Drift::new(what, "not installed", "active and enabled")];
-        }
-        let mut drifts = Vec::new();
-        if !self.active() {
-            drifts.push(Drift::new(&what, &self.active, "active"));
-        }
-        if !self.enabled() {
-            drifts.push(Drift::new(&what, &self.enabled, "enabled"));
-        }
-        drifts
-    }
-
-    /// Enables the service and starts it, unless it is enabled and active already.
-    pub(in crate::goal) async fn enable_and_start(&self, host: &dyn Host) -> Result<()> {
-        self.enable(host).await?;
-        if self.active() {
-            return Ok(());
-        }
-        // The unit may have been corrected since a start that failed.
-        reload_units(host).await?;
-        systemctl(host, "start", &self.unit).await
-    }
-
-    /// Enables the service without starting it.
-    pub(in crate::goal) async fn enable(&self, host: &dyn Host) -> Result<()> {
-        if let Some(why) = self.masked() {
-            return Err(HostError::Refused(why));
-        }
-        if self.enabled() { Ok(()) } else { systemctl(host, "enable", &self.unit).await }
-    }
-
-    /// Returns the reason to refuse a masked service.
-    pub(in crate::goal) fn masked(&self) -> Option<String> {
-        let unit = &self.unit;
-        (self.load == "masked").then(|| {
-            format!(
-                "{unit} is masked, so it was disabled on purpose: run `systemctl unmask {unit}` if \
-                 it may run"
-            )
-        })
-    }
 }

@@ -6,9 +6,9 @@
 
 use quorate_proto::{ActivityKind, Drift, Finding};
 
-use super::service_running::reload_units;
 use crate::goal::Work;
 use crate::goal::own_file::{self, Shared};
+use crate::host::systemd::reload_units;
 use crate::host::{Command, Host, HostError, Result};
 
 const FSTAB: &str = "/etc/fstab";

@@ -9,8 +9,8 @@ use quorate_proto::goal::{Package, Packages};
 use quorate_proto::{ActivityKind, Drift, Finding};
 
 use super::packages;
-use super::service_running::ServiceState;
 use crate::goal::{Work, wait};
+use crate::host::systemd::ServiceState;
 use crate::host::{Command, Host, HostError, Result};
 
 /// The package that is installed if there is no NTP client.

@@ -8,8 +8,8 @@ use quorate_proto::goal::KubeNode;
 use quorate_proto::{ActivityKind, Drift, Finding};
 
 use super::{guard, kubelet_credentials};
-use crate::goal::host::service_running::systemctl;
 use crate::goal::{Work, wait};
+use crate::host::systemd::systemctl;
 use crate::host::{ApiMethod, ApiRequest, ApiServer, Host, HostError, Result};
 use crate::kubeadm::dialect::Dialect;
 use crate::kubeadm::kubeconfig::{Kubeconfig, User};

@@ -13,8 +13,8 @@ use quorate_proto::goal::KubeNode;
 use quorate_proto::{ActivityKind, Drift, Finding, Secret, Sha256, in_one_line};
 use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair};
 
-use crate::goal::host::service_running::systemctl;
 use crate::goal::{Work, wait};
+use crate::host::systemd::systemctl;
 use crate::host::{ApiServer, Command, Host, HostError, Result};
 use crate::kubeadm::{CA, KUBELET_CONF, KUBELET_PEM, config, pki};
 use crate::kubernetes::nodes;

@@ -12,9 +12,9 @@ use super::kubelet_state::{self, CHECKPOINTS, SELF_SIGNED, outdates_checkpoints}
 use super::{api_server, guard, pods};
 use crate::goal::etcd::hand_over_lead;
 use crate::goal::host::packages;
-use crate::goal::host::service_running::{ServiceState, reload_units, systemctl};
 use crate::goal::replacement::Replacement;
 use crate::goal::{Work, others_serve, wait};
+use crate::host::systemd::{ServiceState, reload_units, systemctl};
 use crate::host::{Host, HostError, Process, Result};
 use crate::kubeadm::config::Difference;
 use crate::kubeadm::{

@@ -14,8 +14,8 @@ use quorate_proto::goal::KubeNode;
 use quorate_proto::{ActivityKind, Drift, Finding, NodeName};
 use serde_json::Value;
 
-use crate::goal::host::service_running::systemctl;
 use crate::goal::{Work, wait};
+use crate::host::systemd::systemctl;
 use crate::host::{ApiServer, Command, Host, HostError, Result};
 use crate::kubernetes::watch::Watched;
 use crate::kubernetes::{full_name, list, nodes, pods};

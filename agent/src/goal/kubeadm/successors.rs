@@ -10,9 +10,9 @@ use quorate_proto::goal::KubeNode;
 use quorate_proto::{Drift, Finding};
 
 use super::crashes::Starts;
-use crate::goal::host::service_running::systemctl;
 use crate::goal::replacement::Replacement;
 use crate::goal::{Work, wait};
+use crate::host::systemd::systemctl;
 use crate::host::{Host, Result};
 use crate::kubeadm::manifest::{self, StaticPod};
 

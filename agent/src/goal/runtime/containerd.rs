@@ -9,8 +9,8 @@ use quorate_proto::goal::Containerd;
 use quorate_proto::{ActivityKind, Drift, Finding};
 
 use self::config::{CONFIG, Change, changes};
-use crate::goal::host::service_running::{ServiceState, reload_units, systemctl};
 use crate::goal::{Work, own_file, pending_restart};
+use crate::host::systemd::{ServiceState, reload_units, systemctl};
 use crate::host::{Command, Host, HostError, Result};
 
 pub(super) const UNIT: &str = "containerd";

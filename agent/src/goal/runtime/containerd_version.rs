@@ -11,8 +11,8 @@ use quorate_proto::{Drift, Finding};
 
 use super::containerd::{self, UNIT};
 use crate::goal::host::packages;
-use crate::goal::host::service_running::ServiceState;
 use crate::goal::{Work, pending_restart, wait};
+use crate::host::systemd::ServiceState;
 use crate::host::{Host, Result};
 use crate::kubernetes::nodes::{self, is_ready};
 use crate::kubernetes::watch::Watched;

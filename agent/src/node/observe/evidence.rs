@@ -18,11 +18,11 @@ use serde_json::Value;
 use super::etcd::{self, EtcdMetrics, whole};
 use super::servers::{Servers, readiness};
 use super::{logs, needrestart, package_keys};
-use crate::executor::failure::redacted;
-use crate::goal::backends;
+use crate::host::redacted;
 use crate::host::{Command, Host, HostError, Result, within};
 use crate::kubeadm::MANIFESTS;
 use crate::kubeadm::manifest::{self, COMPONENTS};
+use crate::node::haproxy::backends;
 use crate::node::{cni, facts};
 
 const SERVICES: [&str; 7] =

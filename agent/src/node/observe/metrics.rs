@@ -12,11 +12,12 @@ use tokio::sync::Mutex;
 use super::etcd::{self, EtcdMetrics};
 use super::servers::{Servers, readiness};
 use crate::backup;
-use crate::executor::drift;
-use crate::goal::{backends, balancer_answers};
 use crate::host::{Host, Result, within};
 use crate::kubeadm::{KUBELET_CONFIG, manifest};
 use crate::kubernetes::{SYSTEM, namespaced, nodes};
+use crate::node::balancers;
+use crate::node::drift;
+use crate::node::haproxy::backends;
 use crate::node::{facts, keepalived};
 
 /// How long values are used that change slowly, and take most of the time of a scrape.
@@ -166,7 +167,7 @@ async fn of_balancer(
     virtual_ip: Option<IpAddr>,
     readings: &mut Readings,
 ) -> Result<()> {
-    if let Some(answers) = balancer_answers(host).await {
+    if let Some(answers) = balancers::answers(host).await {
         readings.set(Metric::BalancerUp, &[], answers);
         for (backend, status) in backends(host).await {
             readings.set(Metric::BackendUp, &[&backend], status.starts_with("UP"));

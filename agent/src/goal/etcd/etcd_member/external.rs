@@ -7,16 +7,14 @@ use quorate_proto::{ActivityKind, Drift, EtcdMember, Finding, Version};
 use serde_json::{Map, Value, json};
 
 use crate::goal::etcd::etcd_installed::program;
-use crate::goal::host::service_running::{ServiceState, reload_units, systemctl_within};
 use crate::goal::replacement::Replacement;
 use crate::goal::{Work, own_file, wait};
+use crate::host::systemd::{ServiceState, reload_units, systemctl_within};
 use crate::host::{Command, Host, HostError, MemberChange, Result};
+use crate::kubeadm::external_etcd::{START, UNIT, used_version};
 use crate::kubeadm::{ETCD_CA, ETCD_CONFIG, ETCD_SERVER, config, manifest};
 
-const UNIT: &str = "/etc/systemd/system/etcd.service";
 const SERVICE: &str = "etcd";
-/// The line of the unit with its command.
-const START: &str = "ExecStart=";
 /// The service's user. It is not dynamic, because systemd cannot move the state folder of a dynamic
 /// one if a disk is mounted there.
 const USERS: &str = "/etc/sysusers.d/etcd.conf";
@@ -316,14 +314,6 @@ fn of_version(version: Option<Version>) -> Vec<(String, Value)> {
         (("feature-gates", gates.into()), "watch-progress-notify-interval")
     };
     vec![(check.0.to_owned(), check.1), (interval.to_owned(), FIVE_SECONDS.into())]
-}
-
-/// Returns the version that the service runs; `None` if it does not exist.
-pub(crate) async fn used_version(host: &dyn Host) -> Result<Option<Version>> {
-    let unit = host.text(UNIT).await?.unwrap_or_default();
-    let command = unit.lines().find_map(|line| line.strip_prefix(START));
-    let program = command.and_then(|command| command.split(' ').next());
-    Ok(program.and_then(|program| program.rsplit_once('-')?.1.parse().ok()))
 }
 
 fn unit(node: &KubeNode) -> String {
