@@ -21,11 +21,9 @@ use quorate_agent::host::linux::{self, LinuxHost};
 use quorate_agent::host::{Host, HostError};
 use quorate_agent::settings::{LogLevel, Settings, SettingsError};
 use quorate_agent::socket::{self, OverSocket};
-use quorate_proto::{Secret, in_one_line, redact};
+use quorate_proto::log::{self, LevelFilter};
+use quorate_proto::{Secret, in_one_line};
 use quorate_trust::EnrolToken;
-use tracing_subscriber::filter::{LevelFilter, Targets};
-use tracing_subscriber::layer::SubscriberExt as _;
-use tracing_subscriber::util::SubscriberInitExt as _;
 
 /// Exit codes of sysexits.h. systemd does not restart the agent after these two.
 const EX_USAGE: u8 = 64;
@@ -293,8 +291,7 @@ fn is_credential(file: &str) -> bool {
     !folder.is_empty() && std::path::Path::new(file).starts_with(folder)
 }
 
-/// Writes the log to standard error; the journal adds the time. Libraries log only warnings, and h2
-/// only errors, because peers can cause its warnings.
+/// Writes the log to standard error; the journal adds the time.
 fn log(level: LogLevel) {
     let level = match level {
         LogLevel::Error => LevelFilter::ERROR,
@@ -302,17 +299,7 @@ fn log(level: LogLevel) {
         LogLevel::Info => LevelFilter::INFO,
         LogLevel::Debug => LevelFilter::DEBUG,
     };
-    let ours = ["quorate_agent", "quorate_proto"].map(|name| (name, level));
-    let filter = Targets::new()
-        .with_targets(ours)
-        .with_target("h2", LevelFilter::ERROR)
-        .with_default(level.min(LevelFilter::WARN));
-    let lines = tracing_subscriber::fmt::layer()
-        .with_writer(|| redact::Log(std::io::stderr()))
-        .with_ansi(false)
-        .without_time()
-        .with_target(false);
-    tracing_subscriber::registry().with(lines).with(filter).init();
+    log::init(level, log::Time::Omitted, std::io::stderr);
 }
 
 fn say(text: &str) {

@@ -99,7 +99,7 @@ impl TryFrom<String> for Interval {
         if text == "never" {
             return Ok(Self(None));
         }
-        let time = duration(&text).ok().filter(|time| time.as_secs() >= 10);
+        let time = quorate_proto::parse_duration(&text).ok().filter(|time| time.as_secs() >= 10);
         time.map(|time| Self(Some(time)))
             .ok_or("an interval is at least 10s, such as 10m, or never")
     }
@@ -133,17 +133,6 @@ impl fmt::Display for MetricsSettings {
         }
         f.write_str("}")
     }
-}
-
-/// Parses a time such as `90s`, `30m` or `24h`.
-pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    let units = [("s", 1), ("m", 60), ("h", 3600)];
-    let parts = units.iter().find_map(|(unit, seconds)| Some((text.strip_suffix(unit)?, seconds)));
-    let number = parts.and_then(|(number, seconds)| number.parse::<u32>().ok().zip(Some(seconds)));
-    let wrong = || "a time is a number and s, m or h, such as 30m".to_owned();
-    number
-        .map(|(number, seconds)| Duration::from_secs(u64::from(number) * seconds))
-        .ok_or_else(wrong)
 }
 
 /// The settings of `quorate-agent enrol`.

@@ -59,6 +59,7 @@ impl Dispatcher {
         Self { worker, operators: Arc::new(operators), metrics: Arc::default() }
     }
 
+    #[tracing::instrument(name = "call", level = "debug", skip_all, fields(operator = %caller.operator))]
     async fn answer(self, Request { caller, call }: Request) -> Replies {
         if let Err(invalid) = call.validate() {
             let Caller { operator, address } = caller;

@@ -33,6 +33,12 @@ struct Progress {
 }
 
 impl Operation {
+    /// Returns the span of its lines in the log. The coordinator's lines have the same `run`.
+    pub(crate) fn span(&self) -> tracing::Span {
+        let Begun { operation, term, goal, .. } = &self.begun;
+        tracing::info_span!(parent: None, "operation", run = %term.run, %operation, goal = %goal.id())
+    }
+
     /// Creates an operation that the ledger contains.
     pub fn new(begun: Begun, redactor: Redactor) -> Self {
         Self { begun, redactor, progress: Mutex::default(), cancel: watch::Sender::new(false) }

@@ -16,6 +16,7 @@ use quorate_proto::{
     NodeName, Redactor, Refusal, RepositoryFile, Secret, Sha256, Term, UnderWay, in_one_line,
 };
 use tokio::sync::{Mutex, mpsc};
+use tracing::Instrument as _;
 
 use crate::executor::audit::{self, Audit, AuditError};
 use crate::executor::failure;
@@ -140,7 +141,8 @@ impl Worker {
         let worker = Arc::new(Self { host, goals, state });
         if let Some(operation) = left {
             tracing::info!(operation = %operation.begun.operation, "operation continues");
-            tokio::spawn(Arc::clone(&worker).resume(operation));
+            let span = operation.span();
+            tokio::spawn(Arc::clone(&worker).resume(operation).instrument(span));
         }
         Ok(worker)
     }
@@ -397,7 +399,9 @@ impl Worker {
         let redactor = material.as_ref().map(Redactor::of).unwrap_or_default();
         let operation = Arc::new(Operation::new(begun, redactor));
         state.latest = Some(Arc::clone(&operation));
-        tokio::spawn(Arc::clone(self).execute(Arc::clone(&operation), material));
+        tokio::spawn(
+            Arc::clone(self).execute(Arc::clone(&operation), material).instrument(operation.span()),
+        );
         Ok(operation)
     }
 
@@ -541,7 +545,8 @@ impl Worker {
     /// Checks a goal, with a timeout. All checks of goals are made here.
     async fn check_one(&self, goal: &Goal) -> Finding {
         let check = async { (self.goals)(goal).check(&*self.host).await };
-        tokio::select! {
+        let check = check.instrument(tracing::debug_span!("check", goal = %goal.id()));
+        let finding = tokio::select! {
             biased;
             checked = AssertUnwindSafe(check).catch_unwind() => match checked {
                 Ok(Ok(finding)) => finding,
@@ -552,7 +557,9 @@ impl Worker {
                 let seconds = CHECK_TIMEOUT.as_secs();
                 Finding::Unknown { why: format!("the check timed out after {seconds} s") }
             }
-        }
+        };
+        tracing::debug!(goal = %goal.id(), satisfied = finding.is_satisfied(), "checked");
+        finding
     }
 }
 

@@ -136,6 +136,7 @@ impl Files for LinuxHost {
     }
 
     async fn write(&self, path: &str, content: &[u8], mode: u32) -> Result<()> {
+        tracing::debug!(path, "writing");
         let (root, at, content) = (self.root.clone(), path.to_owned(), content.to_vec());
         files::blocking(format!("writing {path}"), move || {
             Place::make(&root, &at)?.replace(&content, mode)
@@ -226,6 +227,7 @@ impl Commands for LinuxHost {
 #[async_trait]
 impl Units for LinuxHost {
     async fn run_unit(&self, unit: &Unit, progress: &Progress) -> Result<()> {
+        tracing::debug!(line = unit.command.line(), "starting a unit");
         unit::run(self, unit, progress).await
     }
 

@@ -17,6 +17,7 @@ const KEPT: usize = 4 << 20;
 
 /// Runs a command. Its environment has only a path, a locale, a home folder, and the command's own
 /// variables.
+#[tracing::instrument(name = "command", level = "debug", skip_all, fields(line = command.line()))]
 pub(super) async fn run(command: &Command, path: &str) -> Result<Output> {
     let failed = |source| HostError::Io { attempt: format!("running {}", command.line()), source };
     let mut child = tokio::process::Command::new(program(command, path))
@@ -47,6 +48,7 @@ pub(super) async fn run(command: &Command, path: &str) -> Result<Output> {
         }
     };
     group.disarm();
+    tracing::debug!(status = code(status), "ended");
     Ok(Output { status: code(status), stdout: text(&stdout), stderr: text(&stderr) })
 }
 
