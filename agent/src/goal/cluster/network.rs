@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 
 use jiff::Timestamp;
-use kube::ResourceExt as _;
 use kube::api::{DynamicObject, Patch};
+use kube::{Api, ResourceExt as _};
 use quorate_proto::goal::Manifest;
 use quorate_proto::{ActivityKind, Drift, Finding};
 use serde_json::{Value, json};
@@ -17,7 +17,7 @@ use crate::goal::Work;
 use crate::goal::merge::{self, Owner};
 use crate::host::{Host, HostError, Result};
 use crate::kubernetes::workloads::{self, Id, Kind, NETWORK_RECORD};
-use crate::kubernetes::{by_quorate, config_maps, kubectl, like, title};
+use crate::kubernetes::{MANAGER, by_quorate, config_maps, kubectl, like, title};
 
 pub(super) async fn check(host: &dyn Host, manifest: &Manifest) -> Result<Finding> {
     let objects = objects(manifest)?;
@@ -32,18 +32,12 @@ pub(super) async fn check(host: &dyn Host, manifest: &Manifest) -> Result<Findin
         return Ok(Finding::Refused { why });
     }
     for object in &objects {
-        let (api, name) = (like(host, object).await?, object.name_any());
-        let Some(found) = api.get_opt(&name).await? else { continue };
+        let api = like(host, object).await?;
+        let Some(found) = api.get_opt(&object.name_any()).await? else { continue };
         if let Some(why) = other_backend(&manifest.name, &found, object) {
             return Ok(Finding::Refused { why });
         }
-        // The manifest owns its fields, and the plan shows each one that it overwrites.
-        let dry_run = by_quorate().force().dry_run();
-        let wanted = api.patch(&name, &dry_run, &Patch::Apply(object)).await?;
-        let owner =
-            |path: &[String]| if path == ["status"] { Owner::Other } else { Owner::Quorate };
-        let merged = merge::three_way(&found.data, &found.data, &wanted.data, &owner);
-        drifts.extend(merged.drifts(&title(object)).map(Drift::in_use));
+        drifts.extend(overwritten(&api, &found, object).await?.into_iter().map(Drift::in_use));
     }
     Ok(Finding::Drifted(drifts))
 }
@@ -71,6 +65,24 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, manifest: &Manifest)
         rollout::apply(host, work, id, written(host, &objects, id).await?).await?;
     }
     Ok(())
+}
+
+/// Returns the fields that an object of the manifest changes. Every role may send any manifest for a
+/// check, so it shows no value, and compares only objects that quorate has written.
+async fn overwritten(
+    api: &Api<DynamicObject>,
+    found: &DynamicObject,
+    object: &DynamicObject,
+) -> Result<Vec<Drift>> {
+    const WANTED: &str = "as in the manifest";
+    if found.managed_fields().iter().all(|it| it.manager.as_deref() != Some(MANAGER)) {
+        return Ok(vec![Drift::new(title(object), "installed by others", WANTED).foreign()]);
+    }
+    let dry_run = by_quorate().force().dry_run();
+    let wanted = api.patch(&object.name_any(), &dry_run, &Patch::Apply(object)).await?;
+    let owner = |path: &[String]| if path == ["status"] { Owner::Other } else { Owner::Quorate };
+    let merged = merge::three_way(&found.data, &found.data, &wanted.data, &owner);
+    Ok(merged.drifts(&title(object)).map(|it| Drift::new(it.what, "different", WANTED)).collect())
 }
 
 /// Returns the reasons to apply the manifest.

@@ -130,3 +130,19 @@ async fn pods_may_end_before_they_are_replaced() {
     tokio::join!(rollout::apply(&host, &work, &id, written), controller).0.unwrap();
     assert_eq!(host.history(), before);
 }
+
+#[tokio::test]
+async fn overwritten_fields_are_shown_without_values() {
+    let host = networked().await;
+    let path = "/api/v1/namespaces/shop/configmaps/db";
+    edit(&host, path, |map| map["data"]["url"] = "canary".into());
+    let map =
+        "{apiVersion: v1, kind: ConfigMap, metadata: {name: db, namespace: shop}, data: {url: x}}";
+    let goal = network("flannel", &format!("{FLANNEL}---\n{map}"));
+    for (manager, shown) in [("helm", "ConfigMap db"), ("quorate", "url in ConfigMap db")] {
+        edit(&host, path, |map| map["metadata"]["managedFields"] = json!([{"manager": manager}]));
+        let drifts = repairs::drifts(&goal, &host).await;
+        assert_eq!(drifts[1].what, shown);
+        assert!(!format!("{drifts:?}").contains("canary"));
+    }
+}

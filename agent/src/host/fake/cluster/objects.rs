@@ -141,6 +141,7 @@ fn apply(state: &mut State, file: &str) -> Result<Output, HostError> {
             "ConfigMap" => format!("/api/v1/namespaces/{namespace}/configmaps/{name}"),
             kind => format!("/fake/{kind}/{namespace}/{name}"),
         };
+        merge(&mut document, &json!({"metadata": {"managedFields": [{"manager": "quorate"}]}}));
         let former = state.cluster.shared().objects.get(&path).cloned();
         if let Some(fields) = former.as_ref().and_then(|it| it.pointer("/metadata/managedFields")) {
             merge(&mut document, &json!({"metadata": {"managedFields": fields}}));
