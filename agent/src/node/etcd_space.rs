@@ -4,8 +4,8 @@ use futures_util::future::join_all;
 use quorate_proto::EtcdDatabase;
 
 use crate::backup::servers;
-use crate::host::{Host, OWN_MEMBER, Result};
-use crate::kubeadm::manifest;
+use crate::host::{Command, Host, HostError, OWN_MEMBER, Result};
+use crate::kubeadm::{ETCD_CA, ETCD_CLIENT, manifest};
 
 /// Returns the client URL of this node's member, and its database with the quota in force.
 pub(crate) async fn own(host: &dyn Host) -> Result<(&'static str, EtcdDatabase)> {
@@ -42,5 +42,38 @@ pub(crate) async fn quota(host: &dyn Host, database: &EtcdDatabase) -> Result<Op
     match database.quota_bytes {
         Some(bytes) => Ok(Some(bytes)),
         None => servers::quota(host, manifest::read(host, "etcd").await?.as_ref()).await,
+    }
+}
+
+/// Returns the quota from the metrics of an external member, on a control plane.
+pub(crate) async fn quota_by_metrics(host: &dyn Host, url: &str) -> Result<u64> {
+    let [certificate, key] = ["crt", "key"].map(|file| format!("{ETCD_CLIENT}.{file}"));
+    let url = format!("{url}/metrics");
+    let args =
+        ["--silent", "--show-error", "--cacert", ETCD_CA, "--cert", &certificate, "--key", &key];
+    let metrics =
+        host.output_of(&Command::new("curl", &[&args[..], &["--url", &url]].concat())).await?;
+    quota_in(&metrics)
+        .ok_or_else(|| HostError::Refused(format!("{url} does not show the quota of etcd")))
+}
+
+fn quota_in(metrics: &str) -> Option<u64> {
+    let mut values =
+        metrics.lines().filter_map(|it| it.strip_prefix("etcd_server_quota_backend_bytes "));
+    let bytes: f64 = values.next()?.parse().ok()?;
+    Some(EtcdDatabase::quota_of(Some(&format!("{bytes:.0}"))))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn quota_is_read_from_metrics() {
+        assert_eq!(
+            quota_in("a 1\netcd_server_quota_backend_bytes 8.589934592e+09\n"),
+            Some(8 << 30)
+        );
+        assert_eq!(quota_in("404 page not found"), None);
     }
 }

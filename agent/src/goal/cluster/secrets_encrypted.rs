@@ -9,7 +9,7 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{ListParams, Patch};
 use kube::core::PartialObjectMeta;
-use quorate_proto::{ActivityKind, Drift, EtcdDatabase, Finding, in_one_line};
+use quorate_proto::{ActivityKind, Drift, Finding, in_one_line};
 use serde_json::json;
 
 use crate::goal::Work;
@@ -71,8 +71,10 @@ async fn make_room(host: &dyn Host, work: &Work<'_>) -> Result<u64> {
         host.pause(COMMIT * (1 << compactions)).await;
         let (mut fitting, mut full) = (u64::from(PAGE), None);
         for (url, database) in etcd_space::of_api_server(host).await? {
-            let quota =
-                etcd_space::quota(host, &database).await?.unwrap_or(EtcdDatabase::DEFAULT_QUOTA);
+            let quota = match etcd_space::quota(host, &database).await? {
+                Some(quota) => quota,
+                None => etcd_space::quota_by_metrics(host, &url).await?,
+            };
             let reserve = quota / RESERVE;
             // The quota limits the file, which grows if its free pages are too scattered.
             let taken = database.bytes.max(database.used_bytes + reserve) + reserve;
