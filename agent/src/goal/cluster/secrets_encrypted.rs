@@ -9,12 +9,12 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{ListParams, Patch};
 use kube::core::PartialObjectMeta;
-use quorate_proto::{ActivityKind, Drift, Finding, in_one_line};
+use quorate_proto::{ActivityKind, Drift, EtcdDatabase, Finding, in_one_line};
 use serde_json::json;
 
 use crate::goal::Work;
 use crate::host::{Host, HostError, Result, Upkeep};
-use crate::kubernetes::{all, by_quorate, config_maps, list, namespaced, unless_gone};
+use crate::kubernetes::{all, by_quorate, config_maps, list, namespaced};
 use crate::node::etcd_space;
 
 const RECORD: &str = "quorate-encryption";
@@ -27,8 +27,9 @@ const LARGEST: u64 = 3 << 19;
 const RESERVE: u64 = 20;
 /// etcd reports its size as of its last commit, and commits every 100 ms.
 const COMMIT: Duration = Duration::from_millis(200);
-/// How often a compaction is tried: freed pages count only after the readers of them have ended.
-const COMPACTIONS: u32 = 5;
+/// A compaction first copies the values that share a page with a former revision: up to so many.
+/// The file of etcd can grow by that much.
+const NEIGHBOURS: u64 = 3;
 
 pub(super) async fn check(host: &dyn Host, key: u16) -> Result<Finding> {
     let found = config_maps::value(host, RECORD, "key").await?;
@@ -39,63 +40,106 @@ pub(super) async fn check(host: &dyn Host, key: u16) -> Result<Finding> {
 }
 
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, key: u16) -> Result<()> {
+    // An interrupted run has left room only for the compaction of its own writes.
+    let was_begun = config_maps::value(host, RECORD, "key").await?.is_some_and(|it| it.is_empty());
+    let room = Room::read(host).await?;
+    if was_begun && room.fitting(0) > 0 {
+        room.compact(host, work).await?;
+    }
     // From now on some Secrets have another key than before.
     config_maps::record(host, RECORD, json!({"key": ""})).await?;
     // All names come first, because a compaction would end the list.
-    let named = |it: PartialObjectMeta<Secret>| it.metadata.namespace.zip(it.metadata.name);
+    let named = |PartialObjectMeta::<Secret> { metadata, .. }| {
+        Some((metadata.namespace?, metadata.name?, metadata.resource_version))
+    };
     let secrets = list(all(host).await?, ListParams::default().limit(PAGE), named).await?;
-    let mut fitting = 0;
-    for (done, (namespace, name)) in secrets.iter().enumerate() {
-        if fitting == 0 {
+    let (mut fitting, mut uncompacted) = (0, 0);
+    for (done, (namespace, name, version)) in secrets.iter().enumerate() {
+        while fitting == 0 {
             let doing = format!("writing Secrets: {done} of {}", secrets.len());
             work.progress.doing(ActivityKind::Wait, doing);
-            fitting = make_room(host, work).await?;
+            let room = Room::read(host).await?;
+            fitting = room.fitting(uncompacted);
+            if fitting == 0 {
+                if std::mem::take(&mut uncompacted) == 0 {
+                    return Err(room.exhausted());
+                }
+                room.compact(host, work).await?;
+            }
         }
         fitting -= 1;
-        let api = namespaced::<PartialObjectMeta<Secret>>(host, namespace).await?;
-        let written = unless_gone(api.patch(name, &by_quorate(), &Patch::Merge(json!({}))).await);
-        written.map_err(|error| {
-            let why = format!("Secret {namespace}/{name} was not written: {}", in_one_line(&error));
-            let is_final = matches!(error, HostError::Refused(_));
-            if is_final { HostError::Refused(why) } else { HostError::NotYet(why) }
-        })?;
+        let written = rewrite(host, namespace, name).await?;
+        if let Some(secret) = written.filter(|it| it.metadata.resource_version != *version) {
+            let values = secret.data.iter().flatten().map(|(_, value)| value.0.len());
+            let bytes = values.sum::<usize>() + json!(secret.metadata).to_string().len();
+            uncompacted += u64::try_from(bytes).unwrap_or(LARGEST);
+        }
     }
     config_maps::record(host, RECORD, json!({"key": format!("key-{key}")})).await
 }
 
-/// Returns how many Secrets fit into each member of etcd, at least one. Each write leaves a former
-/// revision, which the API server would compact only after five minutes.
-async fn make_room(host: &dyn Host, work: &Work<'_>) -> Result<u64> {
-    let mut compactions = 0;
-    loop {
-        host.pause(COMMIT * (1 << compactions)).await;
-        let (mut fitting, mut full) = (u64::from(PAGE), None);
+/// Returns the Secret as it is stored afterwards; `None` if it was deleted.
+async fn rewrite(host: &dyn Host, namespace: &str, name: &str) -> Result<Option<Secret>> {
+    let api = namespaced(host, namespace).await?;
+    let error = match api.patch(name, &by_quorate(), &Patch::Merge(json!({}))).await {
+        Ok(secret) => return Ok(Some(secret)),
+        Err(kube::Error::Api(status)) if status.is_not_found() => return Ok(None),
+        Err(error) => HostError::from(error),
+    };
+    let why = format!("Secret {namespace}/{name} was not written: {}", in_one_line(&error));
+    let is_final = matches!(error, HostError::Refused(_));
+    Err(if is_final { HostError::Refused(why) } else { HostError::NotYet(why) })
+}
+
+/// The member of etcd whose file is closest to its quota. Free pages do not count, since a large
+/// value needs adjacent ones.
+struct Room {
+    url: String,
+    database: EtcdDatabase,
+    quota: u64,
+}
+
+impl Room {
+    async fn read(host: &dyn Host) -> Result<Self> {
+        host.pause(COMMIT).await;
+        let mut members = Vec::new();
         for (url, database) in etcd_space::of_api_server(host).await? {
             let quota = match etcd_space::quota(host, &database).await? {
                 Some(quota) => quota,
                 None => etcd_space::quota_by_metrics(host, &url).await?,
             };
-            let reserve = quota / RESERVE;
-            // The quota limits the file, which grows if its free pages are too scattered.
-            let taken = database.bytes.max(database.used_bytes + reserve) + reserve;
-            let room = quota.saturating_sub(taken) / LARGEST;
-            fitting = fitting.min(room);
-            if room == 0 {
-                full = Some((url, database, quota));
-            }
+            members.push(Self { url, database, quota });
         }
-        let Some((url, database, quota)) = full else { return Ok(fitting) };
-        if compactions == COMPACTIONS {
-            let [size, used, quota] =
-                [database.bytes, database.used_bytes, quota].map(|it| it >> 20);
-            return Err(HostError::Refused(format!(
-                "etcd at {url} has no room to write further Secrets: its database has {size} of \
-                 {quota} MiB, with {used} MiB in use. All Secrets can be read. Run `quorate etcd \
-                 defrag`, or raise quota-backend-bytes in spec.kubeadm.extraArgs.etcd"
-            )));
-        }
-        compactions += 1;
+        let fullest = members.into_iter().min_by_key(Self::bytes);
+        fullest.ok_or_else(|| HostError::unreachable("etcd", "it lists no voter"))
+    }
+
+    fn bytes(&self) -> u64 {
+        (self.quota - self.quota / RESERVE).saturating_sub(self.database.bytes)
+    }
+
+    /// Returns how many Secrets can be written, so that all former revisions can still be compacted.
+    fn fitting(&self, uncompacted: u64) -> u64 {
+        let bytes = self.bytes().saturating_sub(uncompacted * NEIGHBOURS);
+        (bytes / (LARGEST * (1 + NEIGHBOURS))).min(PAGE.into())
+    }
+
+    /// Frees the former revisions, which the API server would do only after five minutes.
+    async fn compact(&self, host: &dyn Host, work: &Work<'_>) -> Result<()> {
         work.progress.doing(ActivityKind::Own, "compacting etcd");
-        host.maintain_etcd(&url, Upkeep::Compact { revision: database.revision }).await?;
+        host.maintain_etcd(&self.url, Upkeep::Compact { revision: self.database.revision }).await?;
+        // The other members follow, and pages are reused only after a further commit.
+        host.pause(5 * COMMIT).await;
+        Ok(())
+    }
+
+    fn exhausted(&self) -> HostError {
+        let Self { url, database, quota } = self;
+        let [size, used, quota] = [database.bytes, database.used_bytes, *quota].map(|it| it >> 20);
+        HostError::Refused(format!(
+            "etcd at {url} has no room to write further Secrets: its database has {size} of \
+             {quota} MiB, with {used} MiB in use. All Secrets can be read. Run `quorate etcd \
+             defrag`, or raise quota-backend-bytes in spec.kubeadm.extraArgs.etcd"
+        ))
     }
 }

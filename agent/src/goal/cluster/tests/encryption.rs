@@ -18,13 +18,16 @@ async fn interrupted_encryption_continues() {
     }
 }
 
-/// Returns a cluster with 72 MB of Secrets that have a former key, and the quota of its etcd.
+/// Returns a cluster with 24 MB of Secrets that have a former key, and the quota of its etcd.
 async fn with_secrets(quota_bytes: u64) -> (FakeHost, Cluster) {
     let host = initialised().await;
     let cluster = host.state().cluster.clone();
-    for number in 0..120 {
+    for number in 0..40 {
         let path = format!("/api/v1/namespaces/shop/secrets/release-{number}");
-        cluster.shared().objects.insert(path.clone(), json!({"metadata": {}}));
+        cluster
+            .shared()
+            .objects
+            .insert(path.clone(), json!({"data": {"release": "AAAA".repeat(200_000)}}));
         cluster.shared().stale_secrets.insert(path, 600_000);
     }
     cluster.shared().database.live_bytes = 78_000_000;
@@ -34,12 +37,12 @@ async fn with_secrets(quota_bytes: u64) -> (FakeHost, Cluster) {
 
 #[tokio::test]
 async fn all_secrets_are_written_in_a_tight_etcd() {
-    let (host, cluster) = with_secrets(112_000_000).await;
-    let before = cluster.shared().objects.clone();
+    let (host, cluster) = with_secrets(100_000_000).await;
     bring_up(&goals(1), &host, &sample::material()).await;
     let shared = cluster.shared();
     assert_eq!((shared.stale_secrets.len(), shared.database.alarm), (0, false));
-    assert!(before.iter().all(|(path, former)| shared.objects[path] == *former), "a field changed");
+    let secret = &shared.objects["/api/v1/namespaces/shop/secrets/release-0"];
+    assert_eq!(secret["metadata"], json!({"resourceVersion": "2"}), "a field has changed");
 }
 
 #[tokio::test]

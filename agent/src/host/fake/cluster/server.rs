@@ -93,7 +93,7 @@ fn write(state: &mut State, method: &str, path: &str, mut body: Value) -> Result
         };
         objects::merge(&mut object, &body);
         body = object;
-        write_stale_secret(state, &key)?;
+        write_stale_secret(state, &key, &mut body)?;
     }
     if !query.contains("dryRun") {
         put(state, &key, body.clone())?;
@@ -105,17 +105,20 @@ fn write(state: &mut State, method: &str, path: &str, mut body: Value) -> Result
 }
 
 /// Stores a Secret with the current key. Its former revision stays until a compaction.
-fn write_stale_secret(state: &mut State, path: &str) -> Result<()> {
+fn write_stale_secret(state: &mut State, path: &str, secret: &mut Value) -> Result<()> {
     let Some(bytes) = state.cluster.shared().stale_secrets.get(path).copied() else {
         return Ok(());
     };
     state.change(format!("encrypting {path}"))?;
     let mut shared = state.cluster.shared();
+    objects::merge(secret, &json!({"metadata": {"resourceVersion": "2"}}));
     shared.stale_secrets.remove(path);
     let database = &mut shared.database;
     database.history_bytes += bytes;
     database.free_bytes = database.free_bytes.saturating_sub(bytes);
-    database.alarm |= (1..database.bytes()).contains(&database.quota_bytes);
+    // The next compaction copies as much as it frees.
+    let copied = database.history_bytes.saturating_sub(database.free_bytes);
+    database.alarm |= (1..database.bytes() + copied).contains(&database.quota_bytes);
     Ok(())
 }
 
