@@ -15,7 +15,7 @@ const PAUSE: &str = "--image=registry.k8s.io/pause:3.10";
 #[test]
 #[ignore = "needs the lab"]
 fn cluster_returns_from_each_loss_of_etcd() {
-    let cluster = Cluster::ready();
+    let cluster = Cluster::lived_in();
     backup_replaces_later_changes(&cluster);
     survivor_is_enough(&cluster);
 }
