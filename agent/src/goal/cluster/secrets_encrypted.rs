@@ -4,6 +4,7 @@
 //! only then. So no field of it changes, and a repeated run writes only those that are left. A
 //! ConfigMap records the end: what etcd contains is not visible in the API.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Secret;
@@ -27,6 +28,8 @@ const LARGEST: u64 = 3 << 19;
 const RESERVE: u64 = 20;
 /// etcd reports its size as of its last commit, and commits every 100 ms.
 const COMMIT: Duration = Duration::from_millis(200);
+/// Pages that a compaction has freed are reused after further commits, on all members.
+const RELEASE: Duration = Duration::from_secs(1);
 /// A compaction first copies the values that share a page with a former revision: up to so many.
 /// The file of etcd can grow by that much.
 const NEIGHBOURS: u64 = 3;
@@ -40,12 +43,6 @@ pub(super) async fn check(host: &dyn Host, key: u16) -> Result<Finding> {
 }
 
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, key: u16) -> Result<()> {
-    // An interrupted run has left room only for the compaction of its own writes.
-    let was_begun = config_maps::value(host, RECORD, "key").await?.is_some_and(|it| it.is_empty());
-    let room = Room::read(host).await?;
-    if was_begun && room.fitting(0) > 0 {
-        room.compact(host, work).await?;
-    }
     // From now on some Secrets have another key than before.
     config_maps::record(host, RECORD, json!({"key": ""})).await?;
     // All names come first, because a compaction would end the list.
@@ -53,6 +50,8 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, key: u16) -> Result<
         Some((metadata.namespace?, metadata.name?, metadata.resource_version))
     };
     let secrets = list(all(host).await?, ListParams::default().limit(PAGE), named).await?;
+    let revisions = secrets.iter().filter_map(|(.., version)| version.as_ref()?.parse().ok());
+    let mut revisions = BTreeSet::from_iter(revisions);
     let (mut fitting, mut uncompacted) = (0, 0);
     for (done, (namespace, name, version)) in secrets.iter().enumerate() {
         while fitting == 0 {
@@ -64,7 +63,7 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, key: u16) -> Result<
                 if std::mem::take(&mut uncompacted) == 0 {
                     return Err(room.exhausted());
                 }
-                room.compact(host, work).await?;
+                compact(host, work, room, std::mem::take(&mut revisions)).await?;
             }
         }
         fitting -= 1;
@@ -76,6 +75,32 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, key: u16) -> Result<
         }
     }
     config_maps::record(host, RECORD, json!({"key": format!("key-{key}")})).await
+}
+
+/// Frees former revisions, which the API server would do only after five minutes.
+///
+/// Those of others, such as of leases, lie between the `revisions` of recent Secrets. One compaction
+/// would copy all these Secrets together, so it advances by as many as fit.
+async fn compact(
+    host: &dyn Host,
+    work: &Work<'_>,
+    mut room: Room,
+    revisions: BTreeSet<i64>,
+) -> Result<()> {
+    work.progress.doing(ActivityKind::Wait, "compacting etcd");
+    let mut revisions = revisions.into_iter().chain([room.database.revision]);
+    while let Some((_, revision)) = (0..room.fitting(0).max(1)).zip(&mut revisions).last() {
+        if room.bytes() == 0 {
+            return Err(room.exhausted());
+        }
+        host.maintain_etcd(&room.url, Upkeep::Compact { revision }).await?;
+        let former_bytes = std::mem::replace(&mut room, Room::read(host).await?).bytes();
+        if room.bytes() < former_bytes {
+            host.pause(RELEASE).await;
+        }
+    }
+    host.pause(RELEASE).await;
+    Ok(())
 }
 
 /// Returns the Secret as it is stored afterwards; `None` if it was deleted.
@@ -122,15 +147,6 @@ impl Room {
     fn fitting(&self, uncompacted: u64) -> u64 {
         let bytes = self.bytes().saturating_sub(uncompacted * NEIGHBOURS);
         (bytes / (LARGEST * (1 + NEIGHBOURS))).min(PAGE.into())
-    }
-
-    /// Frees the former revisions, which the API server would do only after five minutes.
-    async fn compact(&self, host: &dyn Host, work: &Work<'_>) -> Result<()> {
-        work.progress.doing(ActivityKind::Own, "compacting etcd");
-        host.maintain_etcd(&self.url, Upkeep::Compact { revision: self.database.revision }).await?;
-        // The other members follow, and pages are reused only after a further commit.
-        host.pause(5 * COMMIT).await;
-        Ok(())
     }
 
     fn exhausted(&self) -> HostError {

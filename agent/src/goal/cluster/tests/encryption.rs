@@ -28,6 +28,8 @@ async fn with_secrets(quota_bytes: u64) -> (FakeHost, Cluster) {
             .shared()
             .objects
             .insert(path.clone(), json!({"data": {"release": "AAAA".repeat(200_000)}}));
+        let revision = (100 + number).to_string();
+        edit(&host, &path, |secret| secret["metadata"]["resourceVersion"] = revision.into());
         cluster.shared().stale_secrets.insert(path, 600_000);
     }
     cluster.shared().database.live_bytes = 78_000_000;
@@ -39,6 +41,9 @@ async fn with_secrets(quota_bytes: u64) -> (FakeHost, Cluster) {
 async fn all_secrets_are_written_in_a_tight_etcd() {
     let (host, cluster) = with_secrets(100_000_000).await;
     bring_up(&goals(1), &host, &sample::material()).await;
+    let compact = |revision| crate::host::Upkeep::Compact { revision }.to_string();
+    let steps = (100..140).filter(|revision| host.history().contains(&compact(*revision)));
+    assert!(steps.count() >= 10, "the Secrets were compacted together");
     let shared = cluster.shared();
     assert_eq!((shared.stale_secrets.len(), shared.database.alarm), (0, false));
     let secret = &shared.objects["/api/v1/namespaces/shop/secrets/release-0"];
