@@ -7,7 +7,8 @@ use std::time::Duration;
 use quorate_proto::goal::KubeNode;
 use quorate_proto::{ActivityKind, Drift, Finding};
 
-use super::{guard, kubelet_credentials};
+use super::guard;
+use super::kubelet_credentials::{self, UNTESTED};
 use crate::goal::{Work, wait};
 use crate::host::systemd::systemctl;
 use crate::host::{ApiMethod, ApiRequest, ApiServer, Host, HostError, Result};
@@ -40,6 +41,9 @@ pub(super) async fn check(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
         drifts.push(Drift::new(KUBELET_CONF, found, KUBELET_PEM));
     }
     drifts.extend(certificate_drift(host, node).await?);
+    if host.read(UNTESTED).await?.is_some() {
+        drifts.push(Drift::new(KUBELET_CONF, "not tested yet", "in use").in_use());
+    }
     if host.read(BOOTSTRAP_CONF).await?.is_some() {
         drifts.push(Drift::new(BOOTSTRAP_CONF, "present", "removed"));
     }
@@ -77,7 +81,7 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> 
         Some(_) => !node.is_control_plane(),
         None => false,
     };
-    if is_outdated {
+    if is_outdated || host.read(UNTESTED).await?.is_some() {
         change_server(host, work, node).await?;
     }
     if !bootstraps(host).await? {

@@ -20,6 +20,8 @@ use crate::kubeadm::{CA, KUBELET_CONF, KUBELET_PEM, config, pki};
 use crate::kubernetes::nodes;
 use crate::kubernetes::watch::Watched;
 
+/// The former kubelet.conf, from the stop of the kubelet until it runs with tested credentials.
+pub(super) const UNTESTED: &str = "/var/lib/kubelet/pki/quorate-former.conf";
 /// A controller manager signs within a second, once it has the lease.
 const SIGNING_TIMEOUT: Duration = Duration::from_secs(120);
 /// The kubelet is stopped meanwhile, and its node stays Ready for 40 s.
@@ -86,7 +88,11 @@ pub(super) async fn switch(
     node: &KubeNode,
     certificate: Option<&Secret>,
 ) -> Result<()> {
-    let former_conf = host.read(KUBELET_CONF).await?.unwrap_or_default();
+    let former_conf = match host.read(UNTESTED).await? {
+        Some(former) => former,
+        None => host.read(KUBELET_CONF).await?.unwrap_or_default(),
+    };
+    host.write(UNTESTED, &former_conf, 0o600).await?;
     let former_pem =
         host.text(KUBELET_PEM).await?.map(Secret::new).filter(|_| certificate.is_some());
     let ca = pki::first_certificate(&host.text(CA).await?.unwrap_or_default());
@@ -106,7 +112,9 @@ pub(super) async fn switch(
         install(host, &former_conf, former_pem.as_ref()).await
     };
     systemctl(host, "start", "kubelet").await?;
-    restored.and(switched)
+    restored?;
+    host.remove(UNTESTED).await?;
+    switched
 }
 
 async fn install(host: &dyn Host, conf: &[u8], pem: Option<&Secret>) -> Result<()> {

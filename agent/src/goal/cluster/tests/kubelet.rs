@@ -24,7 +24,14 @@ async fn certificate_stays_until_its_successor_works() {
         assert_eq!(host.state().text(KUBELET_PEM), former);
     }
     cluster.shared().signing_key = next.state().text(CA_KEY).into();
-    apply_alone(&goal, &host).await.unwrap();
+    for changes in 0..20 {
+        if check(&goal, &host).await.is_satisfied() {
+            break;
+        }
+        host.interrupt_after(changes);
+        apply_alone(&goal, &host).await.ok();
+        host.revive();
+    }
     assert_satisfied(&goal, &host).await;
     assert!(host.state().systemd.active("kubelet"));
 }
