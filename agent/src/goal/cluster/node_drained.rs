@@ -28,9 +28,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(3);
 const LAST_GRACE_S: u32 = 30;
 /// Ends the wait for a pod soon after its grace period, because a finalizer may keep its object.
 const SKIP_DELETED: &str = "--skip-wait-for-delete-timeout=15";
-/// The taint of an unschedulable node.
-const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
-/// For so long after a drain, pods that tolerate the cordon count as successors of evicted ones,
+/// For so long after a drain, pods count as successors that tolerate the cordon or name their node,
 /// which kubectl leaves too. A later command evicts them again.
 const SUCCESSORS_S: u64 = 120;
 
@@ -43,7 +41,7 @@ pub(super) async fn check(host: &dyn Host, drain: &Drain) -> Result<Finding> {
     };
     let is_evicted = has_just_ended(drain, &object, host.clock_s().await);
     let mut pods = movable(host, drain).await?;
-    pods.retain(|pod| !(pods::has_ended(pod) || (is_evicted && may_be_successor(pod))));
+    pods.retain(|pod| !(pods::has_ended(pod) || (is_evicted && !pods::is_terminating(pod))));
     let Obstacles { objection, waits } = evictions::judge(host, drain, &pods).await?;
     if let Some(why) = objection {
         return Ok(Finding::Refused { why });
@@ -73,8 +71,15 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, drain: &Drain) -> Re
         set(host, work, node, true, value(drain, &object)).await?;
     }
     let started_ms = host.uptime_ms();
+    let left = || {
+        let spent = Duration::from_millis(host.uptime_ms() - started_ms);
+        Duration::from_secs(evictions.timeout_s).saturating_sub(spent)
+    };
     match move_pods(host, work, drain, None).await {
-        Err(HostError::Failed { output, .. }) if has_timed_out(&output) => {
+        // A webhook that hangs has the same words, and must not end the wait for a budget.
+        Err(HostError::Failed { output, .. })
+            if has_timed_out(&output) && left() < REPORT_INTERVAL =>
+        {
             if !evictions.delete_after_timeout {
                 return Err(timed_out(drain, &held(host, drain).await?));
             }
@@ -82,9 +87,7 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, drain: &Drain) -> Re
         }
         moved => moved?,
     }
-    let spent = Duration::from_millis(host.uptime_ms() - started_ms);
-    detach(host, work, drain, Duration::from_secs(evictions.timeout_s).saturating_sub(spent))
-        .await?;
+    detach(host, work, drain, left()).await?;
     let end = format!("{}{}", stamp(drain), host.clock_s().await);
     nodes::patch(host, node, json!({"metadata": {"annotations": {EVICTED: end}}})).await
 }
@@ -213,13 +216,4 @@ fn has_just_ended(drain: &Drain, node: &Node, now_s: i64) -> bool {
     let end = node.annotations().get(EVICTED).filter(|_| is_cordoned(node));
     let end_s = end.and_then(|end| end.strip_prefix(&stamp(drain))?.parse().ok());
     end_s.is_some_and(|end_s| now_s.abs_diff(end_s) < SUCCESSORS_S)
-}
-
-/// Returns whether Kubernetes can have created a pod on a node that is cordoned.
-fn may_be_successor(pod: &Pod) -> bool {
-    !pods::is_terminating(pod)
-        && pods::tolerations(pod).any(|it| {
-            matches!(it.key.as_deref(), None | Some(UNSCHEDULABLE))
-                && matches!(it.effect.as_deref(), None | Some("NoSchedule"))
-        })
 }

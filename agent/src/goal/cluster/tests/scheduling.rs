@@ -241,3 +241,13 @@ async fn drain_waits_for_volumes_of_evicted_pods() {
     edit(&host, &claim, |it| it["spec"]["volumeName"] = "disk".into());
     assert_satisfied(&goal, &host).await;
 }
+
+#[tokio::test]
+async fn hanging_webhook_is_no_timeout_of_the_drain() {
+    let host = initialised().await;
+    host.state().cluster.shared().objects.extend([pod("web", &replicated()), budget("web", 0)]);
+    host.state().cluster.shared().behind_dead_webhook.insert("eviction");
+    let goal = drained(Evictions { delete_after_timeout: true, ..Evictions::DEFAULT });
+    apply(&goal, &host, &sample::material()).await.unwrap_err();
+    assert!(!check(&goal, &host).await.is_satisfied(), "the budget is passed");
+}

@@ -95,6 +95,10 @@ fn drain(state: &mut State, node: &str, options: &[&str]) -> Result<Output, Host
     if state.cluster.shared().objects.values().any(is_full)
         && !options.contains(&"--disable-eviction")
     {
+        if state.cluster.shared().behind_dead_webhook.contains("eviction") {
+            return Ok(failed(1, "failed calling webhook: context deadline exceeded\n"));
+        }
+        state.uptime_ms += 1_800_000;
         return Ok(failed(1, "error when evicting pods: global timeout reached: 30m0s\n"));
     }
     let selector = options.iter().find_map(|it| it.strip_prefix("--pod-selector="));
