@@ -98,4 +98,6 @@ fn has_other_data(text: &str) -> bool {
     let volumes = pod.pointer("/spec/volumes").and_then(Value::as_array);
     let data = volumes.into_iter().flatten().find(|it| it.get("name") == Some(&"etcd-data".into()));
     data.and_then(|it| it.pointer("/hostPath/path")).is_some_and(|path| path != restore::ETCD)
+        || StaticPod::parse(text.as_bytes())
+            .is_some_and(|it| it.arg("data-dir").is_some_and(|it| it != restore::ETCD))
 }

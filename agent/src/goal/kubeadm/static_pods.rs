@@ -63,8 +63,9 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> 
     refuse_version(host, node).await?;
     // Without a member of etcd on this node, no API server has served yet, so no change can be
     // tested.
-    let awaits_etcd =
-        node.cluster.external_etcd.is_none() && host.list(ETCD_DATA).await?.is_empty();
+    let awaits_etcd = node.cluster.external_etcd.is_none() && host.list(ETCD_DATA).await?.is_empty()
+// An administrator may have moved the data.
+&& !api_server::check(host, node).await.is_ok_and(|it| it.is_satisfied());
     let is_first = awaits_etcd || manifest::read(host, API_SERVER).await?.is_none();
     if is_first {
         // After a reset, the replaced files belong to the former cluster.

@@ -49,6 +49,7 @@ async fn control_plane_without_etcd_takes_other_arguments() {
     let goals = init_goals();
     bring_up(&goals[..3], &host, &sample::material()).await;
     apply_alone(&goals[4], &host).await.unwrap();
+    host.state().cluster.shared().ready_from_ms = u64::MAX;
     let other = |node: &mut KubeNode| {
         node.cluster.extra_args.api_server.set("event-ttl", "2h");
     };
