@@ -14,6 +14,8 @@ const SHOWN: usize = 200;
 pub(super) enum Owner {
     /// cluster.yaml determines it: an edit is undone, and the plan shows that.
     Quorate,
+    /// The same, also if kubeadm renders a third value.
+    Upgrade,
     /// An edit stays. If kubeadm renders a third value later, that is a conflict.
     Shared,
     /// An edit stays even then.
@@ -83,7 +85,9 @@ impl Merged {
         let drift = Drift::new(name(path), shown(path, found), shown(path, wanted));
         match (is_same(found, base), is_same(wanted, base), owner) {
             (true, ..) => self.changes.push(drift),
-            (false, true, Owner::Quorate) => self.changes.push(drift.foreign()),
+            (false, true, Owner::Quorate) | (false, _, Owner::Upgrade) => {
+                self.changes.push(drift.foreign())
+            }
             (false, true, _) | (false, false, Owner::Administrator) => return found.clone(),
             (false, false, _) => {
                 self.conflicts.push(drift);
@@ -254,6 +258,7 @@ mod tests {
     fn owner_decides_an_edited_field() {
         for (owner, unchanged, changed) in [
             (Owner::Quorate, 1, None),
+            (Owner::Upgrade, 1, Some(3)),
             (Owner::Shared, 2, None),
             (Owner::Administrator, 2, Some(2)),
             (Owner::Other, 2, Some(2)),

@@ -29,7 +29,7 @@ const RENDERED: &str = "rendered.json";
 
 pub(super) async fn check(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
     let mut drifts = Vec::new();
-    for id in specified(node) {
+    for id in specified(host, node).await? {
         if is_new(host, &id).await? {
             drifts.push(Drift::new(format!("{:?} {}", id.kind, id.name), "missing", "present"));
             continue;
@@ -48,7 +48,7 @@ pub(super) async fn check(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
 }
 
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<()> {
-    for id in specified(node) {
+    for id in specified(host, node).await? {
         if is_new(host, &id).await? {
             phase::init(host, work, node, &format!("addon {}", id.name)).await?;
         }
@@ -62,9 +62,12 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> 
 }
 
 /// Returns the workloads of the add-ons. kubeadm's phase and its ConfigMap have the same name.
-fn specified(node: &KubeNode) -> Vec<Id> {
+async fn specified(host: &dyn Host, node: &KubeNode) -> Result<Vec<Id>> {
     let kube_proxy = (!node.cluster.without_kube_proxy).then(Id::kube_proxy);
-    kube_proxy.into_iter().chain([Id::coredns()]).collect()
+    let labels = Id::coredns().get(host).await?.and_then(|dns| dns.metadata.labels);
+    // Helm or an operator has installed it.
+    let is_of_others = labels.is_some_and(|it| it.contains_key("app.kubernetes.io/managed-by"));
+    Ok(kube_proxy.into_iter().chain((!is_of_others).then(Id::coredns)).collect())
 }
 
 async fn is_new(host: &dyn Host, id: &Id) -> Result<bool> {

@@ -131,10 +131,6 @@ impl Owners<'_> {
         let both = image(self.found).zip(image(self.rendered));
         let is_older =
             both.is_some_and(|(found, wanted)| found.0 == wanted.0 && found.1 < wanted.1);
-        let is_edited = self.found.managed_fields().iter().any(|it| {
-            !matches!(it.manager.as_deref(), Some("kubeadm" | MANAGER))
-                && it.fields_v1.iter().any(|fields| fields.0.to_string().contains("\"f:image\""))
-        });
-        if is_older || !is_edited { Owner::Quorate } else { Owner::Administrator }
+        if is_older { Owner::Upgrade } else { Owner::Administrator }
     }
 }

@@ -148,3 +148,20 @@ async fn record_of_version_1_is_read() {
     edit(&host, &path, |map| map["data"]["rendered.json"] = record.replace(":1", ":2").into());
     of(&init_goals()[11]).check(&host).await.unwrap_err();
 }
+
+#[tokio::test]
+async fn coredns_of_others_stays() {
+    let goal = Goal::Cluster(ClusterGoal::Addons(upgraded()));
+    for (image, label, stays) in [
+        ("mirror.example.org/dns:v1.0.0", "a", true),
+        ("registry.k8s.io/coredns:v1.40.0", "a", true),
+        ("registry.k8s.io/coredns:v1.35.9", "app.kubernetes.io/managed-by", true),
+        ("registry.k8s.io/coredns:v1.35.9", "a", false),
+    ] {
+        let host = initialised().await;
+        edit(&host, COREDNS, |it| container(it)["image"] = image.into());
+        edit(&host, COREDNS, |it| it["metadata"]["labels"][label] = "Helm".into());
+        apply_alone(&goal, &host).await.unwrap();
+        assert_eq!(container(&mut object(&host, COREDNS))["image"] == image, stays, "{image}");
+    }
+}
