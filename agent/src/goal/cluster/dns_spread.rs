@@ -10,9 +10,11 @@ use kube::ResourceExt as _;
 use kube::api::ListParams;
 use quorate_proto::{ActivityKind, Drift, Finding};
 
+use super::rollout;
 use crate::goal::{Work, wait};
 use crate::host::{Host, Result};
 use crate::kubernetes::watch::Watched;
+use crate::kubernetes::workloads::Id;
 use crate::kubernetes::{Pages, SYSTEM, all, list, namespaced, nodes, pods};
 
 /// Scheduling takes a second, and every node has the image.
@@ -52,6 +54,7 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>) -> Result<()> {
     if common_node(&shared) != Some(node) {
         return Ok(());
     }
+    rollout::require_admission(host, &Id::coredns()).await?;
     // kubeadm's Deployment prefers a node that has no such pod.
     for pod in shared.iter().skip(1) {
         let name = pod.name_any();

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use ipnet::IpNet;
 use k8s_openapi::api::core::v1::{Node, Pod};
-use kube::api::DeleteParams;
 use kube::{Api, ResourceExt as _};
 use quorate_proto::goal::KubeNode;
 use quorate_proto::{ActivityKind, Drift, Finding, NodeName};
@@ -33,7 +32,11 @@ pub(super) async fn check(host: &dyn Host, KubeNode { node, .. }: &KubeNode) -> 
         return Ok(Finding::from_drifts([unregistered(node)]));
     };
     let is_stale = host.read(PENDING).await?.is_some() || has_stale_bridge(host, &object).await?;
-    let drift = Drift::new(format!("pod network of {node}"), "that of a former Node", "renewed");
+    let drift = Drift::new(
+        format!("pod network of {node}"),
+        "that of a former Node",
+        "renewed; its pods restart",
+    );
     Ok(Finding::from_drifts(is_stale.then_some(drift)))
 }
 
@@ -67,7 +70,7 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> 
 }
 
 fn unregistered(node: &NodeName) -> Drift {
-    Drift::new(format!("node {node}"), "not registered", "registered")
+    Drift::new(format!("node {node}"), "not registered", "registered; its pods may restart")
 }
 
 fn subnets(node: &Node) -> Vec<IpNet> {
@@ -101,7 +104,7 @@ async fn own_pods(host: &dyn Host, name: &NodeName) -> Result<Vec<Pod>> {
     list(Api::all(host.client(&ApiServer::OfKubelet).await?), pods::of_node(name), Some).await
 }
 
-/// Deletes the pods of network plugins that have started with the former Node.
+/// Restarts the pods of network plugins that have started with the former Node.
 async fn restart_plugin(
     host: &dyn Host,
     work: &Work<'_>,
@@ -114,10 +117,7 @@ async fn restart_plugin(
                 .flat_map(|it| &it.host_path)
                 .any(|it| it.path == "/etc/cni/net.d");
         if is_plugin && pod.creation_timestamp() < node.creation_timestamp() {
-            work.progress.doing(ActivityKind::Own, format!("deleting pod {}", full_name(pod)));
-            let client = host.client(&ApiServer::OfKubelet).await?;
-            let api = Api::<Pod>::namespaced(client, &pod.namespace().unwrap_or_default());
-            api.delete_opt(&pod.name_any(), &DeleteParams::default()).await?;
+            restart(host, work, pod).await?;
         }
     }
     Ok(())
@@ -141,21 +141,27 @@ async fn replace_bridge(
         ))
     };
     wait::until(leased, host, work, "flannel has the subnet of the Node", TIMEOUT).await?;
-    let ctr = |args: &[&str]| Command::new("ctr", &[&["--namespace=k8s.io"], args].concat());
     for pod in &own_pods(host, name).await? {
         if pod.spec.iter().any(|spec| spec.host_network == Some(true)) {
             continue;
         }
-        work.progress.doing(ActivityKind::Own, format!("restarting pod {}", full_name(pod)));
-        let filter = format!(
-            r#"labels."io.cri-containerd.kind"==sandbox,labels."io.kubernetes.pod.uid"=="{}""#,
-            pod.uid().unwrap_or_default()
-        );
-        let sandboxes = host.output_of(&ctr(&["containers", "list", "--quiet", &filter])).await?;
-        for sandbox in sandboxes.lines() {
-            // It fails for one that has ended.
-            host.run(&ctr(&["tasks", "kill", "--signal=SIGKILL", sandbox])).await?;
-        }
+        restart(host, work, pod).await?;
     }
     host.output_of(&Command::new("ip", &["link", "delete", BRIDGE])).await.map(drop)
+}
+
+/// Ends the sandbox of a pod. Its object stays, so no webhook can keep it from starting again.
+async fn restart(host: &dyn Host, work: &Work<'_>, pod: &Pod) -> Result<()> {
+    let ctr = |args: &[&str]| Command::new("ctr", &[&["--namespace=k8s.io"], args].concat());
+    work.progress.doing(ActivityKind::Own, format!("restarting pod {}", full_name(pod)));
+    let filter = format!(
+        r#"labels."io.cri-containerd.kind"==sandbox,labels."io.kubernetes.pod.uid"=="{}""#,
+        pod.uid().unwrap_or_default()
+    );
+    let sandboxes = host.output_of(&ctr(&["containers", "list", "--quiet", &filter])).await?;
+    for sandbox in sandboxes.lines() {
+        // It fails for one that has ended.
+        host.run(&ctr(&["tasks", "kill", "--signal=SIGKILL", sandbox])).await?;
+    }
+    Ok(())
 }
