@@ -35,6 +35,7 @@ fn cluster_serves_during_upgrades() {
     page.run(&cluster, "Go back");
     page.run(&cluster, "Check");
     has_version(&cluster, FIRST, NEXT_PATCH);
+    cluster.has_edits();
 }
 
 /// The budget stays, so that the last run has to delete the pod.
@@ -47,7 +48,12 @@ fn stuck_node_is_skipped(cluster: &Cluster, former: &str, next: &str) {
     std::fs::write(&manifest, pinned).unwrap();
     cluster.kubectl(&["apply", "--filename", manifest.to_str().unwrap()]);
     cluster.kubectl(&["rollout", "status", "deployment/web"]);
-    let skipped = cluster.quorate(&["upgrade", "--drain-timeout=30s", "--skip-after-timeout"]);
+    let skipped = cluster.quorate(&[
+        "upgrade",
+        "--drain-timeout=30s",
+        "--pod-selector=app!=db",
+        "--skip-after-timeout",
+    ]);
     assert_eq!(skipped.status.code(), Some(1), "{}", text(&skipped));
     assert_eq!(of_nodes(cluster, KUBELETS), [next, next, next, former, next].join(" "));
     assert_eq!(of_nodes(cluster, CORDONED), "", "a node is still cordoned");

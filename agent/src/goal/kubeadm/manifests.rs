@@ -8,6 +8,7 @@ use quorate_proto::{ActivityKind, Drift, Finding, Sha256};
 use serde_json::Value;
 
 use super::pods;
+use crate::backup::{restore, servers};
 use crate::goal::Work;
 use crate::goal::merge::{self, Merged, Owner};
 use crate::host::{Host, HostError, Result};
@@ -44,8 +45,36 @@ impl<'a> Manifest<'a> {
         node: &KubeNode,
         component: &'a str,
     ) -> Result<Self> {
+        Self::of(host, node, component, host.text(&manifest::path(component)).await?).await
+    }
+
+    /// Writes a missing manifest with the edits that it had before a restore. A conflict must not
+    /// hold up the restore: then it stays missing.
+    pub(super) async fn put_back(
+        host: &dyn Host,
+        node: &KubeNode,
+        component: &'a str,
+    ) -> Result<()> {
+        let Some(record) = restore::record(host).await? else { return Ok(()) };
+        let former = servers::manifest(host, Some(&record.restore), component).await?;
+        let former = Self::of(host, node, component, former).await?;
+        if let Some((_, merged)) = &former.found
+            && former.objections().is_empty()
+            && host.read(&manifest::path(component)).await?.is_none()
+        {
+            former.store(host, &manifest::to_yaml(&merged.value)?).await?;
+        }
+        Ok(())
+    }
+
+    async fn of(
+        host: &dyn Host,
+        node: &KubeNode,
+        component: &'a str,
+        text: Option<String>,
+    ) -> Result<Self> {
         let rendered = render::file(host, node, &format!("{component}.yaml")).await?;
-        let Some(text) = host.text(&manifest::path(component)).await? else {
+        let Some(text) = text else {
             return Ok(Self { component, rendered, base: None, found: None });
         };
         let name = text.lines().find_map(|line| line.strip_prefix(COMMENT)?.strip_prefix(BASES));
@@ -100,6 +129,11 @@ impl<'a> Manifest<'a> {
             }
             None => self.rendered.clone(),
         };
+        self.store(host, &pod).await
+    }
+
+    async fn store(&self, host: &dyn Host, pod: &str) -> Result<()> {
+        let path = manifest::path(self.component);
         let digest = Sha256::of(self.rendered.as_bytes());
         let base = format!("{BASES}{}-{:.12}.yaml", self.component, digest.as_str());
         host.write(&base, self.rendered.as_bytes(), 0o600).await?;

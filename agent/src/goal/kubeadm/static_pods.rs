@@ -71,6 +71,9 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> 
         // After a reset, the replaced files belong to the former cluster.
         REPLACEMENT.discard(host).await?;
     }
+    for component in COMPONENTS {
+        Manifest::put_back(host, node, component).await?;
+    }
     let files = host.list(MANIFESTS).await?;
     if !files.iter().any(|file| COMPONENTS.contains(&manifest::component(file))) {
         // `kubeadm join` would write the same, but needs a token and an API server.

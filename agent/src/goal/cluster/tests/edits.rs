@@ -165,3 +165,15 @@ async fn coredns_of_others_stays() {
         assert_eq!(container(&mut object(&host, COREDNS))["image"] == image, stays, "{image}");
     }
 }
+
+#[tokio::test]
+async fn edits_return_after_a_restore() {
+    let host = initialised().await;
+    edit_pod(&host, "kube-scheduler", true, |pod| add_flag(pod, "--v=6"));
+    let edited = pod(&host, "kube-scheduler");
+    let (id, source) = ("1".to_owned(), quorate_proto::RestoreSource::Survivor);
+    let restore = quorate_proto::Restore { id, source, node: sample::name("cp-1") };
+    let goals = [Goal::Etcd(EtcdGoal::EtcdStopped(restore)), init_goals().remove(4)];
+    bring_up(&goals, &host, &sample::material()).await;
+    assert_eq!(pod(&host, "kube-scheduler"), edited);
+}
