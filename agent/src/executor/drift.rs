@@ -35,6 +35,9 @@ pub async fn watch(host: &dyn Host, goals: &[Goal]) -> Result<()> {
     if record(host).await?.is_some_and(|record| !record.drifted.is_empty()) {
         set_record(host, Vec::new()).await?;
     }
+    if let Err(error) = Box::pin(goal::record_bases(host, goals)).await {
+        tracing::warn!("the next run records what kubeadm renders: {}", in_one_line(&error));
+    }
     Ok(())
 }
 

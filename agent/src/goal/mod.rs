@@ -17,6 +17,7 @@ mod tests;
 mod wait;
 
 use async_trait::async_trait;
+use quorate_proto::goal::{ClusterGoal, KubeadmGoal};
 use quorate_proto::{Drift, Finding, Goal};
 
 pub use crate::host::work::Work;
@@ -35,6 +36,19 @@ pub trait Ensure: Send + Sync {
 /// Returns the implementation of a goal.
 pub fn of(goal: &Goal) -> &dyn Ensure {
     goal
+}
+
+/// Records what kubeadm renders for goals that a run has found satisfied. In a cluster that kubeadm
+/// or an earlier release has built, only this tells later edits from settings.
+pub(crate) async fn record_bases(host: &dyn Host, goals: &[Goal]) -> Result<()> {
+    for goal in goals {
+        if let Goal::Kubeadm(KubeadmGoal::StaticPods, node) = goal {
+            kubeadm::manifests::record_bases(host, node).await?;
+        } else if let Goal::Cluster(ClusterGoal::Addons(node)) = goal {
+            cluster::addons::record_bases(host, node).await?;
+        }
+    }
+    Ok(())
 }
 
 #[async_trait]

@@ -61,6 +61,19 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> 
     Ok(())
 }
 
+/// Gives the add-ons that match the specification a record if they have none, without a change.
+pub(in crate::goal) async fn record_bases(host: &dyn Host, node: &KubeNode) -> Result<()> {
+    for id in specified(host, node).await? {
+        if config_maps::get(host, &record(&id)).await?.is_none() {
+            let addon = Addon::read(host, node, &id).await?;
+            if addon.drifts(&id).is_empty() {
+                addon.record(host, &id).await?;
+            }
+        }
+    }
+    Ok(())
+}
+
 /// Returns the workloads of the add-ons. kubeadm's phase and its ConfigMap have the same name.
 async fn specified(host: &dyn Host, node: &KubeNode) -> Result<Vec<Id>> {
     let kube_proxy = (!node.cluster.without_kube_proxy).then(Id::kube_proxy);
@@ -140,6 +153,10 @@ impl Addon {
             work.progress.doing(ActivityKind::Own, format!("writing {}", object.title));
             object.write(host).await?;
         }
+        self.record(host, id).await
+    }
+
+    async fn record(&self, host: &dyn Host, id: &Id) -> Result<()> {
         let rendered = stored::document(&self.wanted).to_string();
         config_maps::record(host, &record(id), json!({RENDERED: rendered})).await
     }

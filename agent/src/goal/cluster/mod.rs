@@ -1,7 +1,7 @@
 //! Goals about the cluster as a whole. Goals about a single control plane are in `kubeadm`, and
 //! those about a machine in `host`.
 
-mod addons;
+pub(super) mod addons;
 mod bootstrap_token;
 mod bootstrap_token_deleted;
 mod config;

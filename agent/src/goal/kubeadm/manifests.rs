@@ -29,6 +29,23 @@ const DERIVED: [&str; 6] = [
     "service-cluster-ip-range",
 ];
 
+/// Returns the path of the base for a manifest without the comment.
+fn first_base(component: &str) -> String {
+    format!("{BASES}{component}.yaml")
+}
+
+/// Gives the manifests that match the specification a base if they have none, without a change.
+pub(in crate::goal) async fn record_bases(host: &dyn Host, node: &KubeNode) -> Result<()> {
+    let is_stacked = node.cluster.external_etcd.is_none();
+    for component in manifest::COMPONENTS.into_iter().filter(|it| is_stacked || *it != "etcd") {
+        let Manifest { base, found, rendered, .. } = Manifest::read(host, node, component).await?;
+        if base.is_none() && found.is_some_and(|(_, merged)| !merged.is_changed()) {
+            host.write(&first_base(component), rendered.as_bytes(), 0o600).await?;
+        }
+    }
+    Ok(())
+}
+
 /// The manifest of a component on the node, and what it has to become.
 pub(in crate::goal) struct Manifest<'a> {
     component: &'a str,
@@ -80,7 +97,7 @@ impl<'a> Manifest<'a> {
         let name = text.lines().find_map(|line| line.strip_prefix(COMMENT)?.strip_prefix(BASES));
         let base = match name.filter(|name| !name.contains('/')) {
             Some(name) => host.text(&format!("{BASES}{}", name.trim())).await?,
-            None => None,
+            None => host.text(&first_base(component)).await?,
         };
         let [former, found, wanted] = [base.as_ref().unwrap_or(&rendered), &text, &rendered]
             .map(|it| manifest::yaml(it.as_bytes()));

@@ -177,3 +177,14 @@ async fn edits_return_after_a_restore() {
     bring_up(&goals, &host, &sample::material()).await;
     assert_eq!(pod(&host, "kube-scheduler"), edited);
 }
+
+#[tokio::test]
+async fn cluster_that_matches_gets_its_bases() {
+    let (host, record) = (initialised().await, KUBE_PROXY_CONFIG.replace("kube-proxy", RECORDS[1]));
+    edit_pod(&host, "kube-scheduler", false, |_| {});
+    host.state().cluster.shared().objects.remove(&record);
+    crate::executor::drift::watch(&host, &init_goals()).await.unwrap();
+    edit_pod(&host, "kube-scheduler", false, |pod| add_flag(pod, "--v=6"));
+    assert_satisfied(&init_goals()[4], &host).await;
+    assert!(!object(&host, &record).is_null());
+}
