@@ -71,7 +71,7 @@ pub enum Upkeep {
 impl fmt::Display for Upkeep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Compact { .. } => "compact its history",
+            Self::Compact { revision } => return write!(f, "compact its history to {revision}"),
             Self::Defragment => "defragment its database",
             Self::Disarm => "disarm its alarm",
         })
