@@ -218,7 +218,7 @@ fn day_2() -> Journey {
     let operations = || vec![(Fault::Coordinator, Moment::operations())];
     let minor = vec![
         (Fault::Agent, Moment::goal(INIT_PLANE, Kind::StaticPods)),
-        (Fault::program("kubeadm"), Moment::phase(SECOND_PLANE, "init phase control-plane")),
+        (Fault::Agent, Moment::work(SECOND_PLANE, ActivityKind::Kubeadm)),
         (Fault::Node, Moment::goal(JOINER, Kind::StaticPods)),
         (Fault::Node, Moment::goal(SECOND_PLANE, Kind::KubeletStarted)),
         (Fault::Agent, Moment::goal(WORKER, Kind::KubeletStarted)),
