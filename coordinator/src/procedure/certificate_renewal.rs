@@ -121,6 +121,7 @@ fn renew_kubelets(
             None => "the agent is unreachable",
             Some(facts) if !facts.kubernetes.kubelet_conf => continue,
             Some(facts) if facts.capabilities.is_empty() => "it needs agent 0.2.0",
+            Some(facts) if !expires(facts, builder.renew_before_s()) => continue,
             Some(facts) if !nodes.is_ready(&node.name) || is_locked_out(facts) => {
                 "the kubelet does not work, which `quorate apply` repairs"
             }
@@ -140,6 +141,16 @@ fn renew_kubelets(
     let warning =
         |(why, nodes): (&str, _)| Warning::KubeletsNotRenewed { nodes, why: why.to_owned() };
     builder.warn(skipped.into_iter().map(warning));
+}
+
+/// Returns whether the self-signed certificate of a kubelet is due. Only then may its step also bring
+/// pending settings, since a timer runs this procedure.
+fn expires(facts: &Facts, before_s: Option<i64>) -> bool {
+    let now_s = i64::try_from(facts.machine.clock_ms / 1_000).unwrap_or_default();
+    // A new one lasts for a year.
+    let before_s = before_s.unwrap_or(now_s + 120 * 86_400).min(now_s + 363 * 86_400);
+    let mut held = facts.kubernetes.certificates.iter();
+    held.any(|it| it.path.ends_with("/kubelet.crt") && it.expires_s < before_s)
 }
 
 /// Returns whether the client certificate of a kubelet has expired. Its node stays Ready while no

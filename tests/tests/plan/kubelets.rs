@@ -91,11 +91,17 @@ fn manager_policy_changes_on_drained_nodes() {
 
 #[test]
 fn renewal_restarts_kubelets_but_upgrades_none() {
-    let (mut world, observed) = running_cluster(3, 2);
+    let (mut world, mut observed) = running_cluster(3, 2);
     world.procedure = Procedure::Renew(Renewal { before_s: None });
-    world.outdate(&[Kind::Kubeconfigs, Kind::KubeletStarted]);
-    assert_eq!(run(&mut world, 2), End::Success);
-    assert!(world.is_complete_cluster());
+    for (expiring, node) in ["cp-1", "cp-2", "cp-3", "worker-1", "worker-2"].iter().enumerate() {
+        let desired = world.procedure.desired_steps(&world.spec, &observed).unwrap();
+        let plan = planned(&desired, &observed, only(&[("/kubelet-started", in_use())]));
+        let restarts = plan.steps.iter().filter(|it| it.step.goal.kind() == Kind::KubeletStarted);
+        assert_eq!(restarts.count(), expiring);
+        let path = "/var/lib/kubelet/pki/kubelet.crt".to_owned();
+        let held = &mut facts_mut(&mut observed, node).kubernetes.certificates;
+        held.push(quorate_proto::CertificateFacts { path, expires_s: 0 });
+    }
 
     world.spec.version.minor += 1;
     let desired = world.procedure.desired_steps(&world.spec, &observed).unwrap();
