@@ -297,7 +297,8 @@ pub enum Blocked {
     ReplacementJoining { node: NodeName, new: NodeName },
     #[error(
         "no API server answers with the list of nodes\nhint: `quorate status` shows what has failed; if that was \
-         only for a moment, run the same command again"
+         only for a moment, run the same command again. To repair it before an upgrade, set the \
+         version back for a `quorate apply`"
     )]
     NoApiServer,
     #[error(

@@ -179,6 +179,11 @@ impl Refresh {
                 let lost = unreachable(&checks.observed, |node| self.answering.contains(node));
                 let result = self.checked(*checks);
                 let may_pass = matches!(&result, RefreshResult::Blocked(why) if why.may_pass());
+                let is_unlisted = matches!(result, RefreshResult::Blocked(Blocked::NoApiServer));
+                if is_unlisted && !interrupted && turn.now_ms < self.began_ms + WAIT_MS {
+                    self.wait_for(Vec::new(), turn);
+                    return None;
+                }
                 let is_final = lost.is_empty() && !may_pass;
                 if is_final || interrupted || std::mem::replace(&mut self.repeated, true) {
                     return Some(result);
@@ -217,6 +222,10 @@ impl Refresh {
             return Some(RefreshResult::Superseded { node, by });
         }
         match survey.checks(&self.target.spec, &*self.target.planner) {
+            Err(Blocked::NoApiServer) if may_wait => {
+                self.wait_for(Vec::new(), turn);
+                None
+            }
             Err(error) => Some(RefreshResult::Blocked(error)),
             Ok(checks) => {
                 for (node, goals) in checks.requests() {
