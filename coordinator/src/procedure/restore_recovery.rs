@@ -66,7 +66,8 @@ impl Recovery {
         }
         match BringUp::DEFAULT.steps(spec, observed) {
             Err(blocked) => next.extend(blocked.reasons()),
-            Ok(_) if self == Self::Specification => {}
+            Ok(_) if self == Self::Specification && unspecified.is_empty() => {}
+Ok(_) if self == Self::Specification => next.push("run `quorate apply`, which also checks pods and DNS".to_owned()),
             Ok(_) => next.push(
                 "run `quorate apply`: the restore has not applied cluster.yaml, and `quorate plan` \
                  shows what differs"
@@ -113,7 +114,7 @@ impl Steps for Recovery {
     fn steps(&self, spec: &ClusterSpec, observed: &Observed) -> Result<DesiredSteps, Blocked> {
         if *self == Self::Specification {
             let may_be_lost =
-                observed.node_list().is_ok_and(|nodes| !nodes.unspecified().is_empty());
+                !observed.node_list().is_ok_and(|nodes| nodes.unspecified().is_empty());
             let all = BringUp::DEFAULT.steps(spec, observed)?;
             return Ok(without(all, |step| may_be_lost && OF_PODS.contains(&step.goal.kind())));
         }
@@ -125,7 +126,13 @@ impl Steps for Recovery {
         } else {
             register_nodes(&mut steps)?;
         }
-        Ok(steps.builder.finish())
+        // A lost load balancer does not hold up the restore.
+        let is_lost = |step: &Step| {
+            let node = &step.id.node;
+            observed.why_unreachable(node).is_some()
+                && restore::members(spec).all(|it| it.name != *node)
+        };
+        Ok(without(steps.builder.finish(), is_lost))
     }
 }
 
