@@ -87,7 +87,9 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
         let flow = Self::new(session, caller)?;
         let requests = session.paths.state.join(journal::FOLDER);
         folder::make_private(&requests)?;
-        let lock = RunLock::take(&requests, &flow.holder)?;
+        let of_kind = requests.join(W::KIND);
+        folder::make_private(&of_kind)?;
+        let lock = RunLock::take(&of_kind, &flow.holder)?;
         let mut journal = Journal::read(&session.paths.state, W::KIND)?;
         let progress = journal.begin(request, &session.loaded)?;
         Ok(Self { progress, journal: Some((journal, lock)), ..flow })
@@ -207,8 +209,8 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
 
     /// Waits for the work of a person; `None` after an interruption.
     ///
-    /// Meanwhile single runs can start, because the person may need them and certificates have to
-    /// be renewed. Other workflows cannot.
+    /// Meanwhile other commands can run, because the person may need a restore and certificates
+    /// have to be renewed. Another workflow of this kind cannot.
     pub async fn wait_for_person<T>(
         &mut self,
         work: impl Future<Output = Result<T, WorkflowError>>,
