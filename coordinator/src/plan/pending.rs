@@ -68,7 +68,7 @@ pub fn pending(
                 if !observed.has_joined(&step.id.node) && !matches!(step.goal, Goal::Balancer(_)) {
                     // Nothing of Kubernetes runs there yet that the step could interrupt.
                     step.restarts = None;
-                } else if rolling::interrupts(&step, finding, observed) {
+                } else if step.restarts.is_none() && rolling::interrupts(&step, finding, observed) {
                     step.restarts = step.goal.traits().interrupts.map(|what| what.to_string());
                 }
                 plan.steps.push(PendingStep { step, finding: finding.clone() });
