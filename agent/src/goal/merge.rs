@@ -86,7 +86,7 @@ impl Merged {
         match (is_same(found, base), is_same(wanted, base), owner) {
             (true, ..) => self.changes.push(drift),
             (false, true, Owner::Quorate) | (false, _, Owner::Upgrade) => {
-                self.changes.push(drift.foreign())
+                self.changes.push(drift.foreign());
             }
             (false, true, _) | (false, false, Owner::Administrator) => return found.clone(),
             (false, false, _) => {

@@ -16,6 +16,7 @@ use super::world::SimCluster;
 /// The seeds from this one on play the stories in turn.
 pub const FIRST_STORY: u64 = 1_000_000;
 /// The number of stories.
+#[expect(clippy::as_conversions, reason = "`try_from` is not const")]
 pub const STORIES: u64 = ALL.len() as u64;
 
 /// Prepares a cluster of three control planes and two workers, and returns the procedure to play.

@@ -28,7 +28,7 @@ pub(super) struct Operator {
 
 impl Operator {
     pub(super) fn new(world: SimCluster, seed: usize) -> Self {
-        let (enrolled, random) = (world.spec.nodes.clone(), Random::new(seed as u64));
+        let (enrolled, random) = (world.spec.nodes.clone(), Random::new(seed.try_into().unwrap()));
         let (lost, transcript) = Default::default();
         Self { world, lost, restores: 0, enrolled, random, runs: 1, transcript }
     }
@@ -121,8 +121,7 @@ impl Operator {
     }
 
     fn status(&mut self) -> String {
-        let mut survey = Survey::default();
-        survey.observed = self.observe();
+        let survey = Survey { observed: self.observe(), ..Survey::default() };
         let status = Status::of(&self.world.spec, &survey, &Runs::default(), 0);
         let reasons = status.blocked.iter().filter(|_| status.next.starts_with("resolve"));
         Vec::from_iter(reasons.chain([&status.next]).cloned()).join("\n")
@@ -142,7 +141,7 @@ impl Operator {
     fn restore(&mut self) -> String {
         let (id, from) = (self.runs.to_string(), RestoreFrom::Survivor(None));
         let restoration = Restoration { id, from, replace: false, backup: true };
-        let restore = Procedure::Restore(restoration.clone());
+        let restore = Procedure::Restore(restoration);
         if let Err(why) = self.plan(restore.clone()) {
             return why.to_string();
         }
