@@ -200,8 +200,8 @@ async fn certificate_drift(host: &dyn Host, node: &KubeNode) -> Result<Option<Dr
     let Some(pem) = host.read(KUBELET_PEM).await? else {
         return Ok(Some(drift(MISSING.to_owned())));
     };
-    let flaw = |authority: &String| pki::flaw(&pem, authority.as_bytes(), &wanted);
-    // While the authority is replaced, the former one is trusted too.
-    let works = || pki::certificates(&ca).iter().any(|trusted| flaw(trusted).is_none());
-    Ok(flaw(&ca).map(|flaw| Drift { in_use: works(), ..drift(flaw) }))
+    // API servers may still trust its authority, also if this node does not any more.
+    let in_use =
+        pki::expires_s(&pem) > Some(wanted.now_s) && pki::common_name(&pem) == wanted.common_name;
+    Ok(pki::flaw(&pem, ca.as_bytes(), &wanted).map(|flaw| Drift { in_use, ..drift(flaw) }))
 }

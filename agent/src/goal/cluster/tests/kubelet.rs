@@ -13,8 +13,7 @@ async fn certificate_stays_until_its_successor_works() {
     let ((host, _), next) = (joined(Entry::Worker).await, initialised().await);
     let (cluster, goal) =
         (host.state().cluster.clone(), of_worker(KubeadmGoal::KubeletCertificate));
-    let both = next.state().text(CA) + &host.state().text(CA);
-    host.state().put(CA, &both);
+    host.state().put(CA, &next.state().text(CA));
     let former = host.state().text(KUBELET_PEM);
     assert!(check(&goal, &host).await.is_in_use());
     // The second attempt gets a certificate of the former authority.
