@@ -92,13 +92,14 @@ async fn refused_last_drain_blocks_the_first() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn person_can_uncordon_but_start_no_workflow() {
+async fn person_can_run_all_but_another_hand_over() {
     let bench = Bench::running();
     let (request, process) = (HandOverRequest::of(named(&["worker-1"])), bench.process(0));
     process.seen.lock().unwrap().is_unattended = true;
     let person = Box::pin(async {
         tokio::time::sleep(Duration::from_secs(21)).await;
-        let other = bench.run(&MaintainRequest::of(named(&["worker-2"]))).await;
+        bench.run(&MaintainRequest::of(named(&["worker-2"]))).await.unwrap();
+        let other = bench.run(&HandOverRequest::of(named(&["worker-2"]))).await;
         assert!(matches!(other, Err(WorkflowError::Lock(_))), "{other:?}");
         let (session, process) = (bench.session(), bench.process(0));
         let uncordon =
