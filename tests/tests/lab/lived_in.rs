@@ -10,11 +10,12 @@ type Part = (&'static str, fn(&Cluster));
 
 const PARTS: [Part; 7] = [
     ("registration", deleted_node_returns),
-    ("encryption", secrets_are_encrypted_in_a_tight_etcd),
     ("rotate-ca", failing_webhook_takes_nothing_down),
     ("maintain", workers_reboot_within_the_budget),
     ("replace", control_plane_is_replaced),
     ("upgrade", edits_survive_an_upgrade),
+    // After all joins: a new member would replay the whole history within the small quota.
+    ("encryption", secrets_are_encrypted_in_a_tight_etcd),
     ("restore", tenants_run_through_a_restore),
 ];
 const KUBELET_PKI: &str = "/var/lib/kubelet/pki";
