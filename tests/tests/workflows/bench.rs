@@ -89,7 +89,8 @@ impl Bench {
         request: &W,
     ) -> Option<Result<Outcome, WorkflowError>> {
         if W::KIND == "hand-over" {
-            process.seen.lock().unwrap().lock = Some(self.path("state/workflows/hand-over/apply.lock"));
+            process.seen.lock().unwrap().lock =
+                Some(self.path("state/workflows/hand-over/apply.lock"));
         }
         let session = self.session();
         process.live(Box::pin(workflow::run(request, &session, Caller::new(process)))).await
