@@ -1,9 +1,11 @@
 //! The coordinator: reads a specification, plans the pending steps, and runs them through the
 //! agents.
 
+pub mod agent_package;
 mod bundle;
 pub mod cli;
 mod compat;
+pub mod context;
 pub mod doctor;
 pub mod drill;
 mod elapsed;
@@ -16,6 +18,7 @@ pub mod random;
 pub mod run;
 pub mod site;
 pub mod spec;
+pub mod ssh;
 pub mod status;
 pub mod store;
 pub mod ui;

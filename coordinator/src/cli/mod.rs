@@ -1,6 +1,7 @@
 //! The command line, one file per command. Commands print through `ui`.
 
 mod adopt;
+mod agent;
 mod apply;
 mod args;
 mod audit;
@@ -9,6 +10,7 @@ mod bundle;
 mod certs;
 mod claim;
 mod cordon;
+mod destroy;
 mod doctor;
 mod drill;
 mod endpoint;
@@ -16,7 +18,9 @@ mod error;
 mod etcd;
 mod fetch;
 mod init;
+mod install;
 mod kubeconfig;
+mod logs;
 mod maintain;
 mod metrics;
 mod node;
@@ -36,6 +40,7 @@ mod state;
 mod status;
 mod terminal;
 mod trust;
+mod up;
 mod upgrade;
 mod verify;
 
@@ -65,6 +70,7 @@ pub struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    Up(up::UpArgs),
     Plan(plan::PlanArgs),
     Apply(apply::ApplyArgs),
     Upgrade(upgrade::UpgradeArgs),
@@ -118,6 +124,11 @@ enum Command {
     #[command(subcommand)]
     Trust(trust::TrustCommand),
     Serve(serve::ServeArgs),
+    /// Upgrade the agents of the nodes
+    #[command(subcommand)]
+    Agent(agent::AgentCommand),
+    Logs(logs::LogsArgs),
+    Destroy(destroy::DestroyArgs),
 }
 
 impl Cli {
@@ -125,6 +136,10 @@ impl Cli {
     pub async fn run(&self) -> Result<Exit, CliError> {
         ui::start_log(self.verbose);
         match &self.command {
+            Command::Up(args) => Box::pin(args.run()).await,
+            Command::Agent(args) => Box::pin(args.run()).await,
+            Command::Logs(args) => args.run().await,
+            Command::Destroy(args) => Box::pin(args.run()).await,
             Command::Plan(args) => args.run().await,
             Command::Apply(args) => args.run().await,
             Command::Upgrade(args) => Box::pin(args.run()).await,

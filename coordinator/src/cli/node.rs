@@ -10,6 +10,7 @@ use quorate_proto::{ENROL_PORT, NodeName, Secret};
 use super::args::duration;
 use super::claim::ClaimArgs;
 use super::cordon::{CordonArgs, DrainArgs};
+use super::install::{CloudInitArgs, InstallArgs};
 use super::maintain::MaintainArgs;
 use super::nodes::{ApproveArgs, ListArgs};
 use super::remove::RemoveArgs;
@@ -23,6 +24,8 @@ use crate::ui;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum NodeCommand {
+    Install(InstallArgs),
+    CloudInit(CloudInitArgs),
     Token(TokenArgs),
     List(ListArgs),
     Approve(ApproveArgs),
@@ -65,6 +68,8 @@ pub(super) struct TokenArgs {
 impl NodeCommand {
     pub(super) async fn run(&self) -> Result<Exit, CliError> {
         match self {
+            Self::Install(args) => Box::pin(args.run()).await,
+            Self::CloudInit(args) => args.run().await,
             Self::Token(args) => args.run(),
             Self::List(args) => args.run(SystemTime::now()),
             Self::Approve(args) => args.run(SystemTime::now()),

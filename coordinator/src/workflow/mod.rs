@@ -5,11 +5,14 @@
 //! carries out its runs with the specification of one [`Session`]. After an interruption the same
 //! request continues. Nothing here prints or handles signals: a [`Caller`] does.
 
+pub mod agent_upgrade;
 mod auto_join;
+pub mod destroy;
 mod drill;
 mod error;
 mod flow;
 mod hand_over;
+pub mod install;
 mod journal;
 mod maintain;
 mod notice;
@@ -20,6 +23,7 @@ mod roles;
 mod rotate_roots;
 mod selection;
 mod session;
+pub mod up;
 mod upgrade;
 
 use std::time::Duration;

@@ -1,0 +1,1 @@
+//! The packages of the agent that this machine has for nodes.

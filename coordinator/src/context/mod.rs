@@ -1,0 +1,1 @@
+//! Contexts: named clusters of one user.

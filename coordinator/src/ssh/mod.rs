@@ -1,0 +1,1 @@
+//! Commands on nodes, through the system's OpenSSH.

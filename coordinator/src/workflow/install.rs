@@ -1,0 +1,1 @@
+//! Installs and enrols agents over SSH.

@@ -1,0 +1,1 @@
+//! From machines with SSH to a cluster.
