@@ -95,6 +95,7 @@ func main() {
 				r.add("admissionPlugins", constants([]*ast.File{file}, "")["PluginName"], "string")
 			}
 		}
+		r.apiVersions()
 		for row := range r.found {
 			minors[row] = append(minors[row], strings.Split(version, ".")[1])
 		}
@@ -211,6 +212,21 @@ func (r release) flags(component string, files []*ast.File) {
 						r.add(component, spelled, flagType(last(call.Fun)))
 					}
 					break
+				}
+			}
+		}
+	}
+}
+
+// Adds the versions of API groups that the API server registers, as --runtime-config names them.
+func (r release) apiVersions() {
+	for _, file := range r.parse("kubernetes/pkg/apis/*/install/install") {
+		for _, imported := range file.Imports {
+			_, pkg, _ := strings.Cut(text(imported.Path, nil), "k8s.io/kubernetes/pkg/apis/")
+			if _, version, ok := strings.Cut(pkg, "/"); ok {
+				group := constants(r.parse("kubernetes/pkg/apis/"+pkg+"/register"), "")["GroupName"]
+				if group != "" {
+					r.add("apiVersions", group+"/"+version, "boolean")
 				}
 			}
 		}

@@ -17,6 +17,7 @@ use super::architecture::Architectures;
 use super::kubeadm::Kubeadm;
 use super::labels::ZONE;
 use super::reference::Section;
+use super::ssh::SshSpec;
 
 /// The specification of a cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -125,6 +126,8 @@ pub struct NodeSpec {
     pub roles: BTreeSet<Role>,
     /// Labels include those of its zone and region.
     pub labels: NodeLabels,
+    /// Its own settings for SSH, and those of the cluster for the others.
+    pub ssh: SshSpec,
 }
 
 /// The role of a node. Only control-plane and load-balancer can be combined.

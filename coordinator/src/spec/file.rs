@@ -22,6 +22,7 @@ use super::doctor::Doctor;
 use super::kubeadm::Kubeadm;
 use super::proxy::Proxy;
 use super::registries::Registry;
+use super::ssh::Ssh;
 
 /// The specification of a highly available Kubernetes cluster.
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -78,6 +79,8 @@ pub(super) struct Spec {
     /// Every machine of the cluster, including load balancers.
     #[schemars(required)]
     pub(super) nodes: Option<Vec<Node>>,
+    #[serde(default)]
+    pub(super) ssh: Ssh,
     #[serde(default)]
     pub(super) kubeadm: Kubeadm,
     /// Encrypts Secrets in etcd. Default: they are stored as plain text.
@@ -314,6 +317,9 @@ pub(super) struct Node {
     pub(super) agent_port: Option<u16>,
     /// The address at which `quorate` calls the agent instead: in a management network, or of a tunnel.
     pub(super) agent_address: Option<String>,
+    /// Overrides spec.ssh for this node, field by field.
+    #[serde(default)]
+    pub(super) ssh: Ssh,
     /// Labels of the Node object. Those that are removed here are removed from the node.
     #[serde(default)]
     pub(super) labels: BTreeMap<String, String>,

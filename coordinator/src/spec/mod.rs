@@ -33,6 +33,7 @@ mod registries;
 mod report;
 mod schema;
 mod shape;
+mod ssh;
 mod tree;
 mod updates;
 mod version;
@@ -52,6 +53,7 @@ pub use problem::{Problem, Problems, Severity};
 pub(crate) use problem::{first_few, plural};
 use quorate_proto::{Sha256, Version};
 use report::Report;
+pub use ssh::SshSpec;
 
 /// A valid specification.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -142,7 +144,9 @@ fn cluster(
     let name = version::name(file, report);
     let file = file.spec.as_ref()?;
     let version = version::version(file.kubernetes.as_ref(), report);
-    let nodes = file.nodes.as_ref().map(|nodes| nodes::nodes(nodes, report)).unwrap_or_default();
+    let ssh = ssh::ssh(&file.ssh, &SshSpec::default(), "spec.ssh", folder, report);
+    let nodes = file.nodes.as_ref().map(|nodes| nodes::nodes(nodes, &ssh, folder, report));
+    let nodes = nodes.unwrap_or_default();
     let mut architectures = Box::<Architectures>::default();
     let external_etcd = etcd::external(file, &mut architectures.etcd, report);
     let serving = endpoint::serving(file, &nodes, report);

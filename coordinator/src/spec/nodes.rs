@@ -2,17 +2,24 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::path::Path;
 
 use quorate_proto::goal::NODES;
 use quorate_proto::{AGENT_PORT, NodeName};
 
 use super::cluster::{NodeSpec, Role};
 use super::report::Report;
+use super::ssh::{self, SshSpec};
 use super::{file, labels, ranges};
 
 /// Expands ranges, and returns the nodes with the paths of their entries. Invalid entries are
 /// reported and skipped.
-pub(super) fn nodes(file: &[file::Node], report: &mut Report) -> Vec<(NodeSpec, String)> {
+pub(super) fn nodes(
+    file: &[file::Node],
+    ssh: &SshSpec,
+    folder: &Path,
+    report: &mut Report,
+) -> Vec<(NodeSpec, String)> {
     let mut nodes = Vec::new();
     if file.is_empty() {
         let hint = "list every machine: {name: cp-1, address: 10.0.0.11, roles: [control-plane]}";
@@ -27,6 +34,7 @@ pub(super) fn nodes(file: &[file::Node], report: &mut Report) -> Vec<(NodeSpec, 
         let path = format!("spec.nodes[{index}]");
         let roles = roles(entry, &path, report);
         let labels = labels::labels(entry, &path, report);
+        let ssh = ssh::ssh(&entry.ssh, ssh, &format!("{path}.ssh"), folder, report);
         let expanded = expand(entry, &path, report).unwrap_or_default();
         let mut agents =
             agent_addresses(entry, expanded.len(), &path, report).into_iter().flatten();
@@ -42,6 +50,7 @@ pub(super) fn nodes(file: &[file::Node], report: &mut Report) -> Vec<(NodeSpec, 
                 agent_address,
                 roles,
                 labels,
+                ssh: ssh.clone(),
             };
             nodes.push((node, path.clone()));
         }

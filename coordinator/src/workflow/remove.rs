@@ -135,6 +135,7 @@ pub(super) async fn find_machine(
             agent_address: None,
             roles: BTreeSet::from([Role::Worker]),
             labels: NodeLabels::default(),
+            ssh: Default::default(),
         });
         let session = cluster.with(loaded)?;
         // The machine may have addresses that lead to another one from here.

@@ -107,6 +107,7 @@ fn node(node: &str, host: u16, role: Role) -> NodeSpec {
         agent_address: None,
         roles: BTreeSet::from([role]),
         labels: NodeLabels::default(),
+        ssh: Default::default(),
     }
 }
 

@@ -5,6 +5,7 @@ mod components;
 mod downloads;
 mod good;
 mod sources;
+mod ssh;
 
 use std::fs;
 
