@@ -7,6 +7,16 @@ use quorate_proto::goal::{DrainedPods, Evictions};
 pub(super) use quorate_proto::parse_duration as duration;
 use quorate_trust::{IdentityError, OperatorName};
 
+use crate::ui::Output;
+
+/// The output format, for commands that select no cluster.
+#[derive(Debug, Clone, Copy, Default, clap::Args)]
+pub(super) struct OutputArgs {
+    /// Select the output format
+    #[arg(short, long, value_enum, default_value_t, value_name = "FORMAT")]
+    pub(super) output: Output,
+}
+
 /// The keys of the root CAs, for commands that change trust.
 #[derive(Debug, clap::Args)]
 pub(super) struct RootKeysArgs {

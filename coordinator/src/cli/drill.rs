@@ -1,7 +1,7 @@
 //! `quorate drill`: injects faults into a healthy cluster, and measures their effect.
 
 use std::fs::DirBuilder;
-use std::io::{self, IsTerminal as _};
+use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
@@ -11,6 +11,7 @@ use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use quorate_proto::drill::Fault;
 
 use super::args::duration;
+use super::confirm::Consent;
 use super::procedure::judge;
 use super::terminal::caller;
 use super::{CliError, ClusterArgs, Exit, Terminal};
@@ -40,9 +41,8 @@ pub(super) struct DrillArgs {
     /// Default: the folder drills in the state folder.
     #[arg(long, value_name = "DIR")]
     reports: Option<PathBuf>,
-    /// Do not ask for the name of the cluster as consent
-    #[arg(long)]
-    yes: bool,
+    #[command(flatten)]
+    consent: Consent,
     /// Show the faults and their nodes without changing anything
     #[arg(long)]
     dry_run: bool,
@@ -83,7 +83,7 @@ impl DrillArgs {
         if !unreadable.is_empty() {
             return Err(CliError::message(Exit::Failed, unreadable.join("\n")));
         }
-        self.obtain_consent(cluster)?;
+        self.consent.ask_for_name("The faults are real.", cluster)?;
         request.consented = course.tolerated();
         let shown = Shown { terminal: Terminal::new(self.cluster.output), report: OnceLock::new() };
         let outcome = workflow::run(&request, &session, caller(&shown)).await;
@@ -93,24 +93,6 @@ impl DrillArgs {
             self.publish(report, &former, &folder)?;
         }
         Ok(Exit::of(&outcome?))
-    }
-
-    fn obtain_consent(&self, cluster: &str) -> Result<(), CliError> {
-        if self.yes {
-            return Ok(());
-        }
-        let mut answer = String::new();
-        if io::stdin().is_terminal() {
-            ui::print_error("The faults are real. Type the name of the cluster to continue: ");
-            // Without an answer there is no consent.
-            io::stdin().read_line(&mut answer).ok();
-        }
-        if answer.trim() == cluster {
-            return Ok(());
-        }
-        let error =
-            CliError::message(Exit::Blocked, "the drill has no consent, no changes were made");
-        Err(error.hint(format!("type `{cluster}` on a terminal, or add --yes")))
     }
 
     fn publish(

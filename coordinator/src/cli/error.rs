@@ -4,6 +4,7 @@ use std::error::Error;
 
 use quorate_proto::causes;
 
+use crate::context::ContextError;
 use crate::run::Outcome;
 use crate::run::driver::{DriveError, LockError, LockHolder, now_ms};
 use crate::site::SiteError;
@@ -144,6 +145,16 @@ impl From<&SiteError> for CliError {
         let of_usage = matches!(error, SiteError::Ttl(_) | SiteError::OperatorLifetime(_));
         let shown = Self::new(if of_usage { Exit::Usage } else { Exit::Failed }, error);
         if let SiteError::Store(store) = error { shown.hint(store.advice()) } else { shown }
+    }
+}
+
+impl From<ContextError> for CliError {
+    fn from(error: ContextError) -> Self {
+        let of_file = matches!(
+            error,
+            ContextError::Io { .. } | ContextError::Invalid { .. } | ContextError::Format(_)
+        );
+        Self::new(if of_file { Exit::Failed } else { Exit::Usage }, &error)
     }
 }
 

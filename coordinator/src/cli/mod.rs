@@ -9,6 +9,9 @@ mod backup;
 mod bundle;
 mod certs;
 mod claim;
+mod cluster;
+mod confirm;
+mod context;
 mod cordon;
 mod destroy;
 mod doctor;
@@ -44,18 +47,17 @@ mod up;
 mod upgrade;
 mod verify;
 
-use std::path::{Path, PathBuf};
-use std::time::SystemTime;
+use std::path::Path;
 
 use clap::{Parser, Subcommand};
+use cluster::{ClusterArgs, SiteArgs};
 pub use error::{CliError, Exit};
 pub(crate) use terminal::Terminal;
 
-use crate::fleet::TrustCalls;
-use crate::site::Site;
+use crate::context::SYSTEM_STATE as STATE;
 use crate::spec::{Loaded, Variant};
 use crate::ui::{self, Output};
-use crate::workflow::{self, Paths, Problem, Session};
+use crate::workflow;
 
 /// Build and operate highly available Kubernetes clusters with kubeadm
 #[derive(Debug, Parser)]
@@ -129,6 +131,9 @@ enum Command {
     Agent(agent::AgentCommand),
     Logs(logs::LogsArgs),
     Destroy(destroy::DestroyArgs),
+    /// Name clusters, and switch between them
+    #[command(subcommand)]
+    Context(context::ContextCommand),
 }
 
 impl Cli {
@@ -140,6 +145,7 @@ impl Cli {
             Command::Agent(args) => Box::pin(args.run()).await,
             Command::Logs(args) => args.run().await,
             Command::Destroy(args) => Box::pin(args.run()).await,
+            Command::Context(args) => args.run(),
             Command::Plan(args) => args.run().await,
             Command::Apply(args) => args.run().await,
             Command::Upgrade(args) => Box::pin(args.run()).await,
@@ -166,57 +172,6 @@ impl Cli {
             Command::Trust(args) => args.run().await,
             Command::Serve(args) => Box::pin(args.run()).await,
         }
-    }
-}
-
-/// The default state folder.
-const STATE: &str = "/var/lib/quorate";
-
-/// The arguments of commands about a cluster.
-#[derive(Debug, clap::Args)]
-struct ClusterArgs {
-    /// Read the cluster specification from this file
-    #[arg(short, long, value_name = "FILE", default_value = "cluster.yaml")]
-    file: PathBuf,
-    /// Use the state folder at this path, with the site's keys, nodes and runs
-    #[arg(long, value_name = "DIR", default_value = STATE, env = "QUORATE_STATE")]
-    state: PathBuf,
-    /// Authenticate with a file from `quorate operator issue`, on a machine without the site's
-    /// state folder
-    ///
-    /// Runs are then recorded in the folder of --state on this machine.
-    #[arg(long, value_name = "FILE", env = "QUORATE_CREDENTIALS")]
-    credentials: Option<PathBuf>,
-    /// Select the output format
-    #[arg(long, value_enum, default_value_t, value_name = "FORMAT")]
-    output: Output,
-}
-
-impl ClusterArgs {
-    /// Reads the specification and opens a session. Calls no node yet.
-    fn open(&self) -> Result<Session, CliError> {
-        Ok(Session::open(load(&self.file)?, self.paths())?)
-    }
-
-    /// Opens the site.
-    ///
-    /// # Errors
-    /// If the command runs with credentials instead of the state folder.
-    fn site(&self) -> Result<Site, CliError> {
-        if self.credentials.is_some() {
-            return Err(Problem::needs_state_folder().into());
-        }
-        Ok(Site::open(&self.state)?)
-    }
-
-    /// Returns the calls about trust to the nodes of the specification.
-    fn trust_calls(&self, site: &Site) -> Result<TrustCalls, CliError> {
-        let spec = load(&self.file)?.spec;
-        Ok(site.run_calls(&spec, SystemTime::now())?)
-    }
-
-    fn paths(&self) -> Paths {
-        Paths { state: self.state.clone(), credentials: self.credentials.clone() }
     }
 }
 

@@ -2,9 +2,9 @@
 
 use std::path::PathBuf;
 
-use super::{CliError, Exit};
-use crate::site::Site;
-use crate::ui;
+use serde_json::json;
+
+use super::{CliError, Exit, SiteArgs};
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum StateCommand {
@@ -20,17 +20,18 @@ pub(super) struct BackupArgs {
     /// Folder for the copy, which must not exist yet
     #[arg(value_name = "DIR")]
     folder: PathBuf,
-    /// Copy the state folder at this path
-    #[arg(long, value_name = "DIR", default_value = super::STATE, env = "QUORATE_STATE")]
-    state: PathBuf,
+    #[command(flatten)]
+    site: SiteArgs,
 }
 
 impl StateCommand {
     pub(super) fn run(&self) -> Result<Exit, CliError> {
-        let Self::Backup(BackupArgs { folder, state }) = self;
-        let site = Site::open(state)?;
+        let Self::Backup(BackupArgs { folder, site: args }) = self;
+        let site = args.site()?;
         site.copy_to(folder)?;
-        ui::print(&format!(
+        let copied =
+            json!({ "site": site.id().to_string(), "folder": folder.display().to_string() });
+        args.output.print_result(&copied, || format!(
             "copied site {} to {}\nKeep this folder private: its keys control every node of the site.\n",
             site.id(),
             folder.display()

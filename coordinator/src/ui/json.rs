@@ -14,12 +14,12 @@ use crate::site::{Phase, TrustReport};
 use crate::status::{Status, VirtualIpStatus};
 use crate::store::StoredEvent;
 
-/// Prints each event.
-pub(super) struct Json;
+/// Prints each event in a structured format.
+pub(super) struct Json(pub(super) super::Output);
 
 impl View for Json {
     fn show(&mut self, _state: &RunState, stamped: &Stamped) {
-        super::print(&line(stamped));
+        self.0.print_value(stamped);
     }
 }
 

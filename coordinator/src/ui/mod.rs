@@ -6,13 +6,16 @@
 pub mod audit_text;
 pub mod backup_text;
 pub mod certs_text;
+pub mod context_text;
 pub mod doctor_text;
 pub mod drift_text;
 pub mod drill_text;
 pub mod etcd_text;
+pub mod hints;
 pub mod json;
 mod live;
 pub mod nodes_text;
+mod output;
 pub(crate) mod plain;
 pub mod plan_text;
 pub mod runs_text;
@@ -25,55 +28,34 @@ pub mod trust_text;
 use std::io::{self, IsTerminal as _};
 use std::ops::Range;
 
-use clap::ValueEnum;
 use jiff::Timestamp;
 use quorate_proto::StepId;
 use quorate_proto::log::{self, LevelFilter, Time};
 
+pub use self::output::Output;
 pub use crate::elapsed::duration;
 use crate::elapsed::seconds;
-use crate::run::View;
 use crate::spec::{first_few, plural};
 
-/// The output format.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
-pub enum Output {
-    /// `live` on a terminal, otherwise `plain`
-    #[default]
-    Auto,
-    /// One line per node, updated in place
-    Live,
-    /// One line per event
-    Plain,
-    /// One JSON object per line
-    Json,
-}
-
-impl Output {
-    /// Prints a result for people: to standard error if standard output is for JSON.
-    pub fn print_text(self, text: &str) {
-        if self == Self::Json { print_error(text) } else { print(text) }
-    }
-
-    /// Returns the view. Without a terminal, `live` is `plain`.
-    pub fn view(self, timings: bool) -> Box<dyn View> {
-        let terminal = io::stdout().is_terminal();
-        match self {
-            Self::Json => Box::new(json::Json),
-            Self::Auto | Self::Live if terminal => Box::new(live::Live::new(timings)),
-            Self::Auto | Self::Live | Self::Plain => Box::new(plain::Plain { timings }),
-        }
-    }
-}
-
-/// Prints a result, which ends with a line break. A closed pipe, such as to `head`, is not an
+/// Prints data as it is, such as a log or a file. A closed pipe, such as to `head`, is not an
 /// error.
 pub fn print(text: &str) {
     io::Write::write_all(&mut io::stdout().lock(), text.as_bytes()).ok();
 }
 
-/// Prints a warning or an error, above the live view if there is one.
+/// Prints a text for people, whose [`hints`] select the cluster of this command.
+pub fn print_report(text: &str) {
+    print(&hints::completed(text));
+}
+
+/// Prints a warning or an error, above the live view if there is one. Its [`hints`] select the
+/// cluster of this command.
 pub fn print_error(text: &str) {
+    print_error_verbatim(&hints::completed(text));
+}
+
+/// Prints to standard error without completing hints.
+pub fn print_error_verbatim(text: &str) {
     io::Write::write_all(&mut live::Stderr, text.as_bytes()).ok();
 }
 

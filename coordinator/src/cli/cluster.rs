@@ -1,0 +1,203 @@
+//! The arguments that select a cluster and the output format.
+//!
+//! Parsing resolves them to a [`Selection`], whose fields `file`, `state`, `credentials` and
+//! `context` are reached through `Deref`.
+
+use std::any::Any;
+use std::ops::Deref;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use clap::error::ErrorKind;
+use clap::parser::ValueSource;
+use clap::{Arg, ArgMatches, Command, CommandFactory as _, value_parser};
+
+use super::{Cli, CliError, Exit, load};
+use crate::context::{Choices, Context, Contexts, DEFAULT_FILE, Selection};
+use crate::fleet::TrustCalls;
+use crate::site::{Site, SiteError};
+use crate::spec::{self, ClusterSpec, Loaded};
+use crate::ui::{self, Output};
+use crate::workflow::{Paths, Problem, Session};
+
+/// The arguments of commands that call the nodes of a cluster.
+pub(super) type ClusterArgs = Target<true>;
+/// The arguments of commands that use only a state folder or a specification.
+pub(super) type SiteArgs = Target<false>;
+
+/// The selected cluster and format. `CREDENTIALS` says whether the command has `--credentials`.
+#[derive(Debug, Clone)]
+pub(super) struct Target<const CREDENTIALS: bool> {
+    selection: Selection,
+    pub(super) output: Output,
+}
+
+impl<const CREDENTIALS: bool> Deref for Target<CREDENTIALS> {
+    type Target = Selection;
+
+    fn deref(&self) -> &Selection {
+        &self.selection
+    }
+}
+
+impl<const CREDENTIALS: bool> Target<CREDENTIALS> {
+    /// Reads the specification, and prints its problems if it has any.
+    ///
+    /// # Errors
+    /// Also if it describes another cluster than the file of the selected context.
+    pub(super) fn load(&self) -> Result<Loaded, CliError> {
+        let loaded = load(&self.file)?;
+        self.check_cluster(&loaded.spec)?;
+        Ok(loaded)
+    }
+
+    fn check_cluster(&self, spec: &ClusterSpec) -> Result<(), CliError> {
+        let Some(Context { name, file, .. }) = self.context_of_other_file() else { return Ok(()) };
+        let (given, own) = (self.file.display(), file.display());
+        let why = match spec::load(file) {
+            Ok(other) if is_same_cluster(spec, &other.spec) => return Ok(()),
+            Ok(_) => format!("it differs from {own} in metadata.name, or in all nodes"),
+            Err(_) => format!("{own} is missing or invalid, so the files cannot be compared"),
+        };
+        let message = format!("{given} is not a specification of context {name}");
+        Err(CliError::message(Exit::Usage, message)
+            .because(why)
+            .hint("omit --file, or select the context of that cluster with --context"))
+    }
+
+    /// Reads the specification and opens a session. Calls no node yet.
+    pub(super) fn open(&self) -> Result<Session, CliError> {
+        Session::open(self.load()?, self.paths()).map_err(|error| self.explained(&error))
+    }
+
+    /// Opens the site.
+    ///
+    /// # Errors
+    /// If the command runs with credentials instead of the state folder.
+    pub(super) fn site(&self) -> Result<Site, CliError> {
+        if CREDENTIALS && self.credentials.is_some() {
+            return Err(Problem::needs_state_folder().into());
+        }
+        Site::open(&self.state).map_err(|error| self.explained(&error))
+    }
+
+    /// Adds to an error about the default state folder that no context was selected.
+    fn explained(&self, error: &SiteError) -> CliError {
+        let is_unusable = matches!(error, SiteError::Missing { .. } | SiteError::Io { .. });
+        if !is_unusable || self.has_chosen_state() || self.credentials.is_some() {
+            return error.into();
+        }
+        CliError::from(error).hint(format!(
+            "no context has {}: `quorate up` creates a new cluster, and `quorate context list` shows \
+             those that --context selects",
+            self.file.display()
+        ))
+    }
+
+    /// Returns the calls about trust to the nodes of the specification.
+    pub(super) fn trust_calls(&self, site: &Site) -> Result<TrustCalls, CliError> {
+        Ok(site.run_calls(&self.load()?.spec, SystemTime::now())?)
+    }
+
+    pub(super) fn paths(&self) -> Paths {
+        Paths { state: self.state.clone(), credentials: self.credentials.clone() }
+    }
+
+    /// Returns whether a flag, a variable or a context has selected the state folder. Otherwise it
+    /// is /var/lib/quorate.
+    pub(super) fn has_chosen_state(&self) -> bool {
+        self.chosen.state.is_some() || self.context.is_some()
+    }
+
+    /// Returns these arguments with a context that the command has just added. From now on hints
+    /// name it.
+    #[allow(dead_code, clippy::allow_attributes, reason = "for `quorate up`")]
+    pub(super) fn with_context(&self, context: Context) -> Self {
+        let selection = Selection::with(Some(context), self.chosen.clone());
+        ui::hints::select(selection.flags(), Cli::command);
+        Self { selection, output: self.output }
+    }
+}
+
+/// Returns whether two specifications have the same name and a node in common.
+fn is_same_cluster(one: &ClusterSpec, other: &ClusterSpec) -> bool {
+    let is_shared =
+        |node: &spec::NodeSpec| other.node(&node.name).is_some_and(|it| it.address == node.address);
+    one.name == other.name && one.nodes.iter().any(is_shared)
+}
+
+/// Returns the flag `--output`.
+pub(super) fn output_arg() -> Arg {
+    Arg::new("output")
+        .short('o')
+        .long("output")
+        .value_name("FORMAT")
+        .value_parser(value_parser!(Output))
+        .default_value("auto")
+        .help("Select the output format")
+}
+
+fn path_arg(long: &'static str, value: &'static str) -> Arg {
+    Arg::new(long).long(long).value_name(value).value_parser(value_parser!(PathBuf))
+}
+
+impl<const CREDENTIALS: bool> clap::Args for Target<CREDENTIALS> {
+    fn augment_args(command: Command) -> Command {
+        let context = Arg::new("context").long("context").value_name("NAME").env("QUORATE_CONTEXT");
+        let context =
+            context.help("Use this context [default: that of the file, or the current one]");
+        let file = path_arg("file", "FILE").short('f').help(
+            "Read the cluster specification from this file [default: cluster.yaml, or that of the \
+             context]",
+        );
+        let state = path_arg("state", "DIR").env("QUORATE_STATE").help(
+            "Use the state folder at this path [default: that of the context, or /var/lib/quorate]",
+        );
+        let credentials = path_arg("credentials", "FILE").env("QUORATE_CREDENTIALS").help(
+            "Authenticate with a file from `quorate operator issue`, on a machine without the site; \
+             runs are then recorded in --state",
+        );
+        let args = [context, file, state].into_iter().chain(CREDENTIALS.then_some(credentials));
+        let args = args.map(|arg| arg.help_heading("Selection of the cluster"));
+        command.arg(output_arg()).args(args)
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
+}
+
+impl<const CREDENTIALS: bool> clap::FromArgMatches for Target<CREDENTIALS> {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let selection = selection(matches, CREDENTIALS).map_err(|error| {
+            clap::Error::raw(ErrorKind::ValueValidation, error.text().trim_start_matches("error: "))
+        })?;
+        Ok(Self { selection, output: matches.get_one("output").copied().unwrap_or_default() })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
+    }
+}
+
+/// Resolves the arguments of a command that has those of a [`Target`].
+pub(super) fn selection(matches: &ArgMatches, credentials: bool) -> Result<Selection, CliError> {
+    let [flags, variables] =
+        [ValueSource::CommandLine, ValueSource::EnvVariable].map(|source| Choices {
+            context: value(matches, "context", source),
+            file: value(matches, "file", source),
+            state: value(matches, "state", source),
+            credentials: credentials.then(|| value(matches, "credentials", source)).flatten(),
+        });
+    let local = Some(Path::new(DEFAULT_FILE)).filter(|file| file.symlink_metadata().is_ok());
+    Ok(Selection::of(flags, variables, local, Contexts::of_user)?)
+}
+
+fn value<T: Any + Clone + Send + Sync>(
+    matches: &ArgMatches,
+    id: &str,
+    source: ValueSource,
+) -> Option<T> {
+    matches.get_one(id).filter(|_| matches.value_source(id) == Some(source)).cloned()
+}

@@ -1,0 +1,83 @@
+//! The flag `--yes`, and the questions that it answers.
+
+use std::io::{self, BufRead, IsTerminal as _};
+
+use super::{CliError, Exit};
+use crate::ui;
+
+/// The consent to a change.
+#[derive(Debug, Clone, Copy, Default, clap::Args)]
+pub(super) struct Consent {
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    pub(super) yes: bool,
+}
+
+impl Consent {
+    /// Asks a question such as "Apply this plan to cluster lab?", unless `--yes` was given.
+    ///
+    /// # Errors
+    /// With the exit code of a blocked plan, if the answer is not yes or there is no terminal.
+    #[allow(dead_code, clippy::allow_attributes, reason = "for `quorate up`")]
+    pub(super) fn ask(self, question: &str) -> Result<(), CliError> {
+        let is_yes = |answer: &str| ["y", "yes"].contains(&answer.to_lowercase().as_str());
+        self.obtain(&format!("{question} [y/N] "), "yes", is_yes)
+    }
+
+    /// Prints a sentence about the consequences and asks for the name of the cluster, unless `--yes`
+    /// was given.
+    pub(super) fn ask_for_name(self, warning: &str, cluster: &str) -> Result<(), CliError> {
+        let prompt = format!("{warning} Type the name of the cluster to continue: ");
+        self.obtain(&prompt, cluster, |answer| answer == cluster)
+    }
+
+    fn obtain(
+        self,
+        prompt: &str,
+        expected: &str,
+        accepts: impl Fn(&str) -> bool,
+    ) -> Result<(), CliError> {
+        if self.yes {
+            return Ok(());
+        }
+        let terminal = io::stdin().is_terminal().then(|| io::stdin().lock());
+        answered(terminal, prompt, expected, accepts)
+    }
+}
+
+fn answered(
+    terminal: Option<impl BufRead>,
+    prompt: &str,
+    expected: &str,
+    accepts: impl Fn(&str) -> bool,
+) -> Result<(), CliError> {
+    let refused = CliError::message(Exit::Blocked, "not confirmed, no changes were made");
+    let Some(mut terminal) = terminal else {
+        return Err(refused
+            .because("this command asks first, and standard input is not a terminal")
+            .hint("run the same command again with --yes"));
+    };
+    ui::print_error(prompt);
+    let mut answer = String::new();
+    // Without an answer there is no consent.
+    if terminal.read_line(&mut answer).is_ok() && accepts(answer.trim()) {
+        return Ok(());
+    }
+    Err(refused.hint(format!("answer `{expected}` to continue, or add --yes")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_expected_answer_is_consent() {
+        let exit = |typed: Option<&str>| {
+            answered(typed.map(str::as_bytes), "", "lab", |it| it == "lab").map_err(|it| it.exit)
+        };
+        assert_eq!(exit(Some(" lab\n")), Ok(()));
+        for typed in [Some("yes\n"), Some("\nlab\n"), Some(""), None] {
+            assert_eq!(exit(typed), Err(Exit::Blocked), "{typed:?}");
+        }
+    }
+}

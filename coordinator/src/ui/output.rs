@@ -1,0 +1,103 @@
+//! The formats of `--output`, and how a result is printed in each.
+
+use std::io::{self, IsTerminal as _};
+
+use clap::ValueEnum;
+use serde::Serialize;
+use serde_json::Value;
+
+use super::{json, live, plain, print, print_error, print_report};
+use crate::run::View;
+
+/// The output format.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
+pub enum Output {
+    /// `live` on a terminal, otherwise one line per finished step
+    #[default]
+    Auto,
+    /// One line per node, updated in place
+    Live,
+    /// One line per event
+    Plain,
+    /// One JSON object per line
+    Json,
+    /// One YAML document per result or event
+    Yaml,
+    /// A table with more columns
+    #[value(skip)]
+    Wide,
+    /// Markdown, for a comment on a pull request
+    #[value(skip)]
+    Markdown,
+}
+
+impl Output {
+    /// Returns whether standard output is for programs, and must contain nothing but results.
+    pub fn is_structured(self) -> bool {
+        matches!(self, Self::Json | Self::Yaml)
+    }
+
+    /// Prints the result of a command: `value` as JSON or YAML, otherwise the text for people.
+    pub fn print_result(self, value: &impl Serialize, text: impl FnOnce() -> String) {
+        if self.is_structured() { self.print_value(value) } else { print_report(&text()) }
+    }
+
+    /// Prints a value as a YAML document if that is the format, otherwise as a line of JSON.
+    pub fn print_value(self, value: &impl Serialize) {
+        self.print_json(&json::line(value));
+    }
+
+    /// Prints lines of JSON, as YAML documents if that is the format.
+    pub fn print_json(self, lines: &str) {
+        if self == Self::Yaml {
+            print(&lines.lines().map(yaml).collect::<String>())
+        } else {
+            print(lines)
+        }
+    }
+
+    /// Prints a text for people: to standard error if standard output is for programs.
+    pub fn print_text(self, text: &str) {
+        if self.is_structured() { print_error(text) } else { print_report(text) }
+    }
+
+    /// Returns the view. Without a terminal, `live` is `plain`.
+    pub fn view(self, timings: bool) -> Box<dyn View> {
+        match self {
+            Self::Json | Self::Yaml => Box::new(json::Json(self)),
+            Self::Plain => Box::new(plain::Plain { timings }),
+            Self::Auto | Self::Live | Self::Wide | Self::Markdown => {
+                if io::stdout().is_terminal() {
+                    Box::new(live::Live::new(timings))
+                } else {
+                    Box::new(plain::Plain { timings })
+                }
+            }
+        }
+    }
+}
+
+/// Converts a line of JSON, so that both formats have the same fields and no YAML tags.
+fn yaml(json: &str) -> String {
+    let value = serde_json::from_str::<Value>(json).ok();
+    let text = value.and_then(|value| serde_saphyr::to_string(&value).ok());
+    // JSON is valid YAML.
+    format!("---\n{}", text.unwrap_or_else(|| format!("{json}\n")))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn yaml_has_the_values_of_json() {
+        let long = "word ".repeat(60);
+        let texts = ["no", "1.10", "010", "null", "", "a: b", "one\n---\ntwo\n", " x", &long];
+        let value = json!({"texts": texts, "empty": {}, "none": null, "lists": [[], [1, [2]]]});
+        let text = yaml(&value.to_string());
+        assert!(text.starts_with("---\nempty:"), "{text}");
+        assert_eq!(serde_saphyr::from_str::<Value>(&text).unwrap(), value, "{text}");
+    }
+}
