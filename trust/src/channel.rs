@@ -10,7 +10,6 @@ use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
-use tokio::net::{TcpStream, ToSocketAddrs};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
@@ -21,13 +20,11 @@ use super::credentials::Credentials;
 use super::error::TrustError;
 use super::identity::{Identity, SiteId, Who};
 use super::peer::ChannelBinding;
+use super::route::{Route, Transport, tcp};
 use super::tls::{ALPN, client_config, client_config_of, enrol_client_config};
 use super::verifier::NodeKeys;
 use quorate_proto::NodeName;
 
-/// Longest wait for the TCP connection. The kernel retries a lost SYN after one second; if the
-/// second one is lost too, the node counts as unreachable.
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(2500);
 /// Longest wait for TLS and the first bytes after the TCP connection. A busy agent may take several
 /// seconds.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -55,15 +52,27 @@ pub fn node_channel_of(
     credentials: Arc<ArcSwap<Credentials>>,
     keys: impl Fn() -> Result<NodeKeys, TrustError> + Send + 'static,
 ) -> Result<Channel, TrustError> {
+    node_channel_by(address.into(), node, site, credentials, keys)
+}
+
+/// Like [`node_channel_of`], on any route.
+pub fn node_channel_by(
+    route: Route,
+    node: &NodeName,
+    site: &SiteId,
+    credentials: Arc<ArcSwap<Credentials>>,
+    keys: impl Fn() -> Result<NodeKeys, TrustError> + Send + 'static,
+) -> Result<Channel, TrustError> {
     // Reports invalid credentials now instead of at the first call.
     client_config(&credentials.load(), *site, node)?;
     let (node, site) = (node.clone(), *site);
     let connector = tower::service_fn(move |_| {
         let (node, credentials, keys) = (node.clone(), Arc::clone(&credentials), keys());
+        let route = route.clone();
         async move {
             let config = client_config_of(&credentials.load(), site, &node, keys?)?;
             let name = Identity { site, who: Who::Node(node) }.dns_name();
-            dial(address, &address.to_string(), name, config).await.map(TokioIo::new)
+            dial(route.connect(), &route.address.to_string(), name, config).await.map(TokioIo::new)
         }
     });
     Ok(endpoint().connect_with_connector_lazy(connector))
@@ -78,7 +87,7 @@ pub async fn enrol_channel(
     pin: KeyDigest,
 ) -> Result<(Channel, ChannelBinding, SiteId), TrustError> {
     let name = "coordinator.quorate.internal".to_owned();
-    let stream = dial(address, address, name, enrol_client_config(pin)?).await?;
+    let stream = dial(tcp(address), address, name, enrol_client_config(pin)?).await?;
     let (_, tls) = stream.get_ref().get_ref();
     let binding = ChannelBinding::of(tls).map_err(TrustError::Tls)?;
     let leaf =
@@ -89,7 +98,7 @@ pub async fn enrol_channel(
 }
 
 /// Returns a channel that uses only this connection.
-pub(super) fn channel_over(stream: BufReader<TlsStream<TcpStream>>) -> Channel {
+pub(super) fn channel_over(stream: BufReader<TlsStream<Box<dyn Transport>>>) -> Channel {
     let once = Arc::new(Mutex::new(Some(stream)));
     let connector = tower::service_fn(move |_| {
         let stream = once.lock().unwrap_or_else(PoisonError::into_inner).take();
@@ -111,17 +120,14 @@ fn endpoint() -> Endpoint {
 /// the server has verified the client's certificate, so only data from the server shows that it
 /// did. An HTTP/2 server sends its settings first.
 pub(super) async fn dial(
-    to: impl ToSocketAddrs,
+    connect: impl Future<Output = io::Result<Box<dyn Transport>>>,
     address: &str,
     name: String,
     config: ClientConfig,
-) -> Result<BufReader<TlsStream<TcpStream>>, TrustError> {
+) -> Result<BufReader<TlsStream<Box<dyn Transport>>>, TrustError> {
     let unreachable =
         |source| TrustError::Unreachable { address: address.to_owned(), source: Arc::new(source) };
-    let socket = timeout(CONNECT_TIMEOUT, TcpStream::connect(to)).await;
-    let socket = socket.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-    let socket = socket.map_err(unreachable)?;
-    socket.set_nodelay(true).map_err(unreachable)?;
+    let socket = connect.await.map_err(unreachable)?;
 
     let address = || address.to_owned();
     let Ok(handshake) = timeout(HANDSHAKE_TIMEOUT, handshake(socket, name, config)).await else {
@@ -139,10 +145,10 @@ pub(super) async fn dial(
 }
 
 async fn handshake(
-    socket: TcpStream,
+    socket: Box<dyn Transport>,
     name: String,
     config: ClientConfig,
-) -> io::Result<BufReader<TlsStream<TcpStream>>> {
+) -> io::Result<BufReader<TlsStream<Box<dyn Transport>>>> {
     let name = ServerName::try_from(name).map_err(io::Error::other)?;
     let stream = TlsConnector::from(Arc::new(config)).connect(name, socket).await?;
     if stream.get_ref().1.alpn_protocol() != Some(ALPN) {
@@ -174,7 +180,7 @@ mod tests {
         let credentials = roots.operator(&operator, Role::Viewer, life, SystemTime::now()).unwrap();
         let config = client_config(&credentials, roots.site(), &node).unwrap();
         let began = Instant::now();
-        let error = dial(address, "there", "cp-1".to_owned(), config).await.unwrap_err();
+        let error = dial(tcp(address), "there", "cp-1".to_owned(), config).await.unwrap_err();
         (error, began.elapsed())
     }
 

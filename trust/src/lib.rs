@@ -25,6 +25,7 @@ mod peer;
 mod pem;
 mod policy;
 mod roots;
+mod route;
 mod scrapes;
 mod signed;
 mod tls;
@@ -42,7 +43,7 @@ pub use authority::{BACKDATE, IssuedCertificate, NodeKey, SigningRequest};
 pub use bounds::Bounds;
 pub use bundle::{BUNDLE_BYTES, Denial, Denied, SignedBundle, TrustBundle};
 pub use certificate::{KeyDigest, Leaf, Usage};
-pub use channel::{enrol_channel, node_channel, node_channel_of};
+pub use channel::{enrol_channel, node_channel, node_channel_by, node_channel_of};
 pub use claim::{
     ClaimError, ask_again_after, check_proof, claimed_token, enrol, prove, waiting_reply,
 };
@@ -60,12 +61,13 @@ pub use policy::{Policy, party};
 pub use quorate_proto::generated::trust as calls;
 pub use quorate_proto::{NoSuchRole, Right, Role};
 pub use roots::{RootKeys, Roots, RootsPem};
+pub use route::{Connecting, Route, Transport, Tunnel};
 pub use scrapes::{Collect, ScrapeTlsError, scrape_config, serve_scrapes};
 pub use signed::CommandVerifier;
 pub use tls::{
     client_config, enrol_client_config, enrol_server_config, server_config, server_config_with,
 };
 pub use token::{EnrolToken, TokenError, TokenId, VerifyKey};
-pub use unclaimed::{unclaimed_channel, unclaimed_server_config};
+pub use unclaimed::{unclaimed_channel, unclaimed_channel_by, unclaimed_server_config};
 pub use verifier::NodeKeys;
 pub use warnings::Warnings;

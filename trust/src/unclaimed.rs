@@ -2,6 +2,8 @@
 //! node's certificate is temporary and proves nothing: its claim identifies it, signed with its
 //! token for this connection. The coordinator's chain ends in the root that the token pins.
 
+use std::io;
+
 use rcgen::{CertificateParams, DistinguishedName, KeyPair};
 use rustls::ServerConfig;
 use tonic::transport::Channel;
@@ -12,6 +14,7 @@ use super::credentials::Credentials;
 use super::error::TrustError;
 use super::peer::ChannelBinding;
 use super::pem::pem_of;
+use super::route::{Route, Transport, tcp};
 use super::tls::{known_client, server_of};
 use super::verifier::{Admitted, Expected};
 use quorate_proto::Secret;
@@ -37,8 +40,24 @@ pub async fn unclaimed_channel(
     address: &str,
     claimer: &Credentials,
 ) -> Result<(Channel, ChannelBinding), TrustError> {
+    connect(tcp(address), address, claimer).await
+}
+
+/// Like [`unclaimed_channel`], on any route.
+pub async fn unclaimed_channel_by(
+    route: &Route,
+    claimer: &Credentials,
+) -> Result<(Channel, ChannelBinding), TrustError> {
+    connect(route.connect(), &route.address.to_string(), claimer).await
+}
+
+async fn connect(
+    socket: impl Future<Output = io::Result<Box<dyn Transport>>>,
+    address: &str,
+    claimer: &Credentials,
+) -> Result<(Channel, ChannelBinding), TrustError> {
     let name = "unclaimed.quorate.internal".to_owned();
-    let stream = dial(address, address, name, known_client(claimer, Expected::Anybody)?).await?;
+    let stream = dial(socket, address, name, known_client(claimer, Expected::Anybody)?).await?;
     let (_, tls) = stream.get_ref().get_ref();
     let binding = ChannelBinding::of(tls).map_err(TrustError::Tls)?;
     Ok((channel_over(stream), binding))
