@@ -47,6 +47,7 @@ pub use service::{Clock, EnrolService};
 pub use trust::Deny;
 pub use trust_report::{AuthorityExpiry, ReportedCertificate, ReportedTrust, TrustReport};
 pub use unclaimed::{ClaimNodeError, ClaimedNode, Target, claim_node};
+pub(crate) use unclaimed::{awaits_claim, claim_node_by};
 
 use crate::compat::site::complete_root_keys;
 use crate::fleet::{Channels, GrpcFleet, KnownKeys, TrustCalls};
@@ -271,7 +272,7 @@ impl Site {
         now: SystemTime,
     ) -> Result<GrpcFleet, SiteError> {
         let credentials = Arc::new(ArcSwap::from_pointee(self.run_credentials(now)?.credentials));
-        let agents = agents.iter().map(|(node, address)| (node.clone(), *address));
+        let agents = agents.iter().map(|(node, address)| (node.clone(), (*address).into()));
         let channels = Channels::to(agents, &self.id(), &credentials, &self.known_keys()?);
         Ok(GrpcFleet::over(channels.map_err(SiteError::Trust)?, None))
     }

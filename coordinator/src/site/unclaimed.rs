@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use quorate_proto::NodeName;
 use quorate_trust::enrol::OfferRequest;
 use quorate_trust::enrol::unclaimed_client::UnclaimedClient;
-use quorate_trust::{TrustError, unclaimed_channel};
+use quorate_trust::{Route, TrustError, unclaimed_channel_by};
 use tonic::{Request, Status};
 
 use super::claim::{Answer, Refusal, answer};
@@ -66,9 +66,27 @@ pub async fn claim_node(
     target: Target<'_>,
     now: SystemTime,
 ) -> Result<ClaimedNode, ClaimNodeError> {
-    let Target { node, address, code } = target;
+    claim_node_by(site, target.node, &target.address.into(), target.code, now).await
+}
+
+/// Returns whether a node listens with a token of this site. Changes nothing.
+pub(crate) async fn awaits_claim(site: &Site, route: &Route, now: SystemTime) -> bool {
+    let Ok(claimer) = site.roots.claimer(now) else { return false };
+    let Ok((channel, _)) = unclaimed_channel_by(route, &claimer).await else { return false };
+    UnclaimedClient::new(channel).offer(within(OfferRequest {})).await.is_ok()
+}
+
+/// Like [`claim_node`], on any route.
+pub(crate) async fn claim_node_by(
+    site: &Site,
+    node: &NodeName,
+    route: &Route,
+    code: Option<&str>,
+    now: SystemTime,
+) -> Result<ClaimedNode, ClaimNodeError> {
+    let address = route.address;
     let claimer = site.roots.claimer(now).map_err(SiteError::Trust)?;
-    let dialled = unclaimed_channel(&address.to_string(), &claimer).await;
+    let dialled = unclaimed_channel_by(route, &claimer).await;
     let (channel, binding) = dialled.map_err(ClaimNodeError::Reach)?;
     let lost = |source| ClaimNodeError::Lost { address, source };
     let mut client = UnclaimedClient::new(channel);

@@ -1,0 +1,111 @@
+//! Why a login or a command failed, from what ssh has printed.
+
+use std::time::Duration;
+
+use quorate_proto::plain;
+
+/// The last lines of a program's output, which have its error.
+const LINES: usize = 6;
+
+/// Why a login or a command failed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum SshError {
+    #[error("cannot run ssh: {0}\nhint: install the client of OpenSSH on this machine")]
+    Program(String),
+    #[error("{0}\nhint: set XDG_RUNTIME_DIR to a short path of a folder that only you can access")]
+    Folder(String),
+    #[error(
+        "cannot connect to {host} by SSH: {why}\nhint: check the address, and `ssh.port` and \
+         `ssh.proxyJump` in cluster.yaml"
+    )]
+    Unreachable { host: String, why: String },
+    #[error(
+        "{host} refused the login: {why}\nhint: set `ssh.user` and `ssh.identityFile` in \
+         cluster.yaml, or add the key to your agent with `ssh-add`"
+    )]
+    Refused { host: String, why: String },
+    #[error(
+        "the host key of {host} is not known\nhint: log in once with `ssh` to compare and record \
+         it, or trust it with --accept-new-host-keys"
+    )]
+    UnknownHostKey { host: String },
+    #[error(
+        "the host key of {host} has changed, so another machine may answer there\nhint: if it was \
+         reinstalled, remove the former key with `ssh-keygen -R {known_as}`"
+    )]
+    ChangedHostKey { host: String, known_as: String },
+    #[error(
+        "the user cannot become root: {why}\nhint: permit sudo for this user, or set `ssh.user` in \
+         cluster.yaml to one who has it"
+    )]
+    NoSudo { why: String },
+    #[error(
+        "sudo {}\nhint: run the command at a terminal, or give the password with \
+         --sudo-password-file", if *.was_given { "rejected the password" } else { "needs a password" }
+    )]
+    SudoPassword { was_given: bool },
+    /// The output of a command that failed.
+    #[error("{0}")]
+    Failed(String),
+    #[error("no result after {} s", .0.as_secs())]
+    Timeout(Duration),
+}
+
+impl SshError {
+    /// Classifies what ssh has printed for a failed login.
+    pub(super) fn of_login(host: &str, printed: &str) -> Self {
+        let host = host.to_owned();
+        let why = last_lines(printed).replace('\n', "; ");
+        if printed.contains("REMOTE HOST IDENTIFICATION HAS CHANGED") {
+            let named = printed.lines().find_map(|line| {
+                line.strip_prefix("Host key for ")?.split_once(" has changed").map(|(it, _)| it)
+            });
+            let known_as = super::quote(&plain(named.unwrap_or(&host)));
+            Self::ChangedHostKey { host, known_as }
+        } else if printed.contains("Host key verification failed") && !printed.contains("REVOKED") {
+            Self::UnknownHostKey { host }
+        } else if printed.contains("Permission denied (") || printed.contains("authentication fail")
+        {
+            Self::Refused { host, why }
+        } else {
+            Self::Unreachable { host, why }
+        }
+    }
+
+    /// Returns whether a person at the terminal may still get in.
+    pub(super) fn needs_answer(&self) -> bool {
+        matches!(self, Self::UnknownHostKey { .. } | Self::Refused { .. })
+    }
+}
+
+/// Returns the end of what another machine has printed, without characters that control a terminal.
+pub(super) fn last_lines(printed: &str) -> String {
+    let lines = printed.lines().map(str::trim).filter(|line| !line.is_empty());
+    let lines = Vec::from_iter(lines.map(plain));
+    lines.get(lines.len().saturating_sub(LINES)..).unwrap_or_default().join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_of_openssh_are_classified() {
+        let of = |printed| SshError::of_login("192.0.2.11", printed);
+        let changed = of("@    WARNING: REMOTE HOST IDENTIFICATION HAS CHANGED!     @\r\n\
+             Host key for [192.0.2.11]:2222 has changed and you have requested strict checking.\r\n\
+             Host key verification failed.\r\n");
+        let (host, known_as) = ("192.0.2.11".to_owned(), "'[192.0.2.11]:2222'".to_owned());
+        assert_eq!(changed, SshError::ChangedHostKey { host, known_as });
+        assert!(!changed.needs_answer());
+        assert!(matches!(of("Host key verification failed.\r\n"), SshError::UnknownHostKey { .. }));
+        assert!(matches!(of("a@b: Permission denied (publickey).\r\n"), SshError::Refused { .. }));
+        let filtered = of("ssh: connect to host 192.0.2.11 port 22: Permission denied\r\n");
+        assert!(matches!(filtered, SshError::Unreachable { .. }));
+    }
+
+    #[test]
+    fn output_cannot_control_the_terminal() {
+        assert!(!last_lines("a\n\x1b[2Jb\n").contains('\x1b'));
+    }
+}
