@@ -1,1 +1,0 @@
-//! Installs and enrols agents over SSH.
