@@ -16,14 +16,18 @@ description: |-
   named there, and sequences it over mutual TLS through the agents that run
   on them: load balancer, control planes, workers, network, verification.
 
-  This is the coordinator, for the machine that you work from. The nodes need
-  the package quorate-agent.
+  This is the coordinator, for the machine that you work from. It contains the
+  package quorate-agent, and installs it on the nodes over SSH.
 changelog: packaging/changelog.yaml
 
 contents:
 - src: target/packages/made/bin/quorate
   dst: /usr/bin/quorate
   file_info: {mode: 0755}
+# `quorate up` installs these on the nodes.
+- src: target/packages/made/agents/quorate-agent*
+  dst: /usr/lib/quorate/agents/
+  file_info: {mode: 0644}
 - src: packaging/quorate-renew.service
   dst: /usr/lib/systemd/system/quorate-renew.service
   file_info: {mode: 0644}
@@ -152,7 +156,9 @@ overrides:
     depends:
     - libc6 (>= ${GLIBC})
     - libgcc-s1
+    recommends: [openssh-client]
   rpm:
     depends:
     - libc.so.6(GLIBC_${GLIBC})(64bit)
     - libgcc_s.so.1()(64bit)
+    recommends: [openssh-clients]

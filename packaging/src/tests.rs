@@ -71,7 +71,7 @@ fn made() -> (TempDir, BTreeSet<String>) {
     for program in PROGRAMS {
         program.write(folder.path()).unwrap();
     }
-    let mut made = BTreeSet::new();
+    let mut made = BTreeSet::from(["agents/quorate-agent.deb".to_owned()]);
     for program in ["quorate", "quorate-agent"] {
         made.insert(format!("bin/{program}"));
         made.insert(format!("{program}/third-party.txt.gz"));
