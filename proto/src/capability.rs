@@ -23,6 +23,16 @@ impl Capability {
     pub const UPSTREAM: Self = Self::new("upstream", "0.2.0", "spec.packages.upstream");
     pub const CONTAINERD_VERSION: Self =
         Self::new("containerd-version", "0.2.0", "spec.containerd.version");
+    pub const FREE_TEXT: Self = Self::new(
+        "free-text",
+        "0.3.0",
+        "an annotation of several lines, or a space in spec.backup.repository",
+    );
+    pub const COMPONENT_FILES: Self = Self::new(
+        "component-files",
+        "0.3.0",
+        "spec.kubeadm.files for the scheduler or the controller manager",
+    );
     pub const ETCD_SPACE: Self = Self::new("etcd-space", "0.2.0", "`quorate etcd defrag`");
     /// Also compares the data of a restore with the quota.
     pub const RESUME: Self = Self::new("resume", "0.2.0", "a restore with the former settings");
@@ -36,6 +46,8 @@ impl Capability {
         Self::PACKAGE_SEARCH,
         Self::UPSTREAM,
         Self::CONTAINERD_VERSION,
+        Self::FREE_TEXT,
+        Self::COMPONENT_FILES,
         Self::ETCD_SPACE,
         Self::RESUME,
         Self::SURVEY,
@@ -60,6 +72,13 @@ impl Capability {
         match (goal.kind(), goal) {
             (Kind::PackagesAvailable, _) => Some(Self::PACKAGE_SEARCH),
             (Kind::EtcdDefragmented | Kind::EtcdDisarmed, _) => Some(Self::ETCD_SPACE),
+            _ if goal.has_free_text() => Some(Self::FREE_TEXT),
+            (Kind::StaticPods | Kind::ControllersReady, Goal::Kubeadm(_, node))
+                if node.cluster.extra_args.scheduler.names_file()
+                    || node.cluster.extra_args.controller_manager.names_file() =>
+            {
+                Some(Self::COMPONENT_FILES)
+            }
             (Kind::ServersResumed, _) => Some(Self::RESUME),
             (Kind::ContainerdVersion, _) => Some(Self::CONTAINERD_VERSION),
             (Kind::Packages, _) if pins_containerd() => Some(Self::CONTAINERD_VERSION),

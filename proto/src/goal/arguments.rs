@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::ApiServerFiles;
+
 /// Arguments without dashes, sorted by name. A name can have several values, which keep their
 /// order.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,6 +48,17 @@ impl Arguments {
         self.0.retain(|argument| argument.name != name);
         let at = self.0.partition_point(|argument| argument.name.as_str() < name);
         self.0.insert(at, Argument { name: name.to_owned(), value: value.to_owned() });
+    }
+
+    /// Removes the values for which a test of name and value fails.
+    pub fn retain(&mut self, is_kept: impl Fn(&str, &str) -> bool) {
+        self.0.retain(|argument| is_kept(&argument.name, &argument.value));
+    }
+
+    /// Returns whether a value is the path of one of the [`ApiServerFiles`].
+    pub fn names_file(&self) -> bool {
+        let mut rests = self.iter().filter_map(|(_, it)| it.strip_prefix(ApiServerFiles::MOUNT));
+        rests.any(|rest| rest.starts_with('/'))
     }
 
     /// Returns the first name that has several values.

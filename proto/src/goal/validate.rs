@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 
-use super::{Goal, HostGoal, Package, RuntimeGoal};
+use super::{ClusterGoal, EtcdGoal, Goal, HostGoal, Package, RuntimeGoal};
 use crate::id::{OperationId, Term};
 
 /// Most nodes of a cluster: the limit up to which Kubernetes is tested
@@ -13,16 +13,8 @@ pub const NODES: usize = 5000;
 /// end of that, and the serving certificate of its kubelet.
 const GOALS: usize = 3 * NODES + 1024;
 /// Fields with settings. Their values can be any single line.
-const SETTINGS: [&str; 8] = [
-    "annotations",
-    "extra_args",
-    "kube_proxy",
-    "kubelet",
-    "labels",
-    "schedule",
-    "selector",
-    "values",
-];
+const SETTINGS: [&str; 7] =
+    ["extra_args", "kube_proxy", "kubelet", "labels", "schedule", "selector", "values"];
 /// Fields with several lines: a manifest for kubectl, the key of a repository, whose lines are
 /// indented in apt's file, certificates, and files of API servers. All other texts are names,
 /// addresses and URLs.
@@ -65,7 +57,27 @@ impl Goal {
         let names = self.packages().iter().flat_map(|it| [Some(&it.name), it.version.as_ref()]);
         names.flatten().try_for_each(|text| package(text))?;
         // The type contains only plain data, so serialisation cannot fail.
-        texts(&serde_json::to_value(self).unwrap_or_default(), false)
+        Self::validate_part(&serde_json::to_value(self).unwrap_or_default())
+    }
+
+    /// Checks each text of a part of a goal, whose fields have the names that they have there.
+    /// `quorate spec check` calls it for the parts of a specification.
+    ///
+    /// # Errors
+    /// As [`Self::validate`].
+    pub fn validate_part(part: &Value) -> Result<(), Invalid> {
+        texts(part, false)
+    }
+
+    /// Returns whether the goal has an annotation or a repository that agents without
+    /// [`Capability::FREE_TEXT`](crate::Capability::FREE_TEXT) reject.
+    pub(crate) fn has_free_text(&self) -> bool {
+        if let Self::Cluster(ClusterGoal::NodeLabels(nodes)) = self {
+            let mut texts = nodes.values().flat_map(|node| node.annotations.values());
+            return texts.any(|text| line(text).is_err());
+        }
+        // Of the goals of backups, this one is in each plan.
+        matches!(self, Self::Etcd(EtcdGoal::BackedUp(it)) if word(&it.backups.repository).is_err())
     }
 
     /// Returns the packages that the goal names.
@@ -118,10 +130,15 @@ fn texts(value: &Value, settings: bool) -> Result<(), Invalid> {
             if !settings && FILES.contains(&name) {
                 return Ok(());
             }
-            if !settings && name == "package_version" {
-                return package(value.as_str().unwrap_or_default());
+            match (settings, name, value) {
+                (false, "package_version", _) => package(value.as_str().unwrap_or_default()),
+                // Their values only go to the API server, in JSON.
+                (false, "annotations", Value::Object(all)) => {
+                    all.keys().try_for_each(|it| word(it))
+                }
+                (false, "repository", Value::String(text)) => repository(text),
+                _ => texts(value, settings || SETTINGS.contains(&name)),
             }
-            texts(value, settings || SETTINGS.contains(&name))
         }),
     }
 }
@@ -133,6 +150,20 @@ fn word(text: &str) -> Result<(), Invalid> {
         && !text.starts_with('-')
         && !text.split('/').any(|part| part == "..");
     if good { Ok(()) } else { Err(Invalid::word(text)) }
+}
+
+/// Checks a repository of restic, which gets it in a variable. Its folders may have spaces and any
+/// letters in their names, but not its server, from which restic makes arguments of ssh.
+fn repository(text: &str) -> Result<(), Invalid> {
+    let (server, path) = text.split_at(text.rfind(":/").map_or(0, |colon| colon + 1));
+    let server_end = path.strip_prefix("//").map_or(0, |it| it.find('/').unwrap_or(it.len()) + 2);
+    let (host, path) = path.split_at(server_end);
+    let path = if path.starts_with('/') {
+        path.replace(|letter: char| letter == ' ' || letter.is_alphanumeric(), "x")
+    } else {
+        path.to_owned()
+    };
+    word(&format!("{server}{host}{path}")).map_err(|_masked| Invalid::word(text))
 }
 
 /// Checks a name or version of a package. rpm runs the command in a name such as `./%(id)`.

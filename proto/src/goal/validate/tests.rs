@@ -86,6 +86,35 @@ fn malformed_text_in_a_goal_is_rejected() {
     }
 }
 
+fn backups(repository: &str) -> Value {
+    let backups = json!({"schedule": "daily", "repository": repository, "keep": {}});
+    json!({"backed-up": {"cluster": "lab", "node": "cp-1", "backups": backups}})
+}
+
+#[test]
+fn free_text_needs_a_capability() {
+    let annotation = |text| json!({"node-labels": {"cp-1": {"annotations": {"note": text}}}});
+    for (goal, is_free) in [
+        (annotation("rack 4"), false),
+        (annotation("rack 4\nrow 2\n"), true),
+        (backups("/mnt/k8s"), false),
+        (backups("/mnt/NAS Backups/Büro"), true),
+        (backups("sftp:me@nas:/My Backups"), true),
+        (backups("sftp://me@nas:22//My Backups"), true),
+    ] {
+        let goal: Goal = serde_json::from_value(goal).unwrap();
+        assert_eq!((goal.validate(), goal.has_free_text()), (Ok(()), is_free), "{goal:?}");
+    }
+}
+
+#[test]
+fn space_outside_of_a_path_is_rejected() {
+    for text in ["sftp:a -oX=y:/b", "sftp://a -oX=y/b", "rclone:a b", "/a/../b", "/a\nb", "/$HOME"]
+    {
+        assert!(validate(&backups(text)).is_err(), "{text}");
+    }
+}
+
 #[test]
 fn id_with_unsafe_characters_is_rejected() {
     assert_eq!(OperationId("0197a5ce-7c1e-7000-8000-000000000000".to_owned()).validate(), Ok(()));
