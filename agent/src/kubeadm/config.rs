@@ -37,10 +37,16 @@ pub fn init_files(node: &KubeNode, material: Option<&JoinMaterial>) -> Vec<(Stri
 /// Returns the files that `kubeadm join phase` needs on a node; `None` if the material lacks the
 /// cluster's certificate authority.
 pub fn join_files(node: &KubeNode, material: &JoinMaterial) -> Option<Vec<(String, Secret)>> {
-    let discovery = discovery(&node.cluster, material.ca_pem.as_deref()?);
+    let (cluster, ca_pem) = (&node.cluster, material.ca_pem.as_deref()?);
+    // kubeadm reads cluster-info with this file. It continues if that is forbidden, but not after
+    // the 401 of an API server whose configuration limits anonymous requests to health checks.
+    let discovery = match cluster.extra_args.api_server.get("authentication-config") {
+        Some(_) => bootstrap_kubeconfig(cluster, ca_pem, material.token.expose()),
+        None => Secret::new(discovery(cluster, ca_pem)),
+    };
     Some(vec![
         (CONFIG_FILE.to_owned(), Secret::new(join(node, material))),
-        (DISCOVERY_FILE.to_owned(), Secret::new(discovery)),
+        (DISCOVERY_FILE.to_owned(), discovery),
     ])
 }
 
@@ -191,8 +197,8 @@ pub fn cluster_configuration(cluster: &Cluster) -> Value {
             "extraArgs": args(cluster, &extra_args.api_server),
             "extraVolumes": api_server_volumes(cluster),
         },
-        "controllerManager": {"extraArgs": args(cluster, &extra_args.controller_manager)},
-        "scheduler": {"extraArgs": args(cluster, &extra_args.scheduler)},
+        "controllerManager": controller(cluster, &extra_args.controller_manager),
+        "scheduler": controller(cluster, &extra_args.scheduler),
         "etcd": etcd(cluster),
     });
     if Dialect::of(cluster.version).is_v1beta4() {
@@ -201,15 +207,26 @@ pub fn cluster_configuration(cluster: &Cluster) -> Value {
     configuration
 }
 
+/// Returns the settings of the controller manager or the scheduler. It gets the files of the
+/// specification only if it names one, so that no other change of them restarts it.
+fn controller(cluster: &Cluster, arguments: &Arguments) -> Value {
+    let mut settings = json!({"extraArgs": args(cluster, arguments)});
+    if let Some(volume) = files_volume(cluster).filter(|_| arguments.names_file()) {
+        merge(&mut settings, &json!({"extraVolumes": [volume]}));
+    }
+    settings
+}
+
+fn files_volume(cluster: &Cluster) -> Option<Value> {
+    Some(json!({
+        "name": format!("{VOLUME}files"), "hostPath": cluster.api_server_files.as_ref()?,
+        "pathType": "Directory", "mountPath": ApiServerFiles::MOUNT, "readOnly": true,
+    }))
+}
+
 /// Returns the folders of the node that API servers use beside those of kubeadm: the files of the
 /// specification, and the folder of the audit log.
 fn api_server_volumes(cluster: &Cluster) -> Vec<Value> {
-    let files = cluster.api_server_files.as_ref().map(|folder| {
-        json!({
-            "name": format!("{VOLUME}files"), "hostPath": folder, "pathType": "Directory",
-            "mountPath": ApiServerFiles::MOUNT, "readOnly": true,
-        })
-    });
     let log = cluster.extra_args.api_server.get("audit-log-path");
     let folder = log.and_then(|path| path.rsplit_once('/')).map(|(folder, _)| folder);
     let log = folder.filter(|folder| !folder.is_empty()).map(|folder| {
@@ -218,7 +235,7 @@ fn api_server_volumes(cluster: &Cluster) -> Vec<Value> {
             "pathType": "DirectoryOrCreate",
         })
     });
-    files.into_iter().chain(log).collect()
+    files_volume(cluster).into_iter().chain(log).collect()
 }
 
 fn etcd(cluster: &Cluster) -> Value {

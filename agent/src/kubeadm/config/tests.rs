@@ -14,6 +14,27 @@ fn init_documents_match_golden_file() {
 }
 
 #[test]
+fn scheduler_mounts_files_if_it_names_one() {
+    let mut cluster = sample::cluster();
+    cluster.api_server_files = Some("/etc/kubernetes/files/1".to_owned());
+    cluster.extra_args.scheduler.set("config", "/etc/kubernetes/files/scheduler.yaml");
+    let config = cluster_configuration(&cluster);
+    assert_eq!(config["scheduler"]["extraVolumes"][0]["hostPath"], "/etc/kubernetes/files/1");
+    assert_eq!(config["controllerManager"].get("extraVolumes"), None);
+}
+
+#[test]
+fn discovery_has_the_token_if_anonymous_may_fail() {
+    let (mut node, material) = (sample::node(Entry::Worker), sample::material());
+    let has_token = |node: &KubeNode| {
+        join_files(node, &material).unwrap()[1].1.expose().contains(material.token.expose())
+    };
+    assert!(!has_token(&node));
+    node.cluster.extra_args.api_server.set("authentication-config", "/etc/kubernetes/files/a.yaml");
+    assert!(has_token(&node));
+}
+
+#[test]
 fn api_servers_mount_files_and_the_folder_of_the_audit_log() {
     let mut cluster = sample::cluster();
     cluster.api_server_files = Some("/etc/kubernetes/files/1".to_owned());
