@@ -15,7 +15,7 @@ use crate::role::Right;
 use crate::secret::{JoinMaterial, Secret};
 use crate::{ClusterSettings, Facts, Goal, RepositoryFile, ServedCertificate};
 
-/// Largest message in bytes. A manifest may have 3 MiB, which JSON escapes doubles at most, and is
+/// Largest message in bytes. A manifest may have 4 MiB, which JSON escapes doubles at most, and is
 /// sent together with the other goals of its node. Facts and kubeconfigs are far smaller.
 pub const MESSAGE_BYTES: usize = 16 * 1024 * 1024;
 

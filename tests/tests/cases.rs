@@ -1,6 +1,8 @@
 //! The specifications in tests/cases, with mistakes that people have made. The first line of each
 //! has the severity of its worst problems, and their fields; `-` stands for the whole file.
 
+mod goals;
+
 use std::fs;
 
 use quorate::spec::{self, Problems, Severity};

@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
-/// Largest document in bytes. A manifest may have 3 MiB. A signed command contains it as JSON in a
+/// Largest document in bytes. A manifest may have 4 MiB. A signed command contains it as JSON in a
 /// JSON string, which escapes quadruple at most.
 pub(super) const MAX_DOCUMENT: u32 = 16 * 1024 * 1024;
 

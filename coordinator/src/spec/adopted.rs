@@ -9,6 +9,7 @@ use serde_json::{Map, Value, json};
 
 use super::Role;
 use super::kubeadm::{API_SERVER, CONTROLLER_MANAGER, ETCD, KIND, KUBE_PROXY, KUBELET, Owned};
+use super::network::SERVICES;
 use super::version::API_VERSION;
 use super::yaml::{self, FlowMap};
 
@@ -17,9 +18,6 @@ const DEFAULTS: &str = include_str!("kubeadm-defaults.yaml");
 
 /// Settings that kubeadm derives from others, and quorate sets to the same.
 const DERIVED: [&str; 3] = ["apiVersion", "clusterCIDR", "clusterDomain"];
-
-/// The default subnet of services.
-const SERVICES: &str = "10.96.0.0/12";
 
 /// An existing cluster.
 #[derive(Debug)]
@@ -211,7 +209,7 @@ fn default_dns(networking: &Value) -> Value {
 }
 
 /// Returns the default document of this kind.
-fn default_of(kind: &str) -> Value {
+pub(super) fn default_of(kind: &str) -> Value {
     let documents = yaml::documents(DEFAULTS).unwrap_or_default();
     documents.into_iter().find(|document| document["kind"] == kind).unwrap_or_default()
 }

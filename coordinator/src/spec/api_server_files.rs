@@ -1,13 +1,15 @@
-//! Reads the files of API servers.
+//! Reads the files of API servers, controller managers and schedulers.
 
 use std::path::Path;
 
 use quorate_proto::goal::{ApiServerFiles, ConfigFile};
 use quorate_proto::redact::masked;
+use serde_json::Value;
 
 use super::companion::read;
-use super::kubeadm::Kubeadm;
+use super::kubeadm::{EXTRA_ARGS, Kubeadm};
 use super::report::Report;
+use super::yaml;
 
 /// The largest file. A check has all files of a node in one message.
 const LARGEST: usize = 128 * 1024;
@@ -44,15 +46,55 @@ pub(super) fn files(file: &Kubeadm, folder: &Path, report: &mut Report) -> ApiSe
         files.extend(content.map(|content| ConfigFile { name, content }));
     }
     let inside = format!("{}/", ApiServerFiles::MOUNT);
-    for (argument, value) in file.extra_args.api_server.iter() {
-        let Some(name) = value.strip_prefix(&inside) else { continue };
-        if !files.iter().any(|file| file.name == name) {
-            let path = format!("spec.kubeadm.extraArgs.apiServer.{argument}");
-            let message = format!("spec.kubeadm.files has no file {name}");
-            report.error(&path, message, format!("add the path of {name} there"));
+    let arguments = &file.extra_args;
+    for (component, arguments) in [
+        ("apiServer", &arguments.api_server),
+        ("controllerManager", &arguments.controller_manager),
+        ("scheduler", &arguments.scheduler),
+    ] {
+        for (argument, value) in arguments.iter() {
+            let Some(name) = value.strip_prefix(&inside) else { continue };
+            let path = format!("{EXTRA_ARGS}.{component}.{argument}");
+            let Some(file) = files.iter().find(|file| file.name == name) else {
+                let message = format!("spec.kubeadm.files has no file {name}");
+                report.error(&path, message, format!("add the path of {name} there"));
+                continue;
+            };
+            match (component, argument) {
+                ("apiServer", "authentication-config") => authentication(file, &path, report),
+                ("scheduler", "config") => scheduler(file, &path, report),
+                _ => {}
+            }
         }
     }
     ApiServerFiles { files }
+}
+
+/// Kubelets and load balancers probe API servers without credentials.
+fn authentication(file: &ConfigFile, path: &str, report: &mut Report) {
+    let configuration = yaml::value(&file.content);
+    let Some(anonymous) = configuration.get("anonymous").filter(|it| it.is_object()) else {
+        return;
+    };
+    let conditions = anonymous.get("conditions").and_then(Value::as_array);
+    let conditions = conditions.filter(|conditions| !conditions.is_empty());
+    let is_open =
+        |probe: &&str| conditions.is_none_or(|all| all.iter().any(|it| it["path"] == *probe));
+    if anonymous["enabled"] != true || !["/livez", "/readyz"].iter().all(is_open) {
+        let message = format!("{} lets the probes of the API server fail", file.name);
+        let hint =
+            "write anonymous: {enabled: true, conditions: [{path: /livez}, {path: /readyz}]}";
+        report.error(path, message, hint);
+    }
+}
+
+/// With a configuration, the scheduler ignores its flag `--kubeconfig`.
+fn scheduler(file: &ConfigFile, path: &str, report: &mut Report) {
+    if yaml::value(&file.content).pointer("/clientConnection/kubeconfig").is_none() {
+        let message = format!("{} gives the scheduler no credentials", file.name);
+        let hint = "add clientConnection: {kubeconfig: /etc/kubernetes/scheduler.conf} to it";
+        report.error(path, message, hint);
+    }
 }
 
 fn has_secret(text: &str) -> bool {

@@ -2,8 +2,8 @@
 
 use quorate_proto::goal::Backups;
 
-use super::file;
 use super::report::Report;
+use super::{calendar, file};
 
 const PATH: &str = "spec.backup";
 /// On each of two nodes.
@@ -19,6 +19,12 @@ pub(super) fn backups(file: Option<&file::Backup>, report: &mut Report) -> Optio
     };
     let schedule =
         report.or(&format!("{PATH}.schedule"), settings.schedule.clone(), "daily".to_owned());
+    if !calendar::is_event(&schedule) {
+        let hint = "write daily, 02:00 or Sat 02:00, not the five fields of cron; `systemd-analyze \
+                    calendar TEXT` tests a schedule";
+        let message = format!("{schedule:?} is not a calendar event of systemd");
+        report.error(&format!("{PATH}.schedule"), message, hint);
+    }
     let path = format!("{PATH}.repository");
     let repository = report.or(&path, settings.repository.clone(), REPOSITORY.to_owned());
     if !repository.starts_with('/') && !repository.contains(':') {
@@ -28,7 +34,11 @@ pub(super) fn backups(file: Option<&file::Backup>, report: &mut Report) -> Optio
     }
     // Such as rest:https://USER:PASSWORD@HOST/. An sftp repository has no password.
     let authority = repository.split_once("://").and_then(|(_, rest)| rest.split('/').next());
-    let has_password = authority.is_some_and(|it| it.contains('@') && it.contains(':'));
+    let login = authority.and_then(|it| it.rsplit_once('@'));
+    // Elsewhere the user may be a token.
+    let has_password = login.is_some_and(|(user, host)| {
+        user.contains(':') || (host.contains(':') && !repository.starts_with("sftp:"))
+    });
     if has_password {
         let hint = "write RESTIC_REST_USERNAME=NAME and RESTIC_REST_PASSWORD=PASSWORD to \
                     /etc/quorate/backup.env on the nodes (restic 0.16 or newer)";

@@ -97,7 +97,7 @@ pub const FIELDS: &[Field] = &[
         Fixed,
         "tokens of running pods contain it, so it has to stay one of the values",
     ),
-    field("spec.kubeadm.files", Rolling, "API servers restart node by node"),
+    field("spec.kubeadm.files", Rolling, "the components that have them restart node by node"),
     field("spec.kubeadm.ignorePreflightErrors", Free, "applies to later joins"),
     field("spec.kubeadm.imageRepository", Rolling, "control plane pods are replaced"),
     field("spec.kubeadm.certSANs", Free, "API servers reload their certificate"),

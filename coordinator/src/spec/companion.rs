@@ -4,30 +4,77 @@ use std::fs;
 use std::io::{self, Read as _};
 use std::path::Path;
 
-/// The largest specification; one for 5000 nodes without ranges has 350 KiB.
-pub(super) const LARGEST: usize = 1024 * 1024;
+/// The largest specification; one for 5000 labelled nodes without ranges has up to 2 MiB.
+pub(super) const LARGEST: usize = 4 * 1024 * 1024;
 /// The largest manifest, which must fit into a message to an agent: see
 /// [`quorate_proto::wire::MESSAGE_BYTES`].
-pub(super) const LARGEST_MANIFEST: usize = 3 * 1024 * 1024;
+pub(super) const LARGEST_MANIFEST: usize = 4 * 1024 * 1024;
 
 /// Why a file cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ReadError {
     #[error("cannot read {path}: {source}")]
     Io { path: String, source: io::Error },
-    #[error("{path} is larger than {limit} bytes")]
+    #[error("{path} is larger than the limit of {}", size(*.limit))]
     Large { path: String, limit: usize },
+    #[error("line {line} of {path} is neither UTF-8 nor UTF-16")]
+    Encoding { path: String, line: usize },
 }
 
-/// The text of a file of at most so many bytes.
+fn size(bytes: usize) -> String {
+    if bytes >= 1 << 20 { format!("{} MiB", bytes >> 20) } else { format!("{} KiB", bytes >> 10) }
+}
+
+/// Returns the text of a file of at most so many bytes, in UTF-8 or UTF-16.
 pub(super) fn read(path: &Path, limit: usize) -> Result<String, ReadError> {
+    read_with(path, limit, |_| false)
+}
+
+/// Returns the text of a specification, whose comments may be in any encoding, such as Latin-1.
+pub(super) fn read_specification(path: &Path) -> Result<String, ReadError> {
+    read_with(path, LARGEST, |before| {
+        let code = before.split_once(" #").map(|(code, _)| code);
+        before.starts_with('#')
+            || code.is_some_and(|code| code.matches(['"', '\'']).count() % 2 == 0)
+    })
+}
+
+/// `is_harmless` gets the part of a line before a byte that is not UTF-8.
+fn read_with(
+    path: &Path,
+    limit: usize,
+    is_harmless: fn(&str) -> bool,
+) -> Result<String, ReadError> {
     let shown = || path.display().to_string();
-    let mut text = String::new();
+    let mut bytes = Vec::new();
     let most = u64::try_from(limit).unwrap_or(u64::MAX).saturating_add(1);
-    let read = fs::File::open(path).and_then(|file| file.take(most).read_to_string(&mut text));
-    match read {
-        Err(source) => Err(ReadError::Io { path: shown(), source }),
-        Ok(count) if count > limit => Err(ReadError::Large { path: shown(), limit }),
-        Ok(_) => Ok(text),
+    let read = fs::File::open(path).and_then(|file| file.take(most).read_to_end(&mut bytes));
+    if read.map_err(|source| ReadError::Io { path: shown(), source })? > limit {
+        return Err(ReadError::Large { path: shown(), limit });
     }
+    if let Some(text) = utf_16(&bytes) {
+        return Ok(text);
+    }
+    let is_invalid = |line: &[u8]| {
+        line.utf8_chunks()
+            .next()
+            .is_some_and(|it| !it.invalid().is_empty() && !is_harmless(it.valid()))
+    };
+    match bytes.split(|byte| *byte == b'\n').position(is_invalid) {
+        Some(at) => Err(ReadError::Encoding { path: shown(), line: at + 1 }),
+        None => Ok(String::from_utf8_lossy(&bytes).into_owned()),
+    }
+}
+
+/// Decodes what `>` of Windows PowerShell writes. The first bytes show the encoding, as in section
+/// 5.2 of the YAML specification.
+fn utf_16(bytes: &[u8]) -> Option<String> {
+    let unit = match bytes {
+        [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => u16::from_le_bytes,
+        [0xfe, 0xff, ..] | [0, 1..=0x7f, ..] => u16::from_be_bytes,
+        _ => return None,
+    };
+    let (pairs, []) = bytes.as_chunks() else { return None };
+    let text = String::from_utf16(&Vec::from_iter(pairs.iter().copied().map(unit))).ok()?;
+    Some(text.trim_start_matches('\u{feff}').to_owned())
 }

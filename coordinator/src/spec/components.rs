@@ -3,6 +3,8 @@
 mod control_plane;
 mod kube_proxy;
 mod kubelet;
+mod needs;
+mod safety;
 
 use quorate_proto::Version;
 use quorate_proto::goal::Arguments;
@@ -10,7 +12,7 @@ use serde_json::{Map, Value};
 
 use super::file;
 use super::kubeadm::{EXTRA_ARGS, KUBE_PROXY_PATH, KUBELET_PATH, Kubeadm};
-use super::reference::seconds;
+use super::reference::{boolean, seconds};
 use super::report::Report;
 
 /// The rules of all components that serve with TLS.
@@ -31,9 +33,15 @@ const TLS: [(&str, Rule); 2] = [
 const CLOUD_PROVIDER: (&str, Rule) = ("cloud-provider", Rule::OneOf(&["external"]));
 
 pub(super) fn check(spec: &file::Spec, version: Version, report: &mut Report) {
-    kubelet::check(&Settings::of_kubelet(&spec.kubeadm), version, report);
+    let kubelet = Settings::of_kubelet(&spec.kubeadm);
+    kubelet::check(&kubelet, version, report);
+    needs::kubelet(&kubelet, spec, report);
+    safety::kubelet(&kubelet, report);
     kube_proxy::check(spec, version, report);
     control_plane::check(spec, version, report);
+    let api_server = Settings::of_flags("apiServer", &spec.kubeadm.extra_args.api_server);
+    needs::api_server(&api_server, &kubelet, report);
+    safety::control_plane(&spec.kubeadm, report);
 }
 
 /// The settings of a component.
@@ -99,6 +107,18 @@ impl<'a> Settings<'a> {
         self.get(name).map(|setting| setting.text).unwrap_or_default()
     }
 
+    /// Returns the items of a setting. Those of a repeated flag add up.
+    fn list(&self, name: &str) -> Vec<String> {
+        let repeated = self.flags.iter().flat_map(|(_, flags)| flags.values(name));
+        let text = Vec::from_iter(repeated).join(",");
+        let text = if text.is_empty() { self.text(name) } else { text };
+        items(&text).map(str::to_owned).collect()
+    }
+
+    fn boolean(&self, name: &str) -> Option<bool> {
+        boolean(&self.text(name))
+    }
+
     fn has(&self, name: &str) -> bool {
         !self.text(name).is_empty()
     }
@@ -115,6 +135,13 @@ impl<'a> Settings<'a> {
     fn reject(&self, name: &str, message: &str, hint: &str, report: &mut Report) {
         if let Some(setting) = self.get(name).filter(|setting| !setting.text.is_empty()) {
             report.error(&setting.path, message, hint);
+        }
+    }
+
+    /// Reports a warning at a setting, if it is set.
+    fn warn(&self, name: &str, message: &str, hint: &str, report: &mut Report) {
+        if let Some(setting) = self.get(name).filter(|setting| !setting.text.is_empty()) {
+            report.warn(&setting.path, message, hint);
         }
     }
 

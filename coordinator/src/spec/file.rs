@@ -27,7 +27,7 @@ use super::ssh::Ssh;
 /// The specification of a highly available Kubernetes cluster.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-#[schemars(title = "quorate cluster.yaml")]
+#[schemars(title = "quorate cluster.yaml", extend("patternProperties" = {"^x-": true}))]
 pub(super) struct File {
     /// Always quorate.dev/v1alpha1.
     #[schemars(required)]

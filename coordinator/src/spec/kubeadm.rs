@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::path::Path;
 
 use quorate_proto::Version;
 use quorate_proto::goal::{Arguments, Containerd, Proxy, REGISTRY};
@@ -11,10 +12,10 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::endpoint::normalised;
-use super::reference::{Section, check_gate};
+use super::reference::{Section, boolean, check_gate};
 use super::report::Report;
 use super::version::is_dns_name;
-use super::{components, file, images};
+use super::{components, file, images, normal};
 
 pub(super) const KUBELET_PATH: &str = "spec.kubeadm.kubeletConfiguration";
 pub(super) const KUBE_PROXY_PATH: &str = "spec.kubeadm.kubeProxyConfiguration";
@@ -38,8 +39,8 @@ pub struct Kubeadm {
     pub kube_proxy_configuration: Map<String, Value>,
     #[serde(default)]
     pub extra_args: ExtraArgs,
-    /// Files of the API servers, such as an audit policy, relative to this file. API servers find
-    /// them in /etc/kubernetes/files.
+    /// Files of the control plane, such as an audit policy or a configuration of the scheduler,
+    /// relative to this file. Flags name them as /etc/kubernetes/files/NAME.
     #[serde(default)]
     pub files: Vec<String>,
     /// Preflight checks that may fail, such as SystemVerification.
@@ -56,6 +57,11 @@ impl Kubeadm {
     /// Returns a field of the kubelet's configuration as text, or the flag that overrides it.
     pub fn of_kubelet(&self, field: &str) -> Option<String> {
         components::Settings::of_kubelet(self).get(field).map(|setting| setting.text)
+    }
+
+    /// Returns whether a switch in the kubelet's configuration, or its flag, is true.
+    pub(crate) fn is_on(&self, field: &str) -> bool {
+        self.of_kubelet(field).is_some_and(|text| boolean(&text) == Some(true))
     }
 
     /// Returns the scheduler of IPVS, if kube-proxy runs in this mode.
@@ -112,8 +118,7 @@ pub(super) type Owned = (&'static str, &'static str);
 
 pub(super) const KIND: [Owned; 2] =
     [("apiVersion", "remove it: quorate sets it"), ("kind", "remove it: quorate sets it")];
-pub(super) const KUBELET: [Owned; 5] = [
-    ("clusterDNS", "remove it: it is the tenth address of spec.network.serviceSubnet"),
+pub(super) const KUBELET: [Owned; 4] = [
     ("clusterDomain", "set spec.network.dnsDomain"),
     ("staticPodPath", "remove it: kubeadm sets it"),
     ("containerRuntimeEndpoint", "remove it: quorate configures containerd"),
@@ -157,7 +162,8 @@ pub(super) const ETCD: [Owned; 19] = [
     ("peer-trusted-ca-file", CERTIFICATES),
     ("peer-client-cert-auth", CERTIFICATES),
 ];
-const KUBELET_ARGS: [Owned; 6] = [
+const KUBELET_ARGS: [Owned; 7] = [
+    ("cert-dir", "remove it: quorate requires /var/lib/kubelet/pki"),
     ("hostname-override", "set the node's name"),
     ("node-ip", "set the node's address"),
     ("config", "set spec.kubeadm.kubeletConfiguration"),
@@ -284,7 +290,8 @@ fn fields(
 ) {
     let mut others = map.clone();
     for (field, hint) in owned.iter().chain(&KIND) {
-        if others.remove(*field).is_some_and(|value| !is_as_of_kubeadm(field, &value)) {
+        if others.get(*field).is_some_and(|value| !is_as_of_kubeadm(field, value)) {
+            others.remove(*field);
             report.error(&format!("{path}.{field}"), format!("{field} cannot be set here"), *hint);
         }
     }
@@ -301,17 +308,18 @@ fn fields(
 fn is_as_of_kubeadm(name: &str, value: &Value) -> bool {
     let wanted = match name {
         "anonymous-auth" | "client-cert-auth" | "peer-client-cert-auth" => json!("true"),
+        "cert-dir" => {
+            return value.as_str().map(Path::new) == Some(Path::new("/var/lib/kubelet/pki"));
+        }
         "authentication" => json!({
             "anonymous": {"enabled": false},
-            "webhook": {"enabled": true},
+            // How long the kubelet keeps the review of a token is free.
+            "webhook": {"enabled": true, "cacheTTL": value.pointer("/webhook/cacheTTL")},
             "x509": {"clientCAFile": "/etc/kubernetes/pki/ca.crt"},
         }),
         _ => return false,
     };
-    match value.as_object() {
-        Some(fields) => fields.iter().all(|(field, value)| wanted.get(field) == Some(value)),
-        None => *value == wanted,
-    }
+    normal::is_part(value, &wanted)
 }
 
 fn extra_args(file: &ExtraArgs, version: Version, report: &mut Report) {
@@ -332,6 +340,10 @@ fn extra_args(file: &ExtraArgs, version: Version, report: &mut Report) {
                 && !is_as_of_kubeadm(argument, &value.into())
             {
                 report.error(&path, format!("{argument} cannot be set here"), *hint);
+            } else if component == "kubelet" && value.contains(is_split) {
+                let message = format!("{value:?} would not reach the kubelet as one argument");
+                let hint = "remove spaces, quotes and backslashes, or use kubeletConfiguration";
+                report.error(&path, message, hint);
             } else if argument == "feature-gates" && component != "etcd" {
                 for gate in value.split(',').filter(|gate| !gate.is_empty()) {
                     gate_with_value(&path, gate, version, report);
@@ -349,6 +361,11 @@ fn extra_args(file: &ExtraArgs, version: Version, report: &mut Report) {
             report.error(&format!("{EXTRA_ARGS}.{component}"), format!("{name} is repeated"), hint);
         }
     }
+}
+
+/// Whether systemd splits or changes the line of kubeadm-flags.env at this character.
+fn is_split(letter: char) -> bool {
+    letter.is_whitespace() || "\"'\\".contains(letter)
 }
 
 /// Checks `GATE=true`, which may have the prefix `kube:`.

@@ -11,6 +11,8 @@ use super::version::is_dns_name;
 
 pub(super) const ZONE: &str = "topology.kubernetes.io/zone";
 const REGION: &str = "topology.kubernetes.io/region";
+/// The limit of Kubernetes for all annotations of an object.
+const ANNOTATIONS_KIB: usize = 256;
 const NAME_RULE: &str = "use up to 63 letters, digits, '-', '_' and '.', with an optional prefix such as \
                          example.com/";
 const VALUE_RULE: &str = "use up to 63 letters, digits, '-', '_' and '.'";
@@ -35,6 +37,11 @@ pub(super) fn labels(entry: &file::Node, path: &str, report: &mut Report) -> Nod
     for (name, value) in labels.iter().filter(|(_, value)| !is_value(value)) {
         let path = format!("{path}.labels");
         report.error(&path, format!("{value:?} is not a valid value of {name}"), VALUE_RULE);
+    }
+    let bytes: usize = entry.annotations.iter().map(|(name, text)| name.len() + text.len()).sum();
+    if bytes > ANNOTATIONS_KIB << 10 {
+        let message = format!("the annotations exceed the limit of {ANNOTATIONS_KIB} KiB");
+        report.error(&format!("{path}.annotations"), message, "shorten them");
     }
     let mut taints: Vec<Taint> = Vec::new();
     for (index, text) in entry.taints.iter().flatten().enumerate() {

@@ -5,10 +5,12 @@
 //! per topic, turn that into a [`ClusterSpec`]. All problems are reported together.
 
 mod adopted;
+mod agents;
 mod api_server_files;
 mod architecture;
 mod backup;
 mod bundle;
+mod calendar;
 pub mod class;
 mod cluster;
 mod companion;
@@ -20,8 +22,10 @@ mod file;
 mod images;
 mod kubeadm;
 mod labels;
+mod manifest;
 mod network;
 mod nodes;
+mod normal;
 mod packages;
 mod plugin;
 mod ports;
@@ -48,6 +52,7 @@ pub use cluster::{
     ClusterSpec, LoadBalancer, Network, NodeSpec, PackageSettings, Plugin, Registries, Role,
     VirtualIp,
 };
+use companion::ReadError;
 pub use kubeadm::{ExtraArgs, Kubeadm};
 pub use problem::{Problem, Problems, Severity};
 pub(crate) use problem::{first_few, plural};
@@ -86,8 +91,13 @@ pub(crate) enum Variant {
 pub(crate) fn load_as(path: &Path, variant: Variant) -> Result<Loaded, Problems> {
     let name = path.display().to_string();
     let mut unread = Report::new(&name, "");
-    let hint = "check the path; /usr/share/doc/quorate/examples has sample files";
-    let text = unread.parsed("", companion::read(path, companion::LARGEST), hint);
+    let text = companion::read_specification(path);
+    let hint = match &text {
+        Err(ReadError::Large { .. }) => "write similar nodes as a range, such as worker-[1-50]",
+        Err(ReadError::Encoding { .. }) => "save the file as UTF-8",
+        Err(ReadError::Io { .. }) | Ok(_) => "check the path; `quorate spec new` writes a new file",
+    };
+    let text = unread.parsed("", text, hint);
     let text = unread.finish(text)?;
     parse_as(&text, &name, path.parent().unwrap_or_else(|| Path::new("")), variant)
 }
@@ -121,7 +131,12 @@ fn parse_as(
         (Variant::WithoutBundle, Some(spec)) => spec.bundle = None,
         (Variant::AsWritten, _) | (_, None) => {}
     }
-    let spec = file.and_then(|file| cluster(&file, text, folder, &mut report));
+    let spec = file.and_then(|mut file| {
+        normal::normalise(&mut file, &mut report);
+        let spec = cluster(&file, text, folder, &mut report).filter(|_| !report.has_errors())?;
+        agents::check(&spec, file.spec.is_some_and(|it| it.bundle.is_some()), &mut report);
+        Some(spec)
+    });
     let mut spec = report.finish(spec)?;
     // The revision in the file is that of another version.
     spec.packages.any_revision |= is_stop;
@@ -156,6 +171,7 @@ fn cluster(
         let pods = subnets.as_ref().map(|subnets| subnets.pod_subnet);
         let around = plugin::PluginInputs {
             pods,
+            kubeadm: &file.kubeadm,
             endpoint: serving.as_ref().map(|serving| &serving.endpoint),
             folder,
         };

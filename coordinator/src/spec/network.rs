@@ -12,6 +12,9 @@ use super::nodes::is_host;
 use super::report::Report;
 use super::version::is_dns_name;
 
+pub(super) const PODS: &str = "10.244.0.0/16";
+pub(super) const SERVICES: &str = "10.96.0.0/12";
+pub(super) const DOMAIN: &str = "cluster.local";
 const POD: &str = "spec.network.podSubnet";
 const SERVICE: &str = "spec.network.serviceSubnet";
 /// The argument of kube-controller-manager for the prefix of each node's pod subnet.
@@ -25,10 +28,10 @@ pub(super) fn network(
     endpoint: Option<IpAddr>,
     report: &mut Report,
 ) -> Option<Network> {
-    let pod = report.or(POD, file.pod_subnet.clone(), "10.244.0.0/16".to_owned());
-    let service = report.or(SERVICE, file.service_subnet.clone(), "10.96.0.0/12".to_owned());
+    let pod = report.or(POD, file.pod_subnet.clone(), PODS.to_owned());
+    let service = report.or(SERVICE, file.service_subnet.clone(), SERVICES.to_owned());
     let dns = file.dns_domain.clone();
-    let dns_domain = report.or("spec.network.dnsDomain", dns, "cluster.local".to_owned());
+    let dns_domain = report.or("spec.network.dnsDomain", dns, DOMAIN.to_owned());
     if !is_dns_name(&dns_domain) {
         let message = format!("{dns_domain:?} is not a DNS domain");
         report.error("spec.network.dnsDomain", message, "write a DNS name, such as cluster.local");
@@ -44,6 +47,7 @@ pub(super) fn network(
     for net in pod.iter().flat_map(Subnets::iter).filter(|_| is_divided) {
         let node_prefix = node_prefix(net, extra_args);
         pod_size(net, node_prefix, kubelets, report);
+        size_for_kubeadm(net, node_prefix, extra_args, report);
         pods_of_node(net, node_prefix, kubeadm, report);
     }
     for (path, subnets) in [(POD, &pod), (SERVICE, &service)] {
@@ -149,6 +153,20 @@ fn pod_size(net: IpNet, node_prefix: u8, nodes: usize, report: &mut Report) {
         report.error(POD, format!("{net} is too large for pods"), hint());
     } else if needed > u32::from(bits) {
         report.error(POD, format!("{net} is too small for the pods of {nodes} nodes"), hint());
+    }
+}
+
+/// Checks the size with the prefix that kubeadm assumes: `getClusterNodeMask` reads only the flags
+/// with a family in their names.
+fn size_for_kubeadm(net: IpNet, node_prefix: u8, arguments: &ExtraArgs, report: &mut Report) {
+    let (family, assumed) = if net.addr().is_ipv4() { ("ipv4", 24) } else { ("ipv6", 64) };
+    let fits = |prefix: u8| prefix.checked_sub(net.prefix_len()).is_some_and(|bits| bits <= 16);
+    let flag = format!("{NODE_MASK}-{family}");
+    if arguments.controller_manager.get(&flag).is_none() && fits(node_prefix) && !fits(assumed) {
+        let path = format!("spec.kubeadm.extraArgs.controllerManager.{NODE_MASK}");
+        let message =
+            format!("kubeadm ignores {NODE_MASK}, and rejects {net} for nodes with a /{assumed}");
+        report.error(&path, message, format!("rename the flag to {flag}"));
     }
 }
 

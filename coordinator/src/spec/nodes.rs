@@ -31,6 +31,10 @@ pub(super) fn nodes(
         report.default("spec.nodes[*].agentPort", &AGENT_PORT.to_string());
     }
     for (index, entry) in file.iter().enumerate() {
+        // A short file can have ranges of millions of nodes.
+        if nodes.len() > 4 * NODES {
+            break;
+        }
         let path = format!("spec.nodes[{index}]");
         let roles = roles(entry, &path, report);
         let labels = labels::labels(entry, &path, report);
@@ -56,7 +60,7 @@ pub(super) fn nodes(
         }
     }
     if nodes.len() > NODES {
-        let message = format!("{} nodes exceed the limit of {NODES}", nodes.len());
+        let message = format!("there are more nodes than the limit of {NODES}");
         let hint = "Kubernetes does not support larger clusters: create several clusters";
         report.error("spec.nodes", message, hint);
     }

@@ -6,6 +6,7 @@ use jiff::Timestamp;
 use quorate_proto::goal::{DebRepository, PackageSource, RpmRepository, Upstream};
 use quorate_proto::{Version, openpgp};
 
+use super::agents::VARIABLES;
 use super::cluster::PackageSettings;
 use super::companion::{LARGEST, read};
 use super::file;
@@ -268,7 +269,13 @@ pub(super) fn url(path: &str, url: &str, schemes: &[&str], report: &mut Report) 
         schemes.contains(scheme) && !rest.is_empty() && !rest.contains(blank)
     });
     let Some((_, rest)) = rest else {
-        let hint = format!("write SCHEME://HOST/PATH, with one of {}", schemes.join(", "));
+        let hint = if url.contains('$') {
+            VARIABLES.to_owned()
+        } else if url.contains("://") && url.contains(' ') {
+            "write %20 for a space".to_owned()
+        } else {
+            format!("write SCHEME://HOST/PATH, with one of {}", schemes.join(", "))
+        };
         // The URL is not shown, as it may contain a password.
         report.error(path, "this is not a URL that nodes can fetch", hint);
         return;

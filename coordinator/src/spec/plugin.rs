@@ -11,9 +11,10 @@ use serde_json::{Value, json};
 use super::cluster::Plugin;
 use super::companion::{LARGEST_MANIFEST, read};
 use super::file::{self, FlannelBackend, PluginName, PluginSettings};
+use super::kubeadm::Kubeadm;
 use super::report::Report;
 use super::version::is_label;
-use super::{images, yaml};
+use super::{images, manifest, yaml};
 
 const PATH: &str = "spec.network.plugin";
 const FLANNEL: &str = include_str!("../../../packaging/flannel.yaml");
@@ -24,6 +25,7 @@ const FLANNEL_CNI_IMAGE: &str = "ghcr.io/flannel-io/flannel-cni-plugin:v1.8.0-fl
 /// Inputs for the manifest of a plugin, in addition to its own settings; `None` for invalid ones.
 pub(super) struct PluginInputs<'a> {
     pub(super) pods: Option<Subnets>,
+    pub(super) kubeadm: &'a Kubeadm,
     pub(super) endpoint: Option<&'a Endpoint>,
     pub(super) folder: &'a Path,
 }
@@ -40,9 +42,7 @@ pub(super) fn plugin(
             flannel(&file::Flannel::default(), around, report)
         }
         file::Plugin::Set(PluginSettings::Flannel(settings)) => flannel(settings, around, report),
-        file::Plugin::Set(PluginSettings::Manifest(manifest)) => {
-            own(manifest, around.folder, report)
-        }
+        file::Plugin::Set(PluginSettings::Manifest(manifest)) => own(manifest, around, report),
     }
 }
 
@@ -54,6 +54,7 @@ fn flannel(file: &file::Flannel, around: &PluginInputs<'_>, report: &mut Report)
     images::image(&path("image"), &image, report);
     images::image(&cni_path, &cni, report);
     let backend = backend(file, report);
+    manifest::needs_node_subnets(around.kubeadm, report);
     let (pods, endpoint) = (around.pods?, around.endpoint?);
     let mut network = match (pods.first, pods.second) {
         (IpNet::V4(first), None) => json!({"Network": first}),
@@ -163,14 +164,18 @@ fn with_ipv6(mut document: Value) -> Value {
     document
 }
 
-fn own(file: &file::ManifestFile, folder: &Path, report: &mut Report) -> Option<Plugin> {
+fn own(
+    file: &file::ManifestFile,
+    around: &PluginInputs<'_>,
+    report: &mut Report,
+) -> Option<Plugin> {
     let path = format!("{PATH}.manifest.file");
     for (index, name) in file.images.iter().enumerate() {
         images::image(&format!("{PATH}.manifest.images[{index}]"), name, report);
     }
     let name = file.file.as_deref()?;
     let hint = "write the path of the manifest, relative to this file";
-    let yaml = report.parsed(&path, read(&folder.join(name), LARGEST_MANIFEST), hint)?;
+    let yaml = report.parsed(&path, read(&around.folder.join(name), LARGEST_MANIFEST), hint)?;
     let hint = "use a YAML file of Kubernetes objects, as for `kubectl apply -f`";
     let documents = report.parsed(&path, yaml::documents(&yaml), hint)?;
     let object = |value: &Value| ["apiVersion", "kind"].iter().all(|f| value.get(f).is_some());
@@ -179,6 +184,7 @@ fn own(file: &file::ManifestFile, folder: &Path, report: &mut Report) -> Option<
         report.error(&path, message, hint);
         return None;
     }
+    manifest::check(&documents, around.pods, around.kubeadm, &path, report);
     let stem = Path::new(name).file_stem().and_then(|stem| stem.to_str());
     let name = stem.filter(|stem| is_label(stem)).unwrap_or("network").to_owned();
     let manifest = Manifest { name, sha256: Sha256::of(yaml.as_bytes()), yaml };

@@ -3,20 +3,60 @@
 use std::error::Error;
 use std::fmt;
 use std::ops::Range;
-use std::sync::Arc;
 
-use annotate_snippets::{AnnotationKind, Level, Renderer, Snippet};
+use annotate_snippets::{AnnotationKind, Level, Origin, Renderer, Snippet};
 use quorate_proto::redact::{Redactor, masked};
+use serde::Serialize;
+
+/// Most bytes of the lines that are shown with a problem. JSON may be a single line.
+const SHOWN: usize = 4096;
 
 /// A text and its name.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug)]
 pub(super) struct Source {
     pub(super) name: String,
     pub(super) text: String,
+    /// The position at which each line starts.
+    starts: Vec<usize>,
+}
+
+impl Source {
+    pub(super) fn new(name: &str, text: &str) -> Self {
+        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+        let starts = [0].into_iter().chain(text.match_indices('\n').map(|(at, _)| at + 1));
+        Self { name: name.to_owned(), text: text.to_owned(), starts: starts.collect() }
+    }
+
+    /// Returns the line of a position, from 1.
+    fn line(&self, position: usize) -> usize {
+        self.starts.partition_point(|start| *start <= position)
+    }
+
+    fn start(&self, line: usize) -> usize {
+        self.starts.get(line.saturating_sub(1)).copied().unwrap_or(self.text.len())
+    }
+
+    /// Returns the lines of a span with the one before, on which the end of a file is shown.
+    fn excerpt(&self, span: &Range<usize>) -> Option<Excerpt> {
+        let first_line = self.line(span.start).saturating_sub(1).max(1);
+        let (start, end) = (self.start(first_line), self.start(self.line(span.end) + 1));
+        let text = self.text.get(start..end).filter(|it| (1..=SHOWN).contains(&it.len()))?;
+        let span = span.start - start..span.end - start;
+        Some(Excerpt { text: masked(text), first_line, span })
+    }
+}
+
+/// The lines of a problem, without secrets.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Excerpt {
+    text: String,
+    first_line: usize,
+    span: Range<usize>,
 }
 
 /// The severity of a problem.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
 pub enum Severity {
     /// The specification cannot be used.
     Error,
@@ -25,7 +65,7 @@ pub enum Severity {
 }
 
 /// A problem of a specification.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Problem {
     /// The field, such as `spec.nodes[2].address`; empty for the whole file.
     pub path: String,
@@ -35,28 +75,32 @@ pub struct Problem {
     /// What to do about it.
     pub hint: String,
     pub severity: Severity,
-    source: Arc<Source>,
-    span: Range<usize>,
+    file: String,
+    /// In bytes, from 1; 0 if the file has no text.
+    column: usize,
+    #[serde(skip)]
+    excerpt: Option<Excerpt>,
 }
 
 impl Problem {
     pub(super) fn new(
-        source: &Arc<Source>,
+        source: &Source,
         severity: Severity,
         path: &str,
-        span: Range<usize>,
+        span: &Range<usize>,
         message: &str,
         hint: String,
     ) -> Self {
-        let before = source.text.get(..span.start).unwrap_or_default();
+        let line = source.line(span.start);
         Self {
             path: path.to_owned(),
-            line: before.matches('\n').count() + 1,
+            line,
             message: Redactor::default().text(message),
             hint,
             severity,
-            source: Arc::clone(source),
-            span,
+            file: source.name.clone(),
+            column: span.start - source.start(line) + usize::from(!source.text.is_empty()),
+            excerpt: source.excerpt(span),
         }
     }
 
@@ -68,15 +112,19 @@ impl Problem {
         };
         let title = level.primary_title(self.message.as_str());
         let hint = Level::HELP.message(self.hint.as_str());
-        let annotation = AnnotationKind::Primary.span(self.span.clone()).label(self.path.as_str());
-        let shown = masked(&self.source.text);
-        let snippet =
-            Snippet::source(shown.as_str()).path(self.source.name.as_str()).annotation(annotation);
-        // A file that cannot be read has no lines.
-        let report = if self.source.text.is_empty() {
-            [title.element(hint)]
-        } else {
-            [title.element(snippet).element(hint)]
+        let report = match &self.excerpt {
+            Some(Excerpt { text, first_line, span }) => {
+                let mark = AnnotationKind::Primary.span(span.clone()).label(self.path.as_str());
+                let lines = Snippet::source(text.as_str()).line_start(*first_line);
+                [title.element(lines.path(self.file.as_str()).annotation(mark)).element(hint)]
+            }
+            // A file that cannot be read has no lines.
+            None if self.column == 0 => [title.element(hint)],
+            None => {
+                let place = Origin::path(self.file.as_str()).line(self.line);
+                let path = Level::NOTE.message(self.path.as_str());
+                [title.element(place.char_column(self.column)).element(path).element(hint)]
+            }
         };
         let renderer = if use_colours { Renderer::styled() } else { Renderer::plain() };
         renderer.render(&report)
@@ -122,9 +170,9 @@ pub(crate) fn first_few(texts: &[String], most: usize) -> String {
 
 /// Sorts problems by position: first those of the main file, then those of other files.
 pub(super) fn sort(problems: &mut [Problem], main: &Source) {
-    problems.sort_by_key(|problem| {
-        let name = problem.source.name.clone();
-        (name != main.name, name, problem.span.start, problem.severity)
+    problems.sort_by_cached_key(|problem| {
+        let Problem { file, line, column, severity, .. } = problem;
+        (*file != main.name, file.clone(), *line, *column, *severity)
     });
 }
 
@@ -134,12 +182,12 @@ mod tests {
 
     #[test]
     fn problem_is_rendered_with_its_line() {
-        let text = "é: 1\nnodes:\n- address: 10.0.0.300\n".to_owned();
-        let source = Arc::new(Source { name: "cluster.yaml".to_owned(), text });
+        let text = "é: 1\nnodes:\n- address: 10.0.0.300\n";
+        let source = Source::new("cluster.yaml", text);
         let message = "10.0.0.300 is not an address";
         let hint = "write an IPv4 or IPv6 address".to_owned();
         let path = "nodes[0].address";
-        let problem = Problem::new(&source, Severity::Error, path, 24..34, message, hint);
+        let problem = Problem::new(&source, Severity::Error, path, &(24..34), message, hint);
         assert_eq!(problem.line, 3);
         let golden = "\
 error: 10.0.0.300 is not an address

@@ -2,8 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// The largest range.
-const MOST: u64 = 1000;
+use quorate_proto::goal::NODES;
 
 /// The address of a node, and the one of the other family.
 pub(super) type Addresses = (IpAddr, Option<IpAddr>);
@@ -15,7 +14,7 @@ pub(super) enum RangeError {
     Brackets(String),
     #[error("the range in {0:?} is reversed")]
     Backwards(String),
-    #[error("the range in {text:?} has {count} elements, the limit is {MOST}")]
+    #[error("the range in {text:?} has {count} elements, the limit is {NODES}")]
     Long { text: String, count: u64 },
     #[error("{0:?} is not an IP address")]
     Address(String),
@@ -42,7 +41,7 @@ pub(super) fn names(text: &str) -> Result<Vec<String>, RangeError> {
         return Err(RangeError::Backwards(text.to_owned()));
     }
     let count = last - first + 1;
-    if count > MOST {
+    if usize::try_from(count).map_or(true, |count| count > NODES) {
         return Err(RangeError::Long { text: text.to_owned(), count });
     }
     let width = if from.starts_with('0') { from.len() } else { 0 };
@@ -77,7 +76,7 @@ fn addresses(text: &str, count: usize) -> Result<Vec<IpAddr>, RangeError> {
     }
 }
 
-fn later(first: IpAddr, step: usize) -> Option<IpAddr> {
+pub(super) fn later(first: IpAddr, step: usize) -> Option<IpAddr> {
     Some(match first {
         IpAddr::V4(ip) => {
             Ipv4Addr::from(u32::from(ip).checked_add(u32::try_from(step).ok()?)?).into()
@@ -120,7 +119,7 @@ mod tests {
             assert_eq!(names(bad), Err(brackets(bad)));
         }
         assert!(matches!(names("w-[3-1]"), Err(RangeError::Backwards(_))));
-        assert!(matches!(names("w-[1-1001]"), Err(RangeError::Long { count: 1001, .. })));
+        assert!(matches!(names("w-[1-5001]"), Err(RangeError::Long { count: 5001, .. })));
         assert!(matches!(names("w-[1-999999999]"), Err(RangeError::Long { .. })));
         assert!(matches!(names("w-[1-9999999999]"), Err(RangeError::Brackets(_))));
     }

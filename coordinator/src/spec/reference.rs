@@ -13,6 +13,7 @@ use super::shape::nearest;
 
 /// Sections beside those that have the names of their fields in cluster.yaml.
 const ADMISSION_PLUGINS: &str = "admissionPlugins";
+const API_VERSIONS: &str = "apiVersions";
 const GATES: &str = "featureGates";
 /// The type of its rows is the only value of the gate.
 const LOCKED_GATES: &str = "lockedGates";
@@ -83,7 +84,7 @@ impl Section {
     pub(super) fn check_flag(self, path: &str, name: &str, value: &str, report: &mut Report) {
         let Some(kind) = self.kind_of(path, "flag", name, report) else { return };
         let is_valid = match kind {
-            "boolean" => ["1", "t", "true", "0", "f", "false"].contains(&&*value.to_lowercase()),
+            "boolean" => boolean(value).is_some(),
             "duration" => seconds(value).is_some(),
             "integer" => value.parse::<i64>().is_ok(),
             _ => true,
@@ -134,6 +135,14 @@ impl Section {
     }
 }
 
+/// Returns the name, the type and the minor versions of each setting in a section.
+pub(super) fn settings(
+    section: &str,
+) -> impl Iterator<Item = (&'static str, &'static str, &'static RangeInclusive<u16>)> {
+    let rows = ROWS.iter().filter(move |row| row.section == section);
+    rows.map(|row| (row.name, row.kind, &row.minors))
+}
+
 /// Checks the name of a feature gate, and that it can have this value.
 pub(super) fn check_gate(
     path: &str,
@@ -157,6 +166,59 @@ pub(super) fn check_admission_plugin(
     report: &mut Report,
 ) {
     Section { name: ADMISSION_PLUGINS, version }.kind_of(path, "admission plugin", name, report);
+}
+
+/// Checks an item of `--runtime-config`, `GROUP/VERSION[/RESOURCE][=BOOLEAN]`. The API server ignores
+/// an unknown group, and exits at an unknown version of a known one.
+pub(super) fn check_api_version(path: &str, item: &str, version: Version, report: &mut Report) {
+    let mut parts = item.split('=').next().unwrap_or_default().trim().split('/');
+    let (Some(group), Some(named)) = (parts.next(), parts.next()) else { return };
+    let section = Section { name: API_VERSIONS, version };
+    let rows = section.rows().filter(|row| row.minors.contains(&version.minor));
+    let known =
+        Vec::from_iter(rows.filter_map(|it| it.name.strip_prefix(group)?.strip_prefix('/')));
+    if !known.is_empty() && !known.contains(&named) {
+        let message = format!("Kubernetes v1.{} has no API {group}/{named}", version.minor);
+        report.error(path, message, format!("remove it; {group} has {}", known.join(", ")));
+    }
+}
+
+/// Gives a value the type of its setting if only quotes differ: `maxPods: "110"`, or `cpu: 1` for a
+/// text. kubeadm rejects both.
+pub(super) fn convert(section: &str, name: &str, value: &mut Value) {
+    let kind = |name: &str| settings(section).find(|it| it.0 == name).map(|it| it.1);
+    let converted = match (kind(name), &mut *value) {
+        (Some("mapping"), Value::Object(fields)) => {
+            let any = Some(format!("{name}.*")).filter(|any| kind(any).is_some());
+            for (key, value) in fields {
+                convert(section, &any.clone().unwrap_or_else(|| format!("{name}.{key}")), value);
+            }
+            None
+        }
+        (Some("list"), Value::Array(items)) => {
+            items.iter_mut().for_each(|item| convert(section, &format!("{name}[]"), item));
+            None
+        }
+        (Some("integer" | "number"), Value::String(text)) => text.parse().ok().map(Value::Number),
+        (Some("boolean"), Value::String(text)) => text.to_lowercase().parse().ok().map(Value::Bool),
+        (Some("string"), Value::Number(number)) => Some(number.to_string().into()),
+        (Some("duration"), Value::Number(number)) => {
+            (number.as_u64() == Some(0)).then(|| "0s".into())
+        }
+        _ => None,
+    };
+    if let Some(converted) = converted {
+        *value = converted;
+    }
+}
+
+/// Returns the value of a text that Go's `strconv.ParseBool` accepts.
+pub(super) fn boolean(text: &str) -> Option<bool> {
+    match text.to_lowercase().as_str() {
+        "1" | "t" | "true" => Some(true),
+        "0" | "f" | "false" => Some(false),
+        _ => None,
+    }
 }
 
 fn wrong_type(path: &str, value: &str, kind: &str, report: &mut Report) {

@@ -86,7 +86,7 @@ fn credentials(file: &Path) -> Result<(Secret, u64), String> {
     if metadata.mode() & 0o077 != 0 {
         return Err(format!("other users can read {}", file.display()));
     }
-    let line = text.expose().trim_end_matches(['\r', '\n']);
+    let line = text.expose().trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
     if !line.contains(':') || line.contains(char::is_control) {
         return Err(format!("{} has another format", file.display()));
     }

@@ -24,7 +24,7 @@ pub(super) struct Report {
 
 impl Report {
     pub(super) fn new(name: &str, text: &str) -> Self {
-        let source = Arc::new(Source { name: name.to_owned(), text: text.to_owned() });
+        let source = Arc::new(Source::new(name, text));
         let tree = Tree { kind: Kind::Null, span: 0..0 };
         Self { source, tree, problems: Vec::new(), defaults: Vec::new() }
     }
@@ -32,15 +32,16 @@ impl Report {
     /// Reads the file, whose structure is `schema`. `hint` is for invalid YAML.
     pub(super) fn read<T: DeserializeOwned>(&mut self, schema: &Value, hint: &str) -> Option<T> {
         let source = Arc::clone(&self.source);
-        let tree = yaml::read(&source.text).map_err(|Malformed { message, span }| {
-            let twice = "remove one of them; for a flag with several values, write the extraArgs of its \
-                         component as a list: [{name: FLAG, value: A}, {name: FLAG, value: B}]";
-            let hint = if message.starts_with(yaml::DUPLICATE) { twice } else { hint };
-            self.error_at(span, "", &message, hint.to_owned());
+        let tree = yaml::read(&source.text).map_err(|Malformed { message, hint: cause, span }| {
+            self.error_at(&span, "", &message, cause.unwrap_or(hint).to_owned());
         });
         self.tree = tree.ok()?;
         let value = shape::fit(&self.tree.clone(), &source.text, schema, self)?;
-        self.parsed("", serde_json::from_value(value), "see docs/SPEC.md for every field")
+        match serde_json::from_value(value) {
+            // The invalid values that were left out have been reported.
+            Err(_) if self.has_errors() => None,
+            read => self.parsed("", read, "see docs/SPEC.md for every field"),
+        }
     }
 
     /// Reports an error.
@@ -54,7 +55,13 @@ impl Report {
     }
 
     /// Reports an error at a position without a value.
-    pub(super) fn error_at(&mut self, span: Range<usize>, path: &str, message: &str, hint: String) {
+    pub(super) fn error_at(
+        &mut self,
+        span: &Range<usize>,
+        path: &str,
+        message: &str,
+        hint: String,
+    ) {
         let problem = Problem::new(&self.source, Severity::Error, path, span, message, hint);
         self.problems.push(problem);
     }
@@ -62,6 +69,16 @@ impl Report {
     /// Reports a warning.
     pub(super) fn warn(&mut self, path: &str, message: impl Into<String>, hint: impl Into<String>) {
         self.add(Severity::Warning, path, &message.into(), hint.into());
+    }
+
+    /// Whether an error has been reported.
+    pub(super) fn has_errors(&self) -> bool {
+        self.problems.iter().any(|problem| problem.severity == Severity::Error)
+    }
+
+    /// Returns the path of a key or a text below `path` that matches, or else `path`.
+    pub(super) fn path_of(&self, path: &str, matches: &dyn Fn(&str) -> bool) -> String {
+        format!("{path}{}", self.tree.innermost(path).find(matches).unwrap_or_default())
     }
 
     /// Returns the value or the default, which is recorded.
@@ -102,6 +119,6 @@ impl Report {
 
     fn add(&mut self, severity: Severity, path: &str, message: &str, hint: String) {
         let span = self.tree.locate(path);
-        self.problems.push(Problem::new(&self.source, severity, path, span, message, hint));
+        self.problems.push(Problem::new(&self.source, severity, path, &span, message, hint));
     }
 }

@@ -4,6 +4,7 @@
 use serde_json::{Map, Value};
 use strsim::levenshtein;
 
+use super::agents::VARIABLES;
 use super::report::Report;
 use super::tree::{Key, Kind, Tree};
 
@@ -28,13 +29,20 @@ impl Fit<'_> {
                 self.plain(tree, form, path)
             }
             ([mapping, list], kind) if wanted(list) == "array" => {
-                self.plain(tree, if matches!(kind, Kind::List(_)) { list } else { mapping }, path)
+                let form = if matches!(kind, Kind::List(_)) { list } else { mapping };
+                let mut value = self.plain(tree, form, path)?;
+                // An invalid flag is left out, so that the rest of the file can be checked.
+                if let Some(flags) = value.as_array_mut() {
+                    flags.retain(|flag| ["name", "value"].iter().all(|it| flag.get(it).is_some()));
+                }
+                Some(value)
             }
             ([switch, mapping], kind) if wanted(switch) == "boolean" => {
                 self.plain(tree, if matches!(kind, Kind::Map(_)) { mapping } else { switch }, path)
             }
             (forms, Kind::Map(entries)) => {
-                let name = entries.first().map(|(key, _)| key.name.clone()).unwrap_or_default();
+                let first = entries.iter().map(|(key, _)| key).min_by_key(|key| key.span.start);
+                let name = first.map(|key| key.name.clone()).unwrap_or_default();
                 let chosen = forms.iter().find(|form| property(form, &name).is_some());
                 match chosen {
                     // A choice needs its settings.
@@ -57,20 +65,31 @@ impl Fit<'_> {
         let value = match (wanted(schema), &tree.kind) {
             ("object", Kind::Map(_)) => return self.mapping(tree, schema, path),
             ("array", Kind::List(items)) => return self.list(items, schema, path),
-            ("string", _) => self.written(tree).map(Value::String),
+            ("string", _) => self.text(tree, path).map(Value::String),
             ("boolean", Kind::Bool(value)) => Some(Value::Bool(*value)),
-            ("integer", Kind::Number(number)) => {
+            ("boolean", Kind::Text(text)) => text.to_lowercase().parse().ok().map(Value::Bool),
+            ("integer", Kind::Number(_) | Kind::Text(_)) => {
+                let number = tree.to_value();
+                let number = number.as_u64().or_else(|| number.as_str()?.trim_end().parse().ok());
                 let bound = |name| schema.get(name).and_then(Value::as_u64);
                 let above = |value| bound("minimum").is_none_or(|least| value >= least);
                 let below = |value| bound("maximum").is_none_or(|most| value <= most);
-                number.as_u64().filter(|n| above(*n) && below(*n)).map(Value::from)
+                number.filter(|n| above(*n) && below(*n)).map(Value::from)
             }
-            ("", _) => Some(tree.to_value()),
+            ("", _) => Some(self.any(tree, path)),
             _ => None,
         };
         if value.is_none() {
             let message = format!("{} is {}", named(path), self.described(tree));
-            self.report.error(path, message, self.wish(schema));
+            let hint = match self.written(tree) {
+                Some(text) if text.contains("${") || text.contains("{{") => VARIABLES.to_owned(),
+                Some(text) if text.starts_with("--") && path.contains("xtraArgs") => {
+                    "write the flags as a mapping, without dashes: {profiling: \"false\"}"
+                        .to_owned()
+                }
+                Some(_) | None => self.wish(schema),
+            };
+            self.report.error(path, message, hint);
         }
         value
     }
@@ -98,13 +117,18 @@ impl Fit<'_> {
             let inner = join(path, &key.name);
             let other =
                 schema.get("additionalProperties").filter(|other| **other != Value::Bool(false));
-            // A field without a value counts as not set.
             let absent = value.kind == Kind::Null && !required(schema).any(|name| name == key.name);
             match property(schema, &key.name).or(other) {
-                Some(_) if absent => {}
+                Some(inner_schema) if absent => {
+                    let field = property(schema, &key.name).map(|_| inner_schema);
+                    object.extend(self.absent(key, &inner, field).map(|it| (key.name.clone(), it)));
+                }
                 Some(inner_schema) => {
                     let value = self.value(value, inner_schema, &inner);
                     object.extend(value.map(|value| (key.name.clone(), value)));
+                }
+                // Such a field is a place for anchors.
+                None if key.name.starts_with("x-") && schema.get("patternProperties").is_some() => {
                 }
                 None => self.unknown_field(key, &inner, schema),
             }
@@ -119,12 +143,83 @@ impl Fit<'_> {
         Some(Value::Object(object))
     }
 
+    /// Returns a value that the schema does not describe, such as a setting of the kubelet.
+    fn any(&mut self, tree: &Tree, path: &str) -> Value {
+        match &tree.kind {
+            Kind::Text(_) => self.text(tree, path).into(),
+            Kind::List(items) => {
+                let items = items.iter().enumerate();
+                items.map(|(at, item)| self.any(item, &format!("{path}[{at}]"))).collect()
+            }
+            Kind::Map(entries) => {
+                let entry = |(key, value): &(Key, Tree)| {
+                    let path = join(path, &key.name);
+                    if value.kind == Kind::Null {
+                        self.absent(key, &path, None);
+                    }
+                    (key.name.clone(), self.any(value, &path))
+                };
+                Value::Object(entries.iter().map(entry).collect())
+            }
+            Kind::Null | Kind::Bool(_) | Kind::Number(_) => tree.to_value(),
+        }
+    }
+
+    /// Reports a key without a value, unless `null` is written. Returns the value of a label or an
+    /// annotation, which may be empty. `field` is `None` for a key that the user chooses.
+    fn absent(&mut self, key: &Key, path: &str, field: Option<&Value>) -> Option<Value> {
+        let (name, rest) = (&key.name, self.after_colon(key));
+        if rest.is_none() && field.is_none() {
+            self.report.error(path, format!("`{name}` has no value"), without_colon(name));
+            return None;
+        }
+        let is_null =
+            |rest: &str| ["null", "Null", "NULL", "~", "*"].iter().any(|it| rest.starts_with(it));
+        // A section whose lines are all comments means the same as an empty one.
+        if rest.is_some_and(is_null) || field.is_some_and(|field| !is_optional(field)) {
+            return None;
+        }
+        if ["].labels.", "].annotations."].iter().any(|map| path.contains(map)) {
+            return Some("".into());
+        }
+        let forms = field.map(|field| forms(self.root, field)).unwrap_or_default();
+        let hint = match forms[..] {
+            [form] if wanted(form) == "object" => {
+                format!("to turn it on, write its settings or `{name}: {{}}`; otherwise remove it")
+            }
+            _ => "write its value, or remove it".to_owned(),
+        };
+        self.report.warn(path, format!("`{name}` has no value, and counts as not set"), hint);
+        None
+    }
+
+    /// Returns the text after the colon of a key; `None` if it has none, as `b` in `{a: 1,b}`.
+    fn after_colon(&self, key: &Key) -> Option<&str> {
+        Some(self.text.get(key.span.end..)?.trim_start().strip_prefix(':')?.trim_start())
+    }
+
+    /// Returns a scalar without the line break with which YAML ends a value after `>` or `|`. A flag
+    /// of several lines also loses the spaces that replace line breaks after its commas.
+    fn text(&self, tree: &Tree, path: &str) -> Option<String> {
+        let text = self.written(tree)?;
+        let line = text.trim_end_matches('\n');
+        let has_lines = self.text.get(tree.span.clone()).is_some_and(|it| it.contains('\n'));
+        Some(if path.contains("xtraArgs") && has_lines {
+            Vec::from_iter(line.split(',').map(str::trim)).join(",")
+        } else if line.contains('\n') || path.contains("].annotations.") {
+            text
+        } else {
+            line.to_owned()
+        })
+    }
+
     fn unknown_field(&mut self, key: &Key, path: &str, schema: &Value) {
         let name = key.name.as_str();
         let known: Vec<_> = properties(schema).map(|(known, _)| known.as_str()).collect();
         let given = schema.get("x-hints").and_then(|hints| hints.get(name)).and_then(Value::as_str);
+        let given = given.or_else(|| self.after_colon(key).is_none().then(|| without_colon(name)));
         let hint = given.map_or_else(|| advice(name, &known), str::to_owned);
-        self.report.error_at(key.span.clone(), path, &format!("unknown field `{name}`"), hint);
+        self.report.error_at(&key.span, path, &format!("unknown field `{name}`"), hint);
     }
 
     fn unknown(
@@ -192,7 +287,7 @@ impl Fit<'_> {
 }
 
 /// Returns the alternatives of a schema, with references resolved and without null.
-fn forms<'a>(root: &'a Value, schema: &'a Value) -> Vec<&'a Value> {
+pub(super) fn forms<'a>(root: &'a Value, schema: &'a Value) -> Vec<&'a Value> {
     if let Some(name) = schema.get("$ref").and_then(Value::as_str) {
         let found = root.pointer(name.trim_start_matches('#'));
         return found.map(|schema| forms(root, schema)).unwrap_or_default();
@@ -205,14 +300,29 @@ fn forms<'a>(root: &'a Value, schema: &'a Value) -> Vec<&'a Value> {
     }
 }
 
+/// Whether a field has a meaning of its own when it is not set.
+fn is_optional(schema: &Value) -> bool {
+    let all = |name| schema.get(name).and_then(Value::as_array).into_iter().flatten();
+    all("type").any(|it| it == "null") || all("anyOf").any(|it| it["type"] == "null")
+}
+
+/// Returns the hint for a key in `{..}` that was meant as a part of a value.
+fn without_colon(name: &str) -> &'static str {
+    if name.contains(':') {
+        "write a space after the colon"
+    } else {
+        "inside {..} a comma ends a value: put a value with commas in quotes, or write NAME: VALUE"
+    }
+}
+
 /// Returns the expected type, `""` for any. A `[type, null]` is that type.
-fn wanted(schema: &Value) -> &str {
+pub(super) fn wanted(schema: &Value) -> &str {
     let types = schema.get("type");
     let first = types.and_then(Value::as_array).and_then(|types| types.first());
     first.or(types).and_then(Value::as_str).unwrap_or_default()
 }
 
-fn properties(schema: &Value) -> impl Iterator<Item = (&String, &Value)> {
+pub(super) fn properties(schema: &Value) -> impl Iterator<Item = (&String, &Value)> {
     schema.get("properties").and_then(Value::as_object).into_iter().flatten()
 }
 
@@ -220,7 +330,7 @@ fn property<'a>(schema: &'a Value, name: &str) -> Option<&'a Value> {
     schema.get("properties").and_then(|properties| properties.get(name))
 }
 
-fn required(schema: &Value) -> impl Iterator<Item = &str> {
+pub(super) fn required(schema: &Value) -> impl Iterator<Item = &str> {
     let names = schema.get("required").and_then(Value::as_array).into_iter().flatten();
     names.filter_map(Value::as_str)
 }
@@ -230,7 +340,7 @@ fn names(form: &Value) -> Vec<&str> {
     values(form).chain(properties(form).map(|(name, _)| name.as_str())).collect()
 }
 
-fn values(form: &Value) -> impl Iterator<Item = &str> {
+pub(super) fn values(form: &Value) -> impl Iterator<Item = &str> {
     let values = form.get("enum").and_then(Value::as_array).into_iter().flatten();
     values.chain(form.get("const")).filter_map(Value::as_str)
 }
@@ -243,7 +353,7 @@ fn join(path: &str, name: &str) -> String {
     if path.is_empty() { name.to_owned() } else { format!("{path}.{name}") }
 }
 
-fn advice(name: &str, known: &[&str]) -> String {
+pub(super) fn advice(name: &str, known: &[&str]) -> String {
     nearest(name, known.iter().copied()).unwrap_or_else(|| {
         let mut list: Vec<_> = known.to_vec();
         list.sort_unstable();

@@ -22,6 +22,7 @@ pub(super) enum Kind {
     Number(Number),
     Text(String),
     List(Vec<Tree>),
+    /// Sorted by key, so that the position of a problem is found quickly.
     Map(Vec<(Key, Tree)>),
 }
 
@@ -36,18 +37,40 @@ impl Tree {
     /// Returns the position of the value at a path such as `spec.nodes[2].address` or, if it is
     /// missing, of the innermost value around it.
     pub(super) fn locate(&self, path: &str) -> Range<usize> {
-        // Splits `nodes[2].address` into `nodes` and `2].address`.
-        let path = path.trim_start_matches('[');
-        let (head, rest) = path.split_once(['.', '[']).unwrap_or((path, ""));
-        let head = head.trim_end_matches(']');
+        self.innermost(path).span.clone()
+    }
+
+    /// Returns the value at a path or, if it is missing, the innermost value around it.
+    pub(super) fn innermost(&self, path: &str) -> &Self {
+        let path = path.trim_start_matches(['.', '[']);
+        // Keys such as registry.k8s.io contain dots, so the longest one counts.
+        let ends = [path.len()].into_iter().chain(path.rmatch_indices(['.', '[']).map(|it| it.0));
         let child = match &self.kind {
-            Kind::Map(entries) => {
-                entries.iter().find(|(key, _)| key.name == head).map(|(_, value)| value)
-            }
-            Kind::List(items) => head.parse::<usize>().ok().and_then(|index| items.get(index)),
+            Kind::Map(entries) => ends.map(|end| path.split_at(end)).find_map(|(head, rest)| {
+                let at = entries.binary_search_by(|(key, _)| key.name.as_str().cmp(head)).ok()?;
+                Some((&entries.get(at)?.1, rest))
+            }),
+            Kind::List(items) => path
+                .split_once(']')
+                .and_then(|(index, rest)| Some((items.get(index.parse::<usize>().ok()?)?, rest))),
             Kind::Null | Kind::Bool(_) | Kind::Number(_) | Kind::Text(_) => None,
         };
-        child.map_or_else(|| self.span.clone(), |child| child.locate(rest))
+        child.map_or(self, |(child, rest)| child.innermost(rest))
+    }
+
+    /// Returns the path below this value of a key or a text that matches.
+    pub(super) fn find(&self, matches: &dyn Fn(&str) -> bool) -> Option<String> {
+        match &self.kind {
+            Kind::Text(text) => matches(text).then(String::new),
+            Kind::List(items) => (0..)
+                .zip(items)
+                .find_map(|(at, item): (usize, _)| Some(format!("[{at}]{}", item.find(matches)?))),
+            Kind::Map(entries) => entries.iter().find_map(|(Key { name, .. }, value)| {
+                let below = matches(name).then(String::new).or_else(|| value.find(matches))?;
+                Some(format!(".{name}{below}"))
+            }),
+            Kind::Null | Kind::Bool(_) | Kind::Number(_) => None,
+        }
     }
 
     /// Returns the value without its positions.

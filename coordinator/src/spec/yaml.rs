@@ -10,23 +10,45 @@ pub(super) use serde_saphyr::FlowMap;
 use serde_saphyr::budget::BudgetBreach;
 use serde_saphyr::{Budget, Error, Location, Options, Spanned};
 
+use super::agents::VARIABLES;
 use super::tree::{Key, Kind, Tree};
 
-/// The start of the message for a key that a mapping has twice.
-pub(super) const DUPLICATE: &str = "duplicate field";
+/// The deepest nesting of mappings and lists.
+const DEPTH: usize = 32;
+/// Most keys and values, also those that aliases repeat. A node with four labels has 22.
+const VALUES: usize = 500_000;
+/// Most MiB of text, also that which aliases repeat.
+const TEXT_MIB: usize = 16;
 
 /// Why a text is not a valid YAML document.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub(super) struct Malformed {
     pub(super) message: String,
+    /// `None` if the cause is not known.
+    pub(super) hint: Option<&'static str>,
     /// The position in bytes.
     pub(super) span: Range<usize>,
 }
 
-/// Reads one document.
+/// Reads one document, and skips empty ones around it.
 pub(super) fn read(text: &str) -> Result<Tree, Malformed> {
-    serde_saphyr::from_str_with_options(text, options()).map_err(|error| malformed(text, &error))
+    let all: Vec<Tree> = serde_saphyr::from_multiple_with_options(text, options())
+        .map_err(|error| malformed(text, &error))?;
+    let mut all = all.into_iter();
+    match (all.next(), all.next()) {
+        (first, None) => Ok(first.unwrap_or(Tree { kind: Kind::Null, span: 0..0 })),
+        (_, Some(Tree { span, .. })) => Err(Malformed {
+            message: "the file contains a second document".to_owned(),
+            hint: Some("remove the `---` before it, or move it to a file of its own"),
+            span: span.start..span.start,
+        }),
+    }
+}
+
+/// Returns the value of a document; null if it is not valid.
+pub(crate) fn value(text: &str) -> Value {
+    serde_saphyr::from_str(text).unwrap_or_default()
 }
 
 /// Reads several documents, such as a Kubernetes manifest, and skips empty ones. The limits of the
@@ -47,16 +69,19 @@ pub(super) fn write(documents: &[Value]) -> Result<String, serde_saphyr::ser_err
     serde_saphyr::to_string_multiple(documents)
 }
 
-/// Limits that allow a thousand nodes and stop a YAML bomb. Aliases are rejected: ranges replace
-/// them, and bombs need them.
+/// Limits that allow the largest cluster, and stop a file whose aliases expand without end.
 fn options() -> Options {
     let mut budget = Budget::default();
-    budget.max_events = 200_000;
-    budget.max_nodes = 100_000;
-    budget.max_depth = 32;
-    budget.max_anchors = 0;
-    budget.max_aliases = 0;
-    budget.max_merge_keys = 0;
+    budget.max_nodes = VALUES;
+    budget.max_events = 3 * VALUES;
+    budget.max_recorded_anchor_events = 3 * VALUES;
+    budget.max_total_scalar_bytes = TEXT_MIB << 20;
+    budget.max_depth = DEPTH;
+    budget.max_anchors = VALUES;
+    budget.max_aliases = VALUES;
+    budget.max_merge_keys = VALUES;
+    // All nodes may share one anchor.
+    budget.enforce_alias_anchor_ratio = false;
     let mut options = Options::default();
     options.budget = Some(budget);
     options.leading_zero_numbers_as_strings = true;
@@ -65,27 +90,64 @@ fn options() -> Options {
 
 fn malformed(text: &str, error: &Error) -> Malformed {
     let span = error.location().map(|location| span_in(text, &location)).unwrap_or_default();
-    Malformed { message: message(error.without_snippet()), span }
+    let (before, after) = text.split_at_checked(span.start).unwrap_or_default();
+    let line = [before.rsplit('\n').next(), after.lines().next()].map(Option::unwrap_or_default);
+    let (message, hint) = explained(error.without_snippet());
+    Malformed { message, hint: hint.or_else(|| cause_in(&line.concat())), span }
 }
 
-/// Returns the message of the library, or a simpler one.
-fn message(error: &Error) -> String {
+/// Returns the message of the library or a simpler one, and a hint if the error shows its cause.
+fn explained(error: &Error) -> (String, Option<&'static str>) {
+    const SHORTEN: &str =
+        "write similar nodes as a range, such as worker-[1-50], and nest fewer aliases";
+    if let Error::AliasError { error, .. } = error {
+        return explained(error.without_snippet());
+    }
     if let Error::DuplicateMappingKey { key, .. } = error {
-        let key = key.as_deref().unwrap_or_default();
-        return format!("{DUPLICATE} `{key}`");
+        let hint = "remove one of them; for a flag with several values, write the extraArgs of its \
+                    component as a list: [{name: FLAG, value: A}, {name: FLAG, value: B}]";
+        return (format!("duplicate field `{}`", key.as_deref().unwrap_or_default()), Some(hint));
     }
-    if let Error::MultipleDocuments { .. } = error {
-        return "the file contains a second document".to_owned();
-    }
-    if let Error::Budget { breach, .. } = error {
-        let anchors = matches!(breach, BudgetBreach::Anchors { .. } | BudgetBreach::Aliases { .. });
-        let what =
-            if anchors { "anchors and aliases are not supported" } else { "the file is too large" };
-        return what.to_owned();
+    if let Error::UnknownAnchor { .. } = error {
+        let hint =
+            "define it with &NAME before this place, or put a value that starts with * in quotes";
+        return ("this alias has no anchor".to_owned(), Some(hint));
     }
     let message = error.to_string();
+    let breach = if let Error::Budget { breach, .. } = error { Some(breach) } else { None };
+    if let Some(BudgetBreach::Depth { .. }) = breach {
+        let hint = "check the indentation, and that each bracket is closed";
+        return (format!("mappings and lists are nested deeper than {DEPTH} levels"), Some(hint));
+    }
+    if let Some(BudgetBreach::ScalarBytes { .. }) = breach {
+        return (format!("with its aliases, the file has more than {TEXT_MIB} MiB"), Some(SHORTEN));
+    }
+    if let Some(BudgetBreach::Nodes { nodes: count } | BudgetBreach::Events { events: count }) =
+        breach
+    {
+        let message = format!("the file has more than {} keys and values", count.saturating_sub(1));
+        return (message, Some(SHORTEN));
+    }
     // The position is shown separately.
-    message.rsplit_once(" at line ").map_or_else(|| message.clone(), |(what, _)| what.to_owned())
+    let what = message.rsplit_once(" at line ").map_or(message.as_str(), |(what, _)| what);
+    (what.to_owned(), None)
+}
+
+/// Returns a hint for the usual mistakes in a line that is not valid YAML.
+fn cause_in(line: &str) -> Option<&'static str> {
+    let has_bracket = |word: &str| {
+        let word = word.trim_start_matches(['{', '[']);
+        !word.starts_with(['"', '\'']) && word.contains(['[', '{'])
+    };
+    if line.contains("${") || line.contains("{{") {
+        Some(VARIABLES)
+    } else if line.split_whitespace().any(has_bracket) {
+        Some("put a value with brackets in quotes, as in name: \"cp-[1-3]\"")
+    } else if line.contains(['“', '”', '‘', '’', '\u{a0}']) {
+        Some("replace the typographic quotes or no-break spaces in this line with plain ones")
+    } else {
+        None
+    }
 }
 
 fn span(location: &Location) -> Range<usize> {
@@ -107,9 +169,13 @@ fn span_in(text: &str, location: &Location) -> Range<usize> {
 
 impl<'de> Deserialize<'de> for Tree {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let Spanned { value: kind, referenced, .. } = Spanned::<Kind>::deserialize(deserializer)?;
-        let first = if let Kind::Map(entries) = &kind { entries.first() } else { None };
-        let span = first.map_or_else(|| span(&referenced), |(key, _)| key.span.clone());
+        // The position of an alias is that of its value, whose text is taken from there.
+        let Spanned { value: mut kind, defined, .. } = Spanned::<Kind>::deserialize(deserializer)?;
+        let mut span = span(&defined);
+        if let Kind::Map(entries) = &mut kind {
+            span = entries.first().map_or(span, |(key, _)| key.span.clone());
+            entries.sort_by(|(one, _), (other, _)| one.name.cmp(&other.name));
+        }
         Ok(Self { kind, span })
     }
 }
@@ -117,7 +183,7 @@ impl<'de> Deserialize<'de> for Tree {
 impl<'de> Deserialize<'de> for Key {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let key = Spanned::<String>::deserialize(deserializer)?;
-        Ok(Self { span: span(&key.referenced), name: key.value })
+        Ok(Self { span: span(&key.defined), name: key.value })
     }
 }
 
@@ -229,9 +295,10 @@ mod tests {
         for (level, next) in ('a'..='y').zip('b'..='z') {
             writeln!(bomb, "{next}: &{next} [*{level}, *{level}, *{level}]").unwrap();
         }
-        let (deep, wide) = ("[".repeat(5000), "- [a, b]\n".repeat(100_000));
+        let deep = "[".repeat(40) + &"]".repeat(40);
+        let long = format!("a: &a {}\nb: [{}]", "x".repeat(100_000), "*a, ".repeat(200));
         assert_snapshot!(
-            [bomb, deep, wide].map(|text| read(&text).unwrap_err().message).join("\n")
+            [bomb, deep, long].map(|text| read(&text).unwrap_err().message).join("\n")
         );
     }
 

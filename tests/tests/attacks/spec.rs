@@ -44,7 +44,7 @@ const ATTACKS: &[(&str, &str, &str)] = &[
     ("B112 a key twice", "kind: Cluster", "kind: Cluster\nkind: Cluster"),
     ("B112 a name twice", "name: worker-1", "name: cp-1"),
     ("B112 an address twice", "10.0.1.1", "10.0.0.11"),
-    ("B113 an alias", "name: prod", "name: &a prod, x: *a"),
+    ("B113 an alias of itself", "name: prod", "name: &a [*a]"),
     ("B113 a tag", "v1.35.4", "!!binary v1.35.4"),
     ("B113 two documents", "kind: Cluster", "kind: Cluster\n---\nkind: Cluster"),
     ("B113 a tab", "  kubernetes:", "\tkubernetes:"),
@@ -70,7 +70,7 @@ fn invalid_specification_is_explained() {
 fn b113_specification_size_is_limited() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("cluster.yaml");
-    std::fs::write(&file, format!("{GOOD}# {}\n", "x".repeat(1 << 20))).unwrap();
+    std::fs::write(&file, format!("{GOOD}# {}\n", "x".repeat(4 << 20))).unwrap();
     let message = spec::load(&file).unwrap_err().render(false);
     assert_snapshot!(message.replace(folder.path().to_str().unwrap(), "FOLDER"));
     let deep = GOOD.replace("none", &"[".repeat(100_000));

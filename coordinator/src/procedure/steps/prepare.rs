@@ -25,6 +25,17 @@ const SYSCTLS: [&str; 3] = [
     "net.ipv4.ip_forward",
 ];
 
+/// The values without which a kubelet with `protectKernelDefaults` exits (`setupKernelTunables` in
+/// pkg/kubelet/cm). Otherwise it sets them itself.
+const KERNEL_DEFAULTS: [(&str, &str); 6] = [
+    ("kernel.keys.root_maxbytes", "25000000"),
+    ("kernel.keys.root_maxkeys", "1000000"),
+    ("kernel.panic", "10"),
+    ("kernel.panic_on_oops", "1"),
+    ("vm.overcommit_memory", "1"),
+    ("vm.panic_on_oom", "0"),
+];
+
 /// The steps that prepare a node.
 pub(crate) struct Prepared {
     /// Host names, packages, the firewall and SELinux, which every program of the node needs.
@@ -191,7 +202,10 @@ fn kernel(builder: &mut StepsBuilder, spec: &ClusterSpec, node: &NodeSpec) -> Ve
     let has_ipv6 = node.addresses().any(|address| address.is_ipv6());
     let ipv6 = has_ipv6.then_some("net.ipv6.conf.all.forwarding");
     let names = SYSCTLS.into_iter().chain(ipv6);
-    let values: BTreeMap<_, _> = names.map(|name| (name.to_owned(), "1".to_owned())).collect();
+    let is_protected = spec.kubeadm.is_on("protectKernelDefaults");
+    let defaults = KERNEL_DEFAULTS.into_iter().filter(|_| is_protected);
+    let values = names.map(|name| (name, "1")).chain(defaults);
+    let values = values.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     // net.bridge.* exists once br_netfilter is loaded.
     let sysctls = Goal::Host(HostGoal::Sysctls(Sysctls { values }));
     let sysctls = builder.add(&node.name, sysctls, std::slice::from_ref(&modules));

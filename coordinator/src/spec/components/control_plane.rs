@@ -9,7 +9,7 @@ use super::Rule::{Each, OneOf};
 use super::{CLOUD_PROVIDER, Rule, Setting, Settings, TLS, items};
 use crate::spec::file;
 use crate::spec::kubeadm::EXTRA_ARGS;
-use crate::spec::reference::check_admission_plugin;
+use crate::spec::reference::{check_admission_plugin, check_api_version};
 use crate::spec::report::Report;
 
 /// The folders that kubeadm mounts into the API server and the controller manager
@@ -45,6 +45,14 @@ const API_SERVER: [(&str, Rule); 5] = [
         Each(|it| it.split(['-', '+']).all(|it| it.parse::<u16>().is_ok()), "write FIRST-LAST"),
     ),
 ];
+/// Lists of names, which are not trimmed.
+const LISTS: [&str; 5] = [
+    "authorization-mode",
+    "controllers",
+    "disable-admission-plugins",
+    "enable-admission-plugins",
+    "tls-cipher-suites",
+];
 const NUMBER: Rule = Each(
     |text| text.parse::<u64>().is_ok(),
     "write a number of bytes or milliseconds, without a unit",
@@ -59,15 +67,23 @@ const ETCD: [(&str, Rule); 4] = [
 pub(super) fn check(spec: &file::Spec, version: Version, report: &mut Report) {
     let arguments = &spec.kubeadm.extra_args;
     let of_api_server = [&[ApiServerFiles::MOUNT][..], &CERTIFICATES].concat();
-    let of_manager = [&CERTIFICATES[..], &["/etc/kubernetes/controller-manager.conf"]].concat();
+    let of_manager = [&of_api_server[..], &["/etc/kubernetes/controller-manager.conf"]].concat();
     for (component, arguments, volumes) in [
         ("apiServer", &arguments.api_server, &of_api_server[..]),
         ("controllerManager", &arguments.controller_manager, &of_manager),
-        ("scheduler", &arguments.scheduler, &["/etc/kubernetes/scheduler.conf"]),
+        (
+            "scheduler",
+            &arguments.scheduler,
+            &[ApiServerFiles::MOUNT, "/etc/kubernetes/scheduler.conf"],
+        ),
     ] {
         mounted(component, arguments, volumes, report);
         let settings = Settings::of_flags(component, arguments);
         settings.follow(&TLS, report);
+        for flag in LISTS.into_iter().filter(|flag| settings.text(flag).contains(' ')) {
+            let message = "the component takes a space for a part of a name";
+            settings.reject(flag, message, "write only commas between the names", report);
+        }
         if version.minor > 30 {
             settings.follow(&[CLOUD_PROVIDER], report);
         }
@@ -84,6 +100,10 @@ fn api_server(settings: &Settings<'_>, version: Version, report: &mut Report) {
     for flag in ["enable-admission-plugins", "disable-admission-plugins"] {
         let Some(Setting { path, text }) = settings.get(flag) else { continue };
         items(&text).for_each(|name| check_admission_plugin(&path, name, version, report));
+    }
+    if let Some(Setting { path, .. }) = settings.get("runtime-config") {
+        let all = settings.list("runtime-config");
+        all.iter().for_each(|item| check_api_version(&path, item, version, report));
     }
     let modes = settings.text("authorization-mode");
     for (flag, applies, needed) in [
@@ -138,6 +158,12 @@ fn mounted(component: &str, arguments: &Arguments, volumes: &[&str], report: &mu
     };
     for (name, file) in arguments.iter().filter(|(name, it)| names_file(name) && !is_mounted(it)) {
         let hint = match volumes {
+            [ApiServerFiles::MOUNT, _] => {
+                format!(
+                    "add the file to spec.kubeadm.files and write {}/NAME",
+                    ApiServerFiles::MOUNT
+                )
+            }
             [ApiServerFiles::MOUNT, secrets, ..] => format!(
                 "add the file to spec.kubeadm.files and write {}/NAME; copy a file with secrets to \
                  {secrets} on each control plane",

@@ -1,5 +1,7 @@
 //! Rules of pkg/kubelet/apis/config/validation and pkg/kubelet/eviction in Kubernetes.
 
+use std::net::IpAddr;
+
 use quorate_proto::Version;
 use quorate_proto::goal::Taint;
 
@@ -25,8 +27,9 @@ const THRESHOLD: Rule = Each(
     },
     "write a signal such as memory.available or nodefs.inodesFree, with 10% or a quantity such as 500Mi",
 );
-const RULES: [(&str, Rule); 28] = [
+const RULES: [(&str, Rule); 29] = [
     ("authorization.mode", OneOf(&["Webhook", "AlwaysAllow"])),
+    ("clusterDNS", Each(|text| text.parse::<IpAddr>().is_ok(), "write IP addresses")),
     ("containerLogMaxFiles", AtLeast(2)),
     ("containerLogMaxSize", Each(is_quantity, "write a quantity such as 10Mi")),
     ("cpuManagerPolicy", OneOf(&["none", "static"])),

@@ -155,7 +155,7 @@ fn networks_are_checked() {
         (net("serviceSubnet: 10.97.0.0/29"), service),
         (net("podSubnet: 10.0.0.0/16"), "spec.nodes[0].address"),
         (net("serviceSubnet: 10.0.1.0/24"), "spec.nodes[2].address"),
-        (net("dnsDomain: Cluster.local"), "spec.network.dnsDomain"),
+        (net("dnsDomain: cluster_local"), "spec.network.dnsDomain"),
         (
             swapped("{flannel: {}}", "{flannel: {backend: host-gw, port: 1}}"),
             "spec.network.plugin.flannel.port",
@@ -359,7 +359,7 @@ fn disadvantages_are_warnings() {
 fn overrides_are_checked() {
     let kubeadm = |fields: &str| with(&format!("  kubeadm: {{{fields}}}\n"));
     let cases = [
-        (kubeadm("kubeletConfiguration: {clusterDNS: [10.96.0.11]}"), "spec.kubeadm.kubeletConfiguration.clusterDNS"),
+        (kubeadm("kubeletConfiguration: {clusterDomain: other}"), "spec.kubeadm.kubeletConfiguration.clusterDomain"),
         (kubeadm("kubeletConfiguration: {kind: X}"), "spec.kubeadm.kubeletConfiguration.kind"),
         (kubeadm("kubeletConfiguration: {cgroupDriver: cgroupfs}"), "spec.containerd.systemdCgroup"),
         (with("  containerd: {systemdCgroup: false}\n"), "spec.containerd.systemdCgroup"),

@@ -15,7 +15,7 @@ fn invalid_setting_of_a_component_is_an_error() {
     assert_snapshot!(messages(Severity::Error, &[
         (kubelet("maxPods: many"), "spec.kubeadm.kubeletConfiguration.maxPods"),
         (kubelet("syncFrequency: 1d"), "spec.kubeadm.kubeletConfiguration.syncFrequency"),
-        (kubelet("kubeReserved: {cpu: 1}"), "spec.kubeadm.kubeletConfiguration.kubeReserved.cpu"),
+        (kubelet("providerID: true"), "spec.kubeadm.kubeletConfiguration.providerID"),
         (kubelet("logging: {verbosty: 2}"), "spec.kubeadm.kubeletConfiguration.logging.verbosty"),
         (kubelet("registerWithTaints: [{name: a}]"), "spec.kubeadm.kubeletConfiguration.registerWithTaints[0].name"),
         (kubelet("failCgroupV1: false").replace("v1.35.4", "v1.30.14"), "spec.kubeadm.kubeletConfiguration.failCgroupV1"),

@@ -3,7 +3,9 @@
 mod bad;
 mod components;
 mod downloads;
+mod forms;
 mod good;
+mod limits;
 mod sources;
 mod ssh;
 

@@ -31,7 +31,7 @@ fn jump_hosts_of_openssh_are_accepted() {
 
 #[test]
 fn option_or_shell_text_is_rejected() {
-    let users = ["-oProxyCommand=x", "a b", "a;b", "$(id)", "a\\n", "%u", ""];
+    let users = ["-oProxyCommand=x", "a b", "a;b", "$(id)", "a\\nb", "%u", ""];
     let hosts = ["-J", "a,-b", "me@-b", "a b", "a:0", "a:+1", "a,", "`id`", "%h", "fd00::1"];
     for (field, values) in
         [("user", &users[..]), ("proxyJump", &hosts), ("identityFile", &["-F", "a\\nb", ""])]

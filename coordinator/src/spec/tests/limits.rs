@@ -1,0 +1,54 @@
+//! The largest specifications, and the files that they refer to.
+
+use quorate_proto::goal::NODES;
+
+use super::*;
+
+/// Returns a specification with as many nodes as a cluster can have, each with labels.
+fn largest(prefix: &str) -> String {
+    let node = |at: usize| {
+        format!(
+            "  - name: {prefix}-{at}\n    address: 10.1.{}.{}\n    roles: [worker]\n    zone: a\n    region: b\n    \
+             labels: {{example.org/rack: r{at}, example.org/disk: ssd, example.org/pool: c, example.org/d: e}}\n",
+            at / 250,
+            at % 250 + 1
+        )
+    };
+    swapped("{plugin:", "{podSubnet: 100.64.0.0/10, plugin:")
+        + &String::from_iter((16..NODES).map(node))
+}
+
+#[test]
+fn most_nodes_fit_with_their_labels() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, largest("w")).unwrap();
+    assert_eq!(load(file.path()).unwrap().spec.nodes.len(), NODES);
+}
+
+#[test]
+fn problem_has_only_its_own_lines() {
+    let Problems(mut problems) = parsed(&largest("W")).unwrap_err();
+    problems.retain(|problem| problem.severity == Severity::Error);
+    assert_eq!(problems.len(), NODES - 16);
+    let last = problems.last().unwrap();
+    assert_eq!(last.line, 13 + 6 * (NODES - 17));
+    assert!(format!("{last:?}").len() < 1000, "the cost of each would grow with the file");
+}
+
+#[test]
+fn very_long_line_is_not_shown() {
+    let text = with(&format!("  apiPort: six # {}\n", "x".repeat(5000)));
+    assert_snapshot!(only_problem(&text).render(false));
+}
+
+#[test]
+fn manifest_may_be_as_large_as_its_limit() {
+    let folder = folder();
+    let text = swapped("{flannel: {}}", "{manifest: {file: large.yaml}}");
+    let object = "apiVersion: v1\nkind: ConfigMap\n#";
+    for (more, is_valid) in [(0, true), (1, false)] {
+        let comment = "x".repeat(companion::LARGEST_MANIFEST - object.len() + more);
+        fs::write(folder.path().join("large.yaml"), format!("{object}{comment}")).unwrap();
+        assert_eq!(parse(&text, "cluster.yaml", folder.path()).is_ok(), is_valid);
+    }
+}

@@ -1,0 +1,14 @@
+# expected: warning spec.kubeadm.kubeletConfiguration.readOnlyPort spec.kubeadm.kubeletConfiguration.authorization.mode
+# Older monitoring guides ask for these.
+apiVersion: quorate.dev/v1alpha1
+kind: Cluster
+metadata: {name: s-case}
+spec:
+  kubernetes: {version: v1.35.4}
+  endpoint: {host: api.example.org}
+  network: {plugin: flannel}
+  kubeadm:
+    kubeletConfiguration: {readOnlyPort: 10255, authorization: {mode: AlwaysAllow}}
+  nodes:
+  - {name: "cp-[1-3]", address: 10.0.0.11, roles: [control-plane]}
+  - {name: "worker-[1-2]", address: 10.0.0.21, roles: [worker]}

@@ -1,0 +1,14 @@
+# expected: valid
+# The address of NodeLocal DNSCache.
+apiVersion: quorate.dev/v1alpha1
+kind: Cluster
+metadata: {name: s-case}
+spec:
+  kubernetes: {version: v1.35.4}
+  endpoint: {host: api.example.org}
+  network: {plugin: flannel}
+  kubeadm:
+    kubeletConfiguration: {clusterDNS: [169.254.25.10]}
+  nodes:
+  - {name: "cp-[1-3]", address: 10.0.0.11, roles: [control-plane]}
+  - {name: "worker-[1-2]", address: 10.0.0.21, roles: [worker]}
