@@ -157,7 +157,7 @@ impl Cli {
             Command::Runs(args) => args.run(),
             Command::Audit(args) => args.run().await,
             Command::Kubeconfig(args) => args.run().await,
-            Command::Spec(args) => Ok(args.run()),
+            Command::Spec(args) => args.run(),
             Command::Bundle(args) => args.run().await,
             Command::Init(args) => args.run().await,
             Command::State(args) => args.run(),

@@ -18,6 +18,7 @@ mod components;
 mod doctor;
 mod endpoint;
 mod etcd;
+mod explain;
 mod file;
 mod images;
 mod kubeadm;
@@ -38,6 +39,7 @@ mod report;
 mod schema;
 mod shape;
 mod ssh;
+mod template;
 mod tree;
 mod updates;
 mod version;
@@ -53,12 +55,16 @@ pub use cluster::{
     VirtualIp,
 };
 use companion::ReadError;
+pub(crate) use explain::{Explanation, explain};
 pub use kubeadm::{ExtraArgs, Kubeadm};
 pub use problem::{Problem, Problems, Severity};
 pub(crate) use problem::{first_few, plural};
 use quorate_proto::{Sha256, Version};
 use report::Report;
 pub use ssh::SshSpec;
+pub(crate) use template::{Machines, Template};
+pub(crate) use version::SUGGESTED_VERSION;
+pub(crate) use yaml::value as document;
 
 /// A valid specification.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -6,6 +6,8 @@ use super::file::{File, Kubernetes};
 use super::report::Report;
 
 pub(super) const API_VERSION: &str = "quorate.dev/v1alpha1";
+/// The version of Kubernetes in new specifications.
+pub(crate) const SUGGESTED_VERSION: &str = "v1.35.4";
 
 /// Checks the head of the file, and returns the name of the cluster.
 pub(super) fn name(file: &File, report: &mut Report) -> Option<String> {

@@ -1,0 +1,209 @@
+//! `quorate spec new`: prints a specification for machines with these addresses.
+
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use quorate_proto::Version;
+
+use crate::cli::args::OutputArgs;
+use crate::cli::{CliError, Exit};
+use crate::spec::{self, Machines, Problem, Problems, Severity, SshSpec, Template};
+use crate::ui::{self, Output};
+
+/// Print a cluster.yaml for machines with these addresses
+///
+/// ADDRESSES is a list such as 192.0.2.11-13,192.0.2.20. Nodes are named cp-1, worker-1, lb-1 and so
+/// on, or as in gpu-1=192.0.2.31. Control planes run pods if there are no workers.
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Example:\n  quorate spec new --control-planes 192.0.2.11-13 --workers 192.0.2.21-22 \
+                        --virtual-ip 192.0.2.10 > cluster.yaml"
+)]
+pub(in crate::cli) struct NewArgs {
+    /// Use these machines as control planes: one, or three or five for high availability
+    #[arg(
+        long,
+        value_name = "ADDRESSES",
+        value_delimiter = ',',
+        required = true,
+        alias = "control-plane"
+    )]
+    control_planes: Vec<Machines>,
+    /// Use these machines as workers
+    #[arg(long, value_name = "ADDRESSES", value_delimiter = ',', alias = "worker")]
+    workers: Vec<Machines>,
+    /// Run HAProxy on these machines
+    #[arg(long, value_name = "ADDRESSES", value_delimiter = ',', alias = "load-balancer")]
+    load_balancers: Vec<Machines>,
+    /// Move this free address between the load balancers, which are the control planes unless
+    /// --load-balancers is given
+    #[arg(long, value_name = "ADDRESS")]
+    virtual_ip: Option<IpAddr>,
+    /// Reach the cluster at this DNS name, or at a load balancer of your own
+    #[arg(long, value_name = "HOST[:PORT]")]
+    endpoint: Option<String>,
+    /// Run a load balancer on each node, where no address can be shared
+    #[arg(long, conflicts_with_all = ["load_balancers", "virtual_ip"])]
+    node_local: bool,
+    /// Name the cluster
+    #[arg(long, default_value = "kubernetes")]
+    name: String,
+    /// Install this version of Kubernetes
+    #[arg(long, value_name = "VERSION", default_value = spec::SUGGESTED_VERSION)]
+    kubernetes_version: Version,
+    /// Log in to the machines as this user
+    #[arg(long, value_name = "USER")]
+    ssh_user: Option<String>,
+    /// Connect to SSH at this port
+    #[arg(long, value_name = "PORT")]
+    ssh_port: Option<u16>,
+    /// Log in with this private key; a relative path starts at the folder of cluster.yaml
+    #[arg(long, value_name = "FILE")]
+    ssh_key: Option<PathBuf>,
+    /// Connect through this jump host, as `ssh -J` does
+    #[arg(long, value_name = "[USER@]HOST[:PORT]")]
+    ssh_jump: Option<String>,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+impl NewArgs {
+    pub(super) fn run(&self) -> Result<Exit, CliError> {
+        let (text, warnings) = self.checked()?;
+        for Problem { message, hint, .. } in warnings {
+            ui::print_error(&format!("warning: {message}\nhint: {hint}\n"));
+        }
+        super::print_document(self.output.output, &text, Output::Yaml);
+        Ok(Exit::Success)
+    }
+
+    /// Returns the text with its warnings, if it passes `spec check`.
+    fn checked(&self) -> Result<(String, Vec<Problem>), CliError> {
+        let text = self.template().text().map_err(|error| CliError::new(Exit::Usage, &error))?;
+        let loaded =
+            spec::parse(&text, "cluster.yaml", Path::new("")).map_err(|Problems(all)| {
+                let errors = all.into_iter().filter(|problem| problem.severity == Severity::Error);
+                let reason =
+                    |it: Problem| format!("{}: {}\nhint: {}", it.path, it.message, it.hint);
+                CliError::message(Exit::Usage, "these options give an invalid specification")
+                    .reasons(errors.map(reason))
+            })?;
+        Ok((text, loaded.warnings))
+    }
+
+    fn template(&self) -> Template {
+        Template {
+            name: self.name.clone(),
+            version: self.kubernetes_version,
+            endpoint: self.endpoint.clone(),
+            virtual_ip: self.virtual_ip,
+            node_local: self.node_local,
+            control_planes: self.control_planes.clone(),
+            load_balancers: self.load_balancers.clone(),
+            workers: self.workers.clone(),
+            ssh: SshSpec {
+                user: self.ssh_user.clone(),
+                port: self.ssh_port,
+                identity_file: self.ssh_key.clone(),
+                proxy_jump: self.ssh_jump.clone(),
+            },
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Command, FromArgMatches as _};
+    use insta::assert_snapshot;
+
+    use super::*;
+    use crate::spec::{ClusterSpec, Role};
+
+    fn new(options: &str) -> Result<(String, Vec<Problem>), CliError> {
+        let command = NewArgs::augment_args(Command::new("new").no_binary_name(true));
+        let matches = command.try_get_matches_from(options.split(' ')).unwrap();
+        NewArgs::from_arg_matches(&matches).unwrap().checked()
+    }
+
+    fn cluster(options: &str) -> ClusterSpec {
+        let (text, warnings) = new(options).unwrap();
+        assert_eq!(warnings, [], "{text}");
+        spec::parse(&text, "cluster.yaml", Path::new("")).unwrap().spec
+    }
+
+    #[test]
+    fn control_planes_carry_the_virtual_ip() {
+        let options =
+            "--control-planes 192.0.2.11-13 --workers 192.0.2.21-22 --virtual-ip 192.0.2.10";
+        assert_eq!(cluster(options).with_role(Role::LoadBalancer).count(), 3);
+        assert_snapshot!(new(options).unwrap().0);
+    }
+
+    #[test]
+    fn endpoint_follows_the_options() {
+        for (options, endpoint, balancers) in [
+            ("10.0.0.1", "10.0.0.1:6443", 0),
+            ("10.0.0.1-3 --endpoint API.example.org", "api.example.org:6443", 0),
+            ("10.0.0.1-3 --endpoint https://10.0.0.9:443", "10.0.0.9:443", 0),
+            ("10.0.0.1-3 --load-balancers 10.0.0.9", "10.0.0.9:6443", 1),
+            (
+                "10.0.0.1-3 --load-balancers 10.0.0.7,10.0.0.9 --virtual-ip 10.0.0.8",
+                "10.0.0.8:6443",
+                2,
+            ),
+            ("10.0.0.1-3 --load-balancers 10.0.0.3-4 --virtual-ip 10.0.0.8", "10.0.0.8:8443", 2),
+            ("10.0.0.1-3 --virtual-ip 10.0.0.8 --endpoint a.example", "a.example:8443", 3),
+            ("10.0.0.1-3 --node-local --name edge", "api.edge.internal:8443", 0),
+            ("fd00::1-3 --virtual-ip fd00::8", "[fd00::8]:8443", 3),
+        ] {
+            let spec = cluster(&format!("--control-planes {options}"));
+            let found = (spec.endpoint.to_string(), spec.with_role(Role::LoadBalancer).count());
+            assert_eq!(found, (endpoint.to_owned(), balancers), "{options}");
+        }
+    }
+
+    #[test]
+    fn nodes_keep_their_addresses_and_names() {
+        let spec = cluster(
+            "--control-planes 10.0.0.1 --workers 10.0.0.255-10.0.1.0,gpu=10.0.2.1,10.0.2.2",
+        );
+        let nodes =
+            Vec::from_iter(spec.nodes.iter().map(|it| format!("{} {}", it.name, it.address)));
+        let wanted =
+            "cp-1 10.0.0.1,worker-1 10.0.0.255,worker-2 10.0.1.0,gpu 10.0.2.1,worker-4 10.0.2.2";
+        assert_eq!(nodes.join(","), wanted);
+        assert!(!spec.nodes[0].labels.untainted);
+        assert!(cluster("--control-planes 10.0.0.1").nodes[0].labels.untainted);
+    }
+
+    #[test]
+    fn subnets_avoid_the_machines_and_fit_them() {
+        let network = cluster("--control-planes 10.244.0.1 --workers 10.100.0.1").network;
+        let found = [network.pod_subnet, network.service_subnet].map(|it| it.to_string());
+        assert_eq!(found, ["172.20.0.0/16", "172.21.0.0/16"]);
+        new("--control-planes 10.0.0.1 --workers 10.1.0.1-10.1.3.255").unwrap();
+    }
+
+    #[test]
+    fn text_of_an_option_stays_text() {
+        let ssh = "--ssh-user no --ssh-port 2222 --ssh-key a},b#\" --ssh-jump me@[fd00::1]:22,b";
+        let spec = cluster(&format!("--control-planes 10.0.0.1 --name 1.10 {ssh}"));
+        let wanted = SshSpec {
+            user: Some("no".to_owned()),
+            port: Some(2222),
+            identity_file: Some("a},b#\"".into()),
+            proxy_jump: Some("me@[fd00::1]:22,b".to_owned()),
+        };
+        assert_eq!((spec.name.as_str(), &spec.nodes[0].ssh), ("1.10", &wanted));
+    }
+
+    #[test]
+    fn incomplete_options_are_a_usage_error() {
+        let texts =
+            ["10.0.0.1-3", "10.0.0.1 --virtual-ip 10.0.0.9", "10.0.0.1-3 --virtual-ip 10.0.0.2"]
+                .map(|options| new(&format!("--control-planes {options}")).unwrap_err())
+                .map(|error| format!("{}: {}", error.exit.code(), error.text()));
+        assert_snapshot!(texts.concat());
+    }
+}
