@@ -1,1 +1,0 @@
-//! The packages of the agent that this machine has for nodes.
