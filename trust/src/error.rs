@@ -56,7 +56,7 @@ pub enum TrustError {
     KeysUnread { node: NodeName, why: String },
     /// An operator's certificate is valid for too long.
     #[error(
-        "the certificate of {identity} is valid for more than a day; operators need a shorter one"
+        "the certificate of {identity} is valid for more than 90 days; operators need a shorter one"
     )]
     Lifetime { identity: Identity },
     /// The certificate contains no identity.

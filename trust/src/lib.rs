@@ -57,7 +57,7 @@ pub use identity::{Identity, IdentityError, OperatorName, SiteId, Who};
 pub use limiter::{LimitReached, Limiter, Permit};
 pub use peer::{ChannelBinding, Peer};
 pub use pem::pem_of;
-pub use policy::{Policy, party};
+pub use policy::{OPERATOR_LIFETIME, Policy, party};
 pub use quorate_proto::generated::trust as calls;
 pub use quorate_proto::{NoSuchRole, Right, Role};
 pub use roots::{RootKeys, Roots, RootsPem};

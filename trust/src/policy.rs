@@ -1,13 +1,40 @@
 //! Checks certificates against the trust bundle, at the handshake and at each later call.
 
 use std::collections::HashMap;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use super::bundle::{Denied, TrustBundle};
+use super::bundle::{Denial, Denied, TrustBundle};
 use super::certificate::Leaf;
 use super::error::TrustError;
-use super::identity::Who;
+use super::identity::{OperatorName, Who};
 use super::peer::Peer;
+
+/// The longest lifetime of an operator's credentials.
+pub const OPERATOR_LIFETIME: Duration = Duration::from_hours(24 * 90);
+const DAY_S: i64 = 86_400;
+/// What different clocks and backdating can add to a lifetime.
+const SLACK_S: i64 = 600;
+pub(super) const MAX_OPERATOR_LIFETIME_S: i64 = 90 * DAY_S + SLACK_S;
+/// Follows the party in a denial of credentials that last more than a day. Agents of 0.1.0 ignore
+/// such a denial, and reject such credentials.
+const LONG_LIVED: &str = ":long-lived";
+/// How long such a denial lasts.
+const LONG_DENIAL_S: i64 = 91 * DAY_S;
+
+impl Denial {
+    /// Denies all credentials of an operator that last more than a day and were issued until now.
+    ///
+    /// A denial of the name alone would either end before them, or block the name for months.
+    pub fn of_long_lived(name: &OperatorName, now_s: i64) -> Self {
+        let who = Denied::Party(format!("operator:{name}{LONG_LIVED}"));
+        Self { who, until: now_s.saturating_add(LONG_DENIAL_S) }
+    }
+
+    /// Returns whether [`Self::of_long_lived`] has created it.
+    pub fn is_of_long_lived(&self) -> bool {
+        matches!(&self.who, Denied::Party(party) if party.ends_with(LONG_LIVED))
+    }
+}
 
 /// A trust bundle with an index of its denials.
 #[derive(Debug)]
@@ -46,7 +73,15 @@ impl Policy {
         let names = [Denied::Party(party(&who.who)), Denied::Key(leaf.key.to_string())];
         let denied =
             names.iter().filter_map(|name| self.denied.get(name)).any(|until| now <= *until);
-        if denied { refused("it is denied") } else { Ok(()) }
+        if denied || self.denies_long_lived(leaf) { refused("it is denied") } else { Ok(()) }
+    }
+
+    fn denies_long_lived(&self, leaf: &Leaf) -> bool {
+        let name = || Denied::Party(party(&leaf.identity.who) + LONG_LIVED);
+        let was_issued_before =
+            |until: &i64| leaf.not_before <= until.saturating_sub(LONG_DENIAL_S);
+        leaf.lifetime_s() > DAY_S + SLACK_S
+            && self.denied.get(&name()).is_some_and(was_issued_before)
     }
 
     /// Like [`Self::check`], for the peer of an open connection at the current time.
@@ -67,10 +102,8 @@ pub fn party(who: &Who) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
-    use crate::{Denial, Identity, KeyDigest, OperatorName, Role, SiteId, Usage};
+    use crate::{Identity, KeyDigest, Role, SiteId, Usage};
 
     #[test]
     fn certificate_is_rejected_by_party_key_or_time() {

@@ -17,6 +17,7 @@ use super::credentials::{Credentials, GrantedIdentity};
 use super::error::TrustError;
 use super::identity::{Identity, OperatorName, SiteId, Who};
 use super::pem::{certificates, pem_of};
+use super::policy::OPERATOR_LIFETIME;
 use quorate_proto::NodeName;
 use quorate_proto::Role;
 use quorate_proto::Secret;
@@ -225,7 +226,7 @@ impl Roots {
         GrantedIdentity { chain, operator_root, node_root, bundle: String::new() }
     }
 
-    /// Issues credentials to an operator. They are valid for a day at most, because agents reject
+    /// Issues credentials to an operator. They are valid for 90 days at most, because agents reject
     /// longer ones.
     pub fn operator(
         &self,
@@ -236,7 +237,7 @@ impl Roots {
     ) -> Result<Credentials, TrustError> {
         let who = Who::Operator { name: name.clone(), role };
         let identity = Identity { site: self.site, who };
-        let until = now + lifetime.min(DAY);
+        let until = now + lifetime.min(OPERATOR_LIFETIME);
         let (chain_pem, key_pem) = self.operators.leaf(&identity, Usage::ClientAuth, now, until)?;
         Ok(Credentials { chain_pem, key_pem, peer_roots_pem: pem_of(&self.nodes.root) })
     }

@@ -132,8 +132,8 @@ async fn unsuitable_operator_certificate_is_refused() {
     let elsewhere = format!("urn:quorate:site:{}:operator:alice:role:admin", SiteId::random());
     let in_name_only = format!("urn:quorate:site:{site}:node:cp-2");
     let cases = [
-        (&alice, vec![client.clone()], 24, true),
-        (&alice, vec![client.clone()], 25, false),
+        (&alice, vec![client.clone()], 90 * 24, true),
+        (&alice, vec![client.clone()], 90 * 24 + 1, false),
         (&alice, vec![client.clone(), server.clone()], 1, false),
         (&alice, vec![ExtendedKeyUsagePurpose::Any], 1, false),
         (&alice, vec![], 1, false),

@@ -22,11 +22,8 @@ use super::certificate::{KeyDigest, Leaf, Usage};
 use super::error::TrustError;
 use super::identity::{OperatorName, SiteId, Who};
 use super::pem::{certificates, roots};
-use super::policy::Policy;
+use super::policy::{MAX_OPERATOR_LIFETIME_S, Policy};
 use quorate_proto::{NodeName, Role};
-
-/// A day, and what different clocks and backdating can add.
-const MAX_OPERATOR_LIFETIME_S: i64 = 24 * 3600 + 600;
 
 /// The clients that an agent accepts.
 #[derive(Debug)]

@@ -128,7 +128,7 @@ pub enum SiteError {
     )]
     Ttl(Duration),
     #[error(
-        "the lifetime of credentials is 1 minute to 24 hours, not {0:?}\nhint: choose another --for"
+        "the lifetime of credentials is 1 minute to 90 days, not {0:?}\nhint: choose another --for"
     )]
     OperatorLifetime(Duration),
     #[error("{path} does not exist\nhint: select the file that `quorate operator issue` wrote")]

@@ -1,21 +1,20 @@
-//! Credentials for operators on other machines: one file, readable only by its owner, valid for a
-//! day at most.
+//! Credentials for operators on other machines: one file, readable only by its owner, valid for
+//! 90 days at most.
 
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use quorate_proto::Secret;
 use quorate_proto::stored::FormatError;
-use quorate_trust::{BACKDATE, Credentials, Identity, OperatorName, Role, Who};
+use quorate_trust::{BACKDATE, Credentials, Identity, OPERATOR_LIFETIME, OperatorName, Role, Who};
 use serde::{Deserialize, Serialize};
 
 use super::folder::{check_version, make_private, read, write_private};
 use super::{Site, SiteError};
 use crate::store::{Store, StoredOperator, seconds};
 
-/// The lifetime of credentials. Agents reject certificates that live longer than a day.
-const LIFETIME: std::ops::RangeInclusive<Duration> =
-    Duration::from_mins(1)..=Duration::from_hours(24);
+/// The lifetime of credentials. Agents reject certificates that live longer.
+const LIFETIME: std::ops::RangeInclusive<Duration> = Duration::from_mins(1)..=OPERATOR_LIFETIME;
 /// The version of the file format.
 const VERSION: u32 = 1;
 
@@ -75,6 +74,15 @@ impl OperatorCredentials {
             return Err(SiteError::Ended { path: path.to_owned(), name, role });
         }
         Ok(found)
+    }
+
+    /// Returns the operator of a file, also if the credentials have expired or others can read them.
+    pub(crate) fn owner(path: &Path) -> Option<OperatorName> {
+        let text = Secret::new(std::fs::read_to_string(path).ok()?);
+        let Document { chain, key, node_roots, .. } = serde_json::from_str(text.expose()).ok()?;
+        let credentials =
+            Credentials { chain_pem: chain, key_pem: key, peer_roots_pem: node_roots };
+        Some(Self::of(credentials)?.name)
     }
 
     /// Writes a file that only its owner can read.
@@ -185,7 +193,7 @@ mod tests {
         let key = issued.credentials.key_digest().unwrap();
         assert_eq!(recorded.len(), 1);
         assert_eq!((recorded[0].key, &recorded[0].name), (key, &alice));
-        let long = site.issue_operator(&alice, Role::Viewer, 25 * HOUR, now);
+        let long = site.issue_operator(&alice, Role::Viewer, OPERATOR_LIFETIME + HOUR, now);
         assert!(matches!(long, Err(SiteError::OperatorLifetime(_))));
     }
 

@@ -15,7 +15,7 @@ use crate::store::seconds;
 
 /// The newest bundle, signed.
 const BUNDLE: &str = "trust.json";
-/// Longer than the lifetime of any operator certificate.
+/// How long the name of an operator is denied. Credentials that last longer have their own denial.
 const OPERATOR_MEMORY: Duration = Duration::from_hours(25);
 /// Longer than the lifetime of any certificate of a node.
 const KEY_MEMORY: Duration = Duration::from_hours(24 * 91);
@@ -89,6 +89,17 @@ impl Site {
         })
     }
 
+    /// Returns the end of the denial of an operator's name, in seconds since 1970.
+    pub(crate) fn denied_until(
+        &self,
+        name: &OperatorName,
+        now: SystemTime,
+    ) -> Result<Option<i64>, SiteError> {
+        let who = Denied::Party(format!("operator:{name}"));
+        let denials = self.bundle()?.0.deny.into_iter().filter(|denial| denial.who == who);
+        Ok(denials.map(|denial| denial.until).filter(|until| *until >= seconds(now)).max())
+    }
+
     /// Returns the nodes that have a valid certificate and are not in a specification.
     pub(crate) fn enrolled_beside(
         &self,
@@ -118,6 +129,7 @@ impl Site {
             Deny::Operator(name) => {
                 let who = Denied::Party(format!("operator:{name}"));
                 bundle.deny.push(Denial { who, until: seconds(now + OPERATOR_MEMORY) });
+                bundle.deny.push(Denial::of_long_lived(name, seconds(now)));
             }
             Deny::Operators => bundle.epoch = seconds(now),
             Deny::Key(key) => {
@@ -160,12 +172,35 @@ mod tests {
         let key = KeyDigest([7; 32]);
         let denied = site.deny(&Deny::Key(key), None, now).unwrap();
         let (bundle, signed) = site.bundle().unwrap();
-        assert_eq!((bundle.generation, bundle.deny.len()), (3, 2));
+        assert_eq!((bundle.generation, bundle.deny.len()), (3, 3));
         assert_eq!(first.accept(&signed).unwrap(), denied);
 
         let later = now + OPERATOR_MEMORY + Duration::from_secs(1);
         let bundle = site.deny(&Deny::Key(KeyDigest([8; 32])), None, later).unwrap();
-        assert_eq!(bundle.deny.len(), 2, "alice's certificates have all ended");
+        assert_eq!(bundle.deny.len(), 3, "the denial of alice's name has ended");
+    }
+
+    #[test]
+    fn denial_outlasts_long_lived_credentials() {
+        let folder = tempfile::tempdir().unwrap();
+        let (day, alice) = (Duration::from_hours(24), OperatorName::try_from("alice").unwrap());
+        let at = |days| SystemTime::UNIX_EPOCH + day * days;
+        let site = Site::create(&folder.path().join("state"), at(1)).unwrap();
+        // A recovered store has no record of earlier credentials either.
+        let issue = |days, now| {
+            let issued =
+                site.unrecorded_operator(&alice, quorate_trust::Role::Admin, day * days, now);
+            issued.unwrap().credentials.leaf().unwrap()
+        };
+        let is_taken = |leaf, now| Policy::new(site.bundle().unwrap().0).check(leaf, now).is_ok();
+        let stolen = issue(90, at(1));
+        assert!(is_taken(&stolen, at(90)));
+        site.deny(&Deny::Operator(alice.clone()), None, at(1)).unwrap();
+        // Each denial removes those that have ended.
+        site.deny(&Deny::Key(KeyDigest([8; 32])), None, at(3)).unwrap();
+        assert_eq!([1, 3, 91].map(|day| is_taken(&stolen, at(day))), [false; 3]);
+        let (short, long) = (issue(1, at(3)), issue(90, at(3)));
+        assert!(is_taken(&short, at(3)) && is_taken(&long, at(3)));
     }
 
     #[test]

@@ -88,7 +88,7 @@ impl TrustReport {
             site: site.id(),
             generation: bundle.generation,
             rotating: site.phase()? != Phase::Standby,
-            denied: bundle.deny.len(),
+            denied: bundle.deny.iter().filter(|denial| !denial.is_of_long_lived()).count(),
             authorities: ends
                 .into_iter()
                 .map(|(name, ends)| AuthorityExpiry { name, ends })
