@@ -11,6 +11,7 @@ pub mod drill;
 mod elapsed;
 mod fetch;
 pub mod fleet;
+mod kubeconfig;
 mod metrics;
 pub mod plan;
 pub mod procedure;
