@@ -159,6 +159,7 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
             }
             Some(first) => first?,
         };
+        self.caller.observer.approve(&first.plan)?;
         self.notify(Notice::Planned(spec, &first.plan));
         self.record_run()?;
         let outcome = apply(request, first, &mut session.paths.history()?, view()).await?;

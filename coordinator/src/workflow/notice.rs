@@ -2,7 +2,7 @@
 
 use quorate_proto::{Backup, NodeName};
 
-use super::WorkflowError;
+use super::{Problem, WorkflowError};
 use crate::doctor::Finding;
 use crate::drill::DrillReport;
 use crate::fleet::{FleetError, Pushed};
@@ -17,6 +17,10 @@ pub trait Observer: Sync {
     fn view(&self) -> Box<dyn View>;
     /// Receives an event from before, between or after the runs.
     fn notify(&self, notice: Notice<'_>);
+    /// Decides whether a run starts with this plan. The lock of the state folder is held.
+    fn approve(&self, _plan: &Plan) -> Result<(), Problem> {
+        Ok(())
+    }
 }
 
 /// An event of a workflow that belongs to no run.

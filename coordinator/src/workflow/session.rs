@@ -7,7 +7,7 @@ use std::time::SystemTime;
 use arc_swap::ArcSwap;
 use futures_util::future::join_all;
 use quorate_proto::{NodeName, Secret, ServedCertificate};
-use quorate_trust::{Leaf, Role};
+use quorate_trust::{Leaf, Role, SiteId};
 
 use super::{Notice, Observer, Problem, ProblemKind, WorkflowError, roles};
 use crate::fleet::{Channels, Fleet, FleetError, GrpcFleet, Pushed, TrustCalls};
@@ -108,6 +108,11 @@ impl Session {
     /// On a machine with credentials only.
     pub fn site(&self) -> Result<&Site, WorkflowError> {
         self.site.as_deref().ok_or_else(|| Problem::needs_state_folder().into())
+    }
+
+    /// Returns the site that has issued the credentials of this session.
+    pub fn site_id(&self) -> SiteId {
+        self.operator.identity.site
     }
 
     /// Opens the store of the site; `None` on a machine with credentials only.
