@@ -7,11 +7,12 @@ use std::path::Path;
 use clap::{Command, CommandFactory as _};
 use clap_complete::{Shell, generate_to};
 use clap_mangen::Man;
+use quorate::cli;
 
 /// The programs of the packages.
 pub(crate) const PROGRAMS: &[Program] = &[
     Program {
-        command: quorate::cli::Cli::command,
+        command: cli::Cli::command,
         section: "1",
         manual: "quorate",
         rest: include_str!("../man/quorate.roff"),
@@ -24,7 +25,11 @@ pub(crate) const PROGRAMS: &[Program] = &[
     },
 ];
 
-const SHELLS: [Shell; 3] = [Shell::Bash, Shell::Zsh, Shell::Fish];
+const SHELLS: [(Shell, cli::Shell); 3] = [
+    (Shell::Bash, cli::Shell::Bash),
+    (Shell::Zsh, cli::Shell::Zsh),
+    (Shell::Fish, cli::Shell::Fish),
+];
 
 pub(crate) struct Program {
     pub(crate) command: fn() -> Command,
@@ -47,10 +52,14 @@ impl Program {
 
         let completions = folder.join("completions");
         fs::create_dir_all(&completions)?;
-        for shell in SHELLS {
+        for (shell, own) in SHELLS {
             let mut command = (self.command)();
             let name = command.get_name().to_owned();
-            generate_to(shell, &mut command, name, &completions)?;
+            let path = generate_to(shell, &mut command, &name, &completions)?;
+            // That of `quorate` also completes names.
+            if name == "quorate" {
+                fs::write(path, own.script())?;
+            }
         }
         Ok(())
     }

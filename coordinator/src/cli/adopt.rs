@@ -2,18 +2,18 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::SystemTime;
 
 use futures_util::future::join_all;
 use quorate_proto::goal::Endpoint;
 use quorate_proto::{AGENT_PORT, Facts, NodeFacts, NodeName};
 
-use super::{CliError, Exit};
+use super::{CliError, Exit, SiteArgs};
 use crate::fleet::{Fleet as _, FleetError};
-use crate::site::{Site, SiteError};
+use crate::site::SiteError;
 use crate::spec::{Adopted, Existing, ExistingNode, Role, adopted, first_few, obstacle, parse};
-use crate::ui;
+use crate::ui::{self, Output};
 
 /// Print the specification of an existing cluster that kubeadm created
 ///
@@ -23,9 +23,8 @@ use crate::ui;
 pub(super) struct AdoptArgs {
     /// Name of a control plane of the cluster [default: the first one that answers]
     node: Option<NodeName>,
-    /// Use the state folder at this path
-    #[arg(long, value_name = "DIR", default_value = super::STATE, env = "QUORATE_STATE")]
-    state: PathBuf,
+    #[command(flatten)]
+    site: SiteArgs,
 }
 
 /// The answers of all enrolled nodes.
@@ -34,7 +33,7 @@ type Answers = BTreeMap<NodeName, Result<Facts, FleetError>>;
 impl AdoptArgs {
     /// Asks all enrolled nodes, at the addresses from which they enrolled.
     pub(super) async fn run(&self) -> Result<Exit, CliError> {
-        let site = Site::open(&self.state)?;
+        let site = self.site.site()?;
         let enrolled = site.store()?.spent_tokens().map_err(SiteError::Store)?;
         let agents = enrolled.into_iter().filter_map(|token| {
             let address = token.claimant?.from.parse().ok()?;
@@ -66,7 +65,7 @@ impl AdoptArgs {
         let members = existing.nodes.iter().filter_map(|it| answers.get(&it.name)?.as_ref().ok());
         let pods = members.map(|facts| (&facts.node, facts.kubernetes.static_pods.as_slice()));
         ui::print_error(&other_static_pods(pods));
-        Ok(print(&adopted(&existing), &missing))
+        Ok(print(&adopted(&existing), &missing, self.site.output))
     }
 
     /// Returns the facts of a control plane whose API server answers.
@@ -103,9 +102,9 @@ fn other_static_pods<'a>(nodes: impl Iterator<Item = (&'a NodeName, &'a [String]
 }
 
 /// Prints the specification, and what it lacks.
-fn print(adopted: &Adopted, missing: &[String]) -> Exit {
+fn print(adopted: &Adopted, missing: &[String], output: Output) -> Exit {
     let Adopted { text, inexpressible } = adopted;
-    ui::print(text);
+    output.print_document(text);
     for setting in inexpressible {
         ui::print_error(&format!(
             "warning: cluster.yaml has no field for {setting}: `quorate apply` would remove it\n"

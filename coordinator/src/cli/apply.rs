@@ -1,28 +1,115 @@
 //! `quorate apply`: creates the cluster, or updates it to match its specification.
 
+use std::path::PathBuf;
+
 use tokio::time::Instant;
 
-use super::procedure::carry_out;
+use super::confirm::Consent;
+use super::procedure::{carry_out, print_plan, show};
+use super::terminal::{Terminal, caller};
 use super::{CliError, ClusterArgs, Exit, warn};
+use crate::plan::Plan;
 use crate::procedure::Procedure;
+use crate::run::View;
+use crate::ui::plan_text::{self, Detail};
+use crate::workflow::{self, Notice, Observer, Problem, SavedPlan, Session};
 
 /// Create or update the cluster to match its specification
 #[derive(Debug, clap::Args)]
 pub(super) struct ApplyArgs {
-    #[command(flatten)]
-    cluster: ClusterArgs,
+    /// Apply this file of `quorate plan --out`, unless the cluster or the specification has changed
+    /// since
+    #[arg(value_name = "PLAN")]
+    plan: Option<PathBuf>,
+    /// Show the plan without changing anything, as `quorate plan` does
+    #[arg(long)]
+    dry_run: bool,
     /// Print the duration of each step at the end
     #[arg(long)]
     timings: bool,
+    #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
+    cluster: ClusterArgs,
 }
 
 impl ApplyArgs {
     /// Plans and runs the pending steps.
     pub(super) async fn run(&self) -> Result<Exit, CliError> {
+        let Self { cluster, .. } = self;
         let began = Instant::now();
-        let session = self.cluster.open()?;
+        let saved = self.plan.as_deref().map(SavedPlan::read).transpose()?;
+        let session = cluster.open()?;
         warn(&session.loaded);
-        carry_out(&self.cluster, session, Procedure::BringUp, began, self.timings).await
+        saved.iter().try_for_each(|saved| saved.check_origin(&session))?;
+        match saved {
+            Some(saved) if self.dry_run => {
+                let plan = session.assess(&Procedure::BringUp).await?.plan;
+                saved.check_equal(&SavedPlan::of(&session, &plan))?;
+                print_plan(cluster, &session, &Procedure::BringUp, &plan, &[], Detail::Grouped);
+                Ok(Exit::Success)
+            }
+            None if self.dry_run => {
+                show(cluster, &session, &Procedure::BringUp, &[], Detail::Grouped).await
+            }
+            Some(saved) => self.apply(&session, Seen::Saved(saved)).await,
+            None if self.consent.is_needed(cluster) => {
+                self.apply(&session, Seen::Confirmed(self.confirm(&session).await?)).await
+            }
+            None => carry_out(cluster, session, Procedure::BringUp, began, self.timings).await,
+        }
+    }
+
+    /// Shows the plan and asks, if it has steps.
+    async fn confirm(&self, session: &Session) -> Result<SavedPlan, CliError> {
+        session.require_role(Procedure::BringUp.least_role())?;
+        let (spec, plan) = (&session.loaded.spec, session.assess(&Procedure::BringUp).await?.plan);
+        if !plan.steps.is_empty() {
+            self.cluster.output.print_text(&plan_text::proposal(spec, &plan));
+            self.consent.ask(&format!("Apply this plan to cluster {}?", spec.name))?;
+        }
+        Ok(SavedPlan::of(session, &plan))
+    }
+
+    async fn apply(&self, session: &Session, seen: Seen) -> Result<Exit, CliError> {
+        let terminal = Terminal { output: self.cluster.output, timings: self.timings };
+        let guard = Guard { terminal, session, seen };
+        Ok(Exit::of(&workflow::run_procedure(Procedure::BringUp, session, caller(&guard)).await?))
+    }
+}
+
+/// The plan to which a person has agreed.
+enum Seen {
+    Saved(SavedPlan),
+    /// Operations that were running during the question may have finished steps since.
+    Confirmed(SavedPlan),
+}
+
+/// Shows a run, and lets it start only with the plan that was seen.
+struct Guard<'a> {
+    terminal: Terminal,
+    session: &'a Session,
+    seen: Seen,
+}
+
+impl Observer for Guard<'_> {
+    fn view(&self) -> Box<dyn View> {
+        self.terminal.view()
+    }
+
+    fn notify(&self, notice: Notice<'_>) {
+        let was_shown = matches!(&self.seen, Seen::Confirmed(plan) if plan.has_steps());
+        if !(was_shown && matches!(notice, Notice::Planned(..))) {
+            self.terminal.notify(notice);
+        }
+    }
+
+    fn approve(&self, plan: &Plan) -> Result<(), Problem> {
+        let now = SavedPlan::of(self.session, plan);
+        match &self.seen {
+            Seen::Saved(then) => then.check_equal(&now),
+            Seen::Confirmed(then) => then.check_covers(&now),
+        }
     }
 }
 

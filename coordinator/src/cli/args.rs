@@ -7,14 +7,30 @@ use quorate_proto::goal::{DrainedPods, Evictions};
 pub(super) use quorate_proto::parse_duration as duration;
 use quorate_trust::{IdentityError, OperatorName};
 
+use super::Exit;
+use super::cluster::OUTPUT_VARIABLE;
 use crate::ui::Output;
 
 /// The output format, for commands that select no cluster.
 #[derive(Debug, Clone, Copy, Default, clap::Args)]
 pub(super) struct OutputArgs {
-    /// Select the output format
-    #[arg(short, long, value_enum, default_value_t, value_name = "FORMAT")]
+    /// Select the output format: json or yaml for programs
+    #[arg(short, long, value_enum, default_value_t, value_name = "FORMAT", env = OUTPUT_VARIABLE, hide_possible_values = true)]
     pub(super) output: Output,
+}
+
+/// The exit code of a report about nodes that may be unreachable.
+#[derive(Debug, Clone, Copy, clap::Args)]
+pub(super) struct StrictArgs {
+    /// Exit with 1 if the report is incomplete because a node is unreachable
+    #[arg(long)]
+    strict: bool,
+}
+
+impl StrictArgs {
+    pub(super) fn exit(self, is_complete: bool) -> Exit {
+        if self.strict && !is_complete { Exit::Failed } else { Exit::Success }
+    }
 }
 
 /// The keys of the root CAs, for commands that change trust.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use quorate_proto::audit::{Entry, Whole};
 use quorate_proto::{AuditHead, NodeName, Sha256};
 use quorate_trust::Right;
+use serde_json::json;
 use tokio::sync::mpsc;
 
 use super::args::duration;
@@ -74,23 +75,33 @@ impl VerifyArgs {
         if nodes.is_empty() {
             nodes.extend(session.loaded.spec.nodes.iter().map(|node| node.name.clone()));
         }
-        let mut wrong = Vec::new();
+        let (mut wrong, mut is_changed) = (Vec::new(), false);
         for node in &nodes {
             let kept = anchors.as_ref().map_or(Ok(Vec::new()), |store| store.audit_heads(node))?;
             let count = kept.len();
             match read(&session, node, kept, |_| {}).await {
-                Ok(log) => self.cluster.output.print_text(&verified(node, &log, count)),
-                Err(why) => wrong.push(format!("{node}: {why}")),
+                Ok(log) => {
+                    let (first, last, digests) = (log.first, log.head.seq, count - log.gone);
+                    let value =
+                        json!({ "node": node, "first": first, "last": last, "digests": digests });
+                    self.cluster.output.print_result(&value, || verified(node, &log, count));
+                }
+                Err(unread) => {
+                    is_changed |= matches!(unread, Unread::Changed(_));
+                    wrong.push(format!("{node}: {unread}"));
+                }
             }
         }
         if wrong.is_empty() {
             return Ok(Exit::Success);
         }
         let error = CliError::message(Exit::Failed, "audit log verification failed");
-        Err(error.reasons(wrong).hint(
+        Err(error.reasons(wrong).hint(if is_changed {
             "find out who changed the log, and when: see `quorate audit show NODE` and the journal of \
-             the node",
-        ))
+             the node"
+        } else {
+            "these logs could not be read, so they are not verified: run `quorate status`"
+        }))
     }
 }
 
@@ -102,13 +113,12 @@ impl ShowArgs {
         let shown = read(&session, &self.node, Vec::new(), |line| {
             let entry = Entry::parse(line);
             if entry.as_ref().is_none_or(|entry| entry.at_ms >= since) {
+                let (output, text) =
+                    (self.cluster.output, || audit_text::line(entry.as_ref(), line));
                 match &entry {
-                    Some(entry) if self.cluster.output == ui::Output::Json => {
-                        ui::print(&ui::json::line(entry));
-                    }
-                    Some(_) | None => {
-                        self.cluster.output.print_text(&audit_text::line(entry.as_ref(), line));
-                    }
+                    Some(entry) if output.is_structured() => output.print_value(entry),
+                    None if output.is_structured() => ui::print_error_verbatim(&text()),
+                    Some(_) | None => ui::print(&text()),
                 }
             }
         });
@@ -129,10 +139,9 @@ impl AcceptArgs {
             CliError::message(Exit::Failed, format!("cannot accept the audit log of {node}: {why}"))
         })?;
         anchors.accept_audit_head(node, &log.head)?;
-        self.cluster.output.print_text(&format!(
-            "{node}: audit log accepted as the new baseline ({} entries)\n",
-            log.head.seq
-        ));
+        self.cluster.output.print_result(&json!({ "node": node, "last": log.head.seq }), || {
+            format!("{node}: audit log accepted as the new baseline ({} entries)\n", log.head.seq)
+        });
         Ok(Exit::Success)
     }
 }
@@ -149,7 +158,7 @@ async fn read(
     node: &NodeName,
     kept: Vec<AuditHead>,
     mut each: impl FnMut(&str),
-) -> Result<Verified, String> {
+) -> Result<Verified, Unread> {
     let (sender, mut lines) = mpsc::channel::<String>(1024);
     let mut seen = Seen::new(kept);
     let follow = async {
@@ -161,9 +170,24 @@ async fn read(
         result
     };
     let (answer, result) = tokio::join!(session.fleet.audit(node, sender), follow);
-    answer.map_err(|error: FleetError| error.why())?;
-    result?;
-    seen.finish()
+    answer.map_err(|error| match error {
+        FleetError::AuditLogChanged { why, .. } => Unread::Changed(why),
+        FleetError::Unreachable { .. }
+        | FleetError::WrongPeer { .. }
+        | FleetError::Superseded { .. }
+        | FleetError::Busy { .. }
+        | FleetError::Refused { .. } => Unread::NoAnswer(error.why()),
+    })?;
+    result.and_then(|()| seen.finish()).map_err(Unread::Changed)
+}
+
+/// Why a log is not verified.
+#[derive(Debug, thiserror::Error)]
+enum Unread {
+    #[error("{0}")]
+    NoAnswer(String),
+    #[error("{0}")]
+    Changed(String),
 }
 
 /// The state of a log while it is read, and the recorded digests.

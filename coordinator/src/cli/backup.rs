@@ -1,7 +1,9 @@
 //! `quorate backup`: makes, lists and checks backups, and shows their password.
 
+use serde_json::json;
 use tokio::time::Instant;
 
+use super::args::StrictArgs;
 use super::fetch::FetchArgs;
 use super::procedure::show_or_carry_out;
 use super::{CliError, ClusterArgs, Exit};
@@ -10,12 +12,13 @@ use crate::procedure::{BackUp, BackupDrill, Procedure};
 use crate::run::driver::{now_ms, survey};
 use crate::status::BackupStatus;
 use crate::ui::plan_text::Detail;
-use crate::ui::{self, Output, backup_text};
+use crate::ui::{self, backup_text};
 use crate::workflow::WorkflowError;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum BackupCommand {
     Now(NowArgs),
+    #[command(visible_alias = "ls")]
     List(ListArgs),
     Check(CheckArgs),
     Drill(DrillArgs),
@@ -42,6 +45,8 @@ pub(super) struct NowArgs {
 /// only if --snapshot names it.
 #[derive(Debug, clap::Args)]
 pub(super) struct ListArgs {
+    #[command(flatten)]
+    strict: StrictArgs,
     #[command(flatten)]
     cluster: ClusterArgs,
 }
@@ -106,12 +111,8 @@ async fn request(
 impl ListArgs {
     async fn run(&self) -> Result<Exit, CliError> {
         let status = status(&self.cluster).await?;
-        if self.cluster.output == Output::Json {
-            ui::print(&ui::json::line(&status));
-        } else {
-            ui::print(&backup_text::text(&status));
-        }
-        Ok(Exit::Success)
+        self.cluster.output.print_result(&status, || backup_text::text(&status));
+        Ok(self.strict.exit(status.unreachable.is_empty()))
     }
 }
 
@@ -126,8 +127,8 @@ impl DrillArgs {
         let procedure = Procedure::BackupDrill(drill);
         let exit =
             show_or_carry_out(cluster, session, procedure, Detail::Full, *dry_run, began).await?;
-        if exit == Exit::Success && !dry_run && cluster.output != Output::Json {
-            ui::print(&backup_text::drill(&status(cluster).await?));
+        if exit == Exit::Success && !dry_run && !cluster.output.is_structured() {
+            ui::print_report(&backup_text::drill(&status(cluster).await?));
         }
         Ok(exit)
     }
@@ -142,7 +143,9 @@ async fn status(cluster: &ClusterArgs) -> Result<BackupStatus, CliError> {
 impl KeyArgs {
     fn run(&self) -> Result<Exit, CliError> {
         let password = self.cluster.site()?.backup_password()?;
-        ui::print(&format!("{}\n", password.expose()));
+        self.cluster
+            .output
+            .print_data(&json!({ "password": password.expose() }), password.expose());
         Ok(Exit::Success)
     }
 }

@@ -5,12 +5,14 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use serde_json::json;
 
+use super::args::OutputArgs;
 use super::serve::listen_at;
-use super::{CliError, Exit, load_as};
+use super::{CliError, Exit, SiteArgs, load_as};
 use crate::bundle::{self, Content, Options};
 use crate::spec::{Variant, plural};
-use crate::ui::{self, backup_text};
+use crate::ui::backup_text;
 
 const ANYWHERE: SocketAddr = SocketAddr::new(IpAddr::V6(Ipv6Addr::UNSPECIFIED), 7447);
 
@@ -26,15 +28,15 @@ pub(super) enum BundleCommand {
 }
 
 #[derive(Debug, Args)]
+#[command(mut_arg("state", |arg| arg.hide(true)))]
 pub(super) struct CreateArgs {
-    /// Read the cluster specification from this file
-    #[arg(short, long, value_name = "FILE", default_value = "cluster.yaml")]
-    file: PathBuf,
     /// Write the bundle to this file
     #[arg(long, value_name = "FILE", default_value = "bundle.tar")]
     out: PathBuf,
     #[command(flatten)]
     options: Options,
+    #[command(flatten)]
+    site: SiteArgs,
 }
 
 #[derive(Debug, Args)]
@@ -45,6 +47,8 @@ pub(super) struct ServeArgs {
     /// Listen on this address
     #[arg(long, value_name = "ADDRESS:PORT", default_value_t = ANYWHERE)]
     listen: SocketAddr,
+    #[command(flatten)]
+    format: OutputArgs,
 }
 
 impl BundleCommand {
@@ -58,27 +62,38 @@ impl BundleCommand {
 
 impl CreateArgs {
     fn run(&self) -> Result<Exit, CliError> {
-        let spec = load_as(&self.file, Variant::WithoutBundle)?.spec;
-        let notify = |line: &str| ui::print(&format!("{line}\n"));
+        let spec = load_as(&self.site.file, Variant::WithoutBundle)?.spec;
+        let notify = |line: &str| self.site.output.print_text(&format!("{line}\n"));
         let index = bundle::create(&spec, &self.options, &self.out, &notify)
             .map_err(|error| CliError::new(Exit::Failed, &error))?;
-        let (out, path) = (self.out.display(), self.file.with_file_name(bundle::INDEX));
+        let (out, path) = (self.out.display(), self.site.file.with_file_name(bundle::INDEX));
         fs::write(&path, index.text()).map_err(|error| {
             CliError::message(Exit::Failed, format!("cannot write {}", path.display()))
                 .because(error.to_string())
                 .hint(format!("extract it with `tar -xf {out} {}`", bundle::INDEX))
         })?;
         let packages = index.files.keys().filter(|it| it.ends_with(".deb") || it.ends_with(".rpm"));
-        ui::print(&format!(
-            "{out} has {} and {} in {}; {} lists them\n\
+        let (packages, bytes) =
+            (packages.count(), fs::metadata(&self.out).map_or(0, |it| it.len()));
+        let value = json!({
+            "bundle": out.to_string(),
+            "index": path.display().to_string(),
+            "packages": packages,
+            "image_archives": index.images.len(),
+            "bytes": bytes,
+        });
+        self.site.output.print_result(&value, || {
+            format!(
+                "{out} has {} and {} in {}; {} lists them\n\
              next: run `quorate bundle serve {out}` where nodes reach it, and add bundle: \
              {{url: \"http://ADDRESS:{}\"}} to spec\n",
-            plural(packages.count(), "package"),
-            plural(index.images.len(), "image archive"),
-            backup_text::size(fs::metadata(&self.out).map_or(0, |file| file.len())),
-            path.display(),
-            ANYWHERE.port(),
-        ));
+                plural(packages, "package"),
+                plural(index.images.len(), "image archive"),
+                backup_text::size(bytes),
+                path.display(),
+                ANYWHERE.port(),
+            )
+        });
         Ok(Exit::Success)
     }
 }
@@ -87,7 +102,9 @@ impl ServeArgs {
     async fn run(&self) -> Result<Exit, CliError> {
         let content = Content::open(&self.bundle).map_err(|it| CliError::new(Exit::Failed, &it))?;
         let listener = listen_at(self.listen, "--listen")?;
-        ui::print(&format!("serving {} at http://{}\n", self.bundle.display(), self.listen));
+        let (bundle, url) = (self.bundle.display().to_string(), format!("http://{}", self.listen));
+        let text = || format!("serving {bundle} at {url}\n");
+        self.format.output.print_result(&json!({ "bundle": bundle, "url": url }), text);
         tokio::select! {
             () = content.serve(listener) => {}
             Ok(()) = tokio::signal::ctrl_c() => {}

@@ -5,6 +5,8 @@ use std::time::SystemTime;
 
 use tokio::time::Instant;
 
+use super::args::StrictArgs;
+use super::confirm::Consent;
 use super::procedure::show_or_carry_out;
 use super::{CliError, ClusterArgs, Exit};
 use crate::procedure::{AuthorityRotation, Procedure, Renewal};
@@ -12,7 +14,7 @@ use crate::run::driver::{now_ms, survey};
 use crate::status::CertificatesStatus;
 use crate::store::seconds;
 use crate::ui::plan_text::Detail;
-use crate::ui::{self, Output, certs_text};
+use crate::ui::{self, certs_text};
 
 /// kubeadm issues certificates for a year. One that is valid for a day less was renewed today, so a
 /// repetition after an interruption renews only the others.
@@ -31,6 +33,8 @@ pub(super) enum CertsCommand {
 /// `quorate trust status` shows quorate's own certificate authorities.
 #[derive(Debug, clap::Args)]
 pub(super) struct StatusArgs {
+    #[command(flatten)]
+    strict: StrictArgs,
     #[command(flatten)]
     cluster: ClusterArgs,
 }
@@ -52,6 +56,8 @@ pub(super) struct RenewArgs {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
     cluster: ClusterArgs,
 }
 
@@ -65,6 +71,8 @@ pub(super) struct RotateCaArgs {
     /// Show the next steps without changing anything; further ones follow from their result
     #[arg(long)]
     dry_run: bool,
+    #[command(flatten)]
+    consent: Consent,
     #[command(flatten)]
     cluster: ClusterArgs,
 }
@@ -94,12 +102,8 @@ impl StatusArgs {
                 )),
             }
         }
-        if self.cluster.output == Output::Json {
-            ui::print(&ui::json::line(&status));
-        } else {
-            ui::print(&certs_text::text(&status));
-        }
-        Ok(Exit::Success)
+        self.cluster.output.print_result(&status, || certs_text::text(&status));
+        Ok(self.strict.exit(status.unreachable.is_empty()))
     }
 }
 
@@ -110,6 +114,13 @@ impl RenewArgs {
         let procedure = Procedure::Renew(Renewal { before_s });
         let session = self.cluster.open()?;
         let Self { dry_run, cluster, .. } = self;
+        if !dry_run {
+            self.consent.confirm(
+                cluster,
+                &session.loaded.spec.name,
+                "renew the certificates, and restart the controllers",
+            )?;
+        }
         show_or_carry_out(cluster, session, procedure, Detail::Grouped, *dry_run, began).await
     }
 }
@@ -122,6 +133,13 @@ impl RotateCaArgs {
         let procedure = Procedure::RotateAuthority(AuthorityRotation { before_s });
         let session = self.cluster.open()?;
         let Self { dry_run, cluster, .. } = self;
+        if !dry_run {
+            self.consent.confirm(
+                cluster,
+                &session.loaded.spec.name,
+                "replace the certificate authority, which ends all kubeconfigs",
+            )?;
+        }
         show_or_carry_out(cluster, session, procedure, Detail::Grouped, *dry_run, began).await
     }
 }

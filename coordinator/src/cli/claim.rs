@@ -1,15 +1,14 @@
 //! `quorate node claim`: enrols a node that cannot connect to this machine.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::time::SystemTime;
 
 use quorate_proto::NodeName;
+use serde_json::json;
 
 use super::nodes::not_approved;
-use super::{CliError, Exit};
-use crate::site::{ClaimNodeError, ClaimedNode, Site, Target, claim_node};
-use crate::ui;
+use super::{CliError, Exit, SiteArgs};
+use crate::site::{ClaimNodeError, ClaimedNode, Target, claim_node};
 
 /// Enrol a node that cannot connect to this machine, by connecting to it
 ///
@@ -25,19 +24,19 @@ pub(super) struct ClaimArgs {
     /// Approve the enrolment with the six words that the node displays
     #[arg(long, value_name = "WORDS")]
     code: Option<String>,
-    /// Use the state folder at this path
-    #[arg(long, value_name = "DIR", default_value = super::STATE, env = "QUORATE_STATE")]
-    state: PathBuf,
+    #[command(flatten)]
+    site: SiteArgs,
 }
 
 impl ClaimArgs {
     pub(super) async fn run(&self, now: SystemTime) -> Result<Exit, CliError> {
-        let Self { name, address, code, state } = self;
-        let site = Site::open(state)?;
+        let Self { name, address, code, site: args } = self;
+        let site = args.site()?;
         let target = Target { node: name, address: *address, code: code.as_deref() };
         match claim_node(&site, target, now).await {
             Ok(ClaimedNode::Enrolled) => {
-                ui::print(&format!("{name} is enrolled\n"));
+                let value = json!({ "node": name, "enrolment": "enrolled" });
+                args.output.print_result(&value, || format!("{name} is enrolled\n"));
                 Ok(Exit::Success)
             }
             Ok(ClaimedNode::AwaitsApproval) => {

@@ -8,9 +8,10 @@ use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
-use clap::{Arg, ArgMatches, Command, CommandFactory as _, value_parser};
+use clap::{Arg, ArgMatches, Command, CommandFactory as _, ValueEnum as _, value_parser};
 
 use super::{Cli, CliError, Exit, load};
 use crate::context::{Choices, Context, Contexts, DEFAULT_FILE, Selection};
@@ -109,6 +110,17 @@ impl<const CREDENTIALS: bool> Target<CREDENTIALS> {
         self.chosen.state.is_some() || self.context.is_some()
     }
 
+    /// Returns the specification if a flag or a context has selected one.
+    pub(super) fn chosen_file(&self) -> Option<&Path> {
+        (self.chosen.file.is_some() || self.context.is_some()).then_some(&self.file)
+    }
+
+    #[cfg(test)]
+    pub(super) fn at(state: PathBuf) -> Self {
+        let chosen = Choices { state: Some(state), ..Choices::default() };
+        Self { selection: Selection::with(None, chosen), output: Output::Auto }
+    }
+
     /// Returns these arguments with a context that the command has just added. From now on hints
     /// name it.
     #[allow(dead_code, clippy::allow_attributes, reason = "for `quorate up`")]
@@ -126,15 +138,36 @@ fn is_same_cluster(one: &ClusterSpec, other: &ClusterSpec) -> bool {
     one.name == other.name && one.nodes.iter().any(is_shared)
 }
 
-/// Returns the flag `--output`.
-pub(super) fn output_arg() -> Arg {
+/// The variable that replaces `--output`.
+pub(super) const OUTPUT_VARIABLE: &str = "QUORATE_OUTPUT";
+
+fn output_arg() -> Arg {
     Arg::new("output")
         .short('o')
         .long("output")
         .value_name("FORMAT")
         .value_parser(value_parser!(Output))
         .default_value("auto")
-        .help("Select the output format")
+        .env(OUTPUT_VARIABLE)
+        .hide_possible_values(true)
+        .hide_default_value(true)
+        .help("Select the output format: json or yaml for programs; live or plain for the progress of runs")
+}
+
+/// Adds a format that only one command has to its `--output`.
+pub(super) fn also_as(arg: Arg, format: Output) -> Arg {
+    let (name, help) = if format == Output::Wide {
+        ("wide", "Select the output format: wide for more columns; json or yaml for programs")
+    } else {
+        (
+            "markdown",
+            "Select the output format: markdown for a pull request; json or yaml for programs",
+        )
+    };
+    let common = Output::value_variants().iter().filter_map(Output::to_possible_value);
+    let names = PossibleValuesParser::new(common.chain([name.into()]));
+    arg.help(help)
+        .value_parser(names.map(move |name| Output::from_str(&name, false).unwrap_or(format)))
 }
 
 fn path_arg(long: &'static str, value: &'static str) -> Arg {
@@ -169,7 +202,7 @@ impl<const CREDENTIALS: bool> clap::Args for Target<CREDENTIALS> {
 
 impl<const CREDENTIALS: bool> clap::FromArgMatches for Target<CREDENTIALS> {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let selection = selection(matches, CREDENTIALS).map_err(|error| {
+        let selection = selection(matches).map_err(|error| {
             clap::Error::raw(ErrorKind::ValueValidation, error.text().trim_start_matches("error: "))
         })?;
         Ok(Self { selection, output: matches.get_one("output").copied().unwrap_or_default() })
@@ -182,16 +215,18 @@ impl<const CREDENTIALS: bool> clap::FromArgMatches for Target<CREDENTIALS> {
 }
 
 /// Resolves the arguments of a command that has those of a [`Target`].
-pub(super) fn selection(matches: &ArgMatches, credentials: bool) -> Result<Selection, CliError> {
+pub(super) fn selection(matches: &ArgMatches) -> Result<Selection, CliError> {
     let [flags, variables] =
         [ValueSource::CommandLine, ValueSource::EnvVariable].map(|source| Choices {
             context: value(matches, "context", source),
             file: value(matches, "file", source),
             state: value(matches, "state", source),
-            credentials: credentials.then(|| value(matches, "credentials", source)).flatten(),
+            credentials: value(matches, "credentials", source),
         });
     let local = Some(Path::new(DEFAULT_FILE)).filter(|file| file.symlink_metadata().is_ok());
-    Ok(Selection::of(flags, variables, local, Contexts::of_user)?)
+    // Unit tests must not depend on the contexts of their user.
+    let contexts = || if cfg!(test) { Ok(Contexts::default()) } else { Contexts::of_user() };
+    Ok(Selection::of(flags, variables, local, contexts)?)
 }
 
 fn value<T: Any + Clone + Send + Sync>(
@@ -199,5 +234,5 @@ fn value<T: Any + Clone + Send + Sync>(
     id: &str,
     source: ValueSource,
 ) -> Option<T> {
-    matches.get_one(id).filter(|_| matches.value_source(id) == Some(source)).cloned()
+    matches.try_get_one(id).ok()?.filter(|_| matches.value_source(id) == Some(source)).cloned()
 }

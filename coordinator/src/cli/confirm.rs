@@ -3,6 +3,7 @@
 use std::io::{self, BufRead, IsTerminal as _};
 
 use super::{CliError, Exit};
+use crate::context::Selection;
 use crate::ui;
 
 /// The consent to a change.
@@ -14,11 +15,28 @@ pub(super) struct Consent {
 }
 
 impl Consent {
+    /// Returns whether a command that asks only in a context with `confirm: true` has to ask.
+    pub(super) fn is_needed(self, selection: &Selection) -> bool {
+        !self.yes && selection.context.as_ref().is_some_and(|context| context.confirm)
+    }
+
+    /// Asks "Cluster NAME: ACTION?", if the context requires it.
+    pub(super) fn confirm(
+        self,
+        selection: &Selection,
+        cluster: &str,
+        action: &str,
+    ) -> Result<(), CliError> {
+        if !self.is_needed(selection) {
+            return Ok(());
+        }
+        self.ask(&format!("Cluster {cluster}: {action}?"))
+    }
+
     /// Asks a question such as "Apply this plan to cluster lab?", unless `--yes` was given.
     ///
     /// # Errors
     /// With the exit code of a blocked plan, if the answer is not yes or there is no terminal.
-    #[allow(dead_code, clippy::allow_attributes, reason = "for `quorate up`")]
     pub(super) fn ask(self, question: &str) -> Result<(), CliError> {
         let is_yes = |answer: &str| ["y", "yes"].contains(&answer.to_lowercase().as_str());
         self.obtain(&format!("{question} [y/N] "), "yes", is_yes)

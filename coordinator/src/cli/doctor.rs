@@ -10,7 +10,7 @@ use crate::doctor::{Report, gather};
 use crate::run::driver::now_ms;
 use crate::site::replace_private;
 use crate::spec::plural;
-use crate::ui::{self, Output, doctor_text};
+use crate::ui::{self, doctor_text};
 
 /// Find the causes of failures, and check best practices
 ///
@@ -32,17 +32,13 @@ impl DoctorArgs {
         let session = self.cluster.open()?;
         session.require_role(Role::Operator)?;
         let spec = &session.loaded.spec;
-        if self.cluster.output != Output::Json {
+        if !self.cluster.output.is_structured() {
             ui::print_error(&format!("examining {}\n", plural(spec.nodes.len(), "node")));
         }
         let gathered = gather(&session.fleet, spec).await;
         let report = Report::of(spec, &gathered, now_ms());
         let text = doctor_text::text(&report);
-        if self.cluster.output == Output::Json {
-            ui::print(&ui::json::line(&report));
-        } else {
-            ui::print(&text);
-        }
+        self.cluster.output.print_result(&report, || text.clone());
         if let Some(path) = &self.bundle {
             write(path, &bundle::entries(spec, &gathered, &report, &text))?;
         }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use quorate_proto::drill::Fault;
+use serde_json::json;
 
 use super::args::duration;
 use super::confirm::Consent;
@@ -17,7 +18,7 @@ use super::terminal::caller;
 use super::{CliError, ClusterArgs, Exit, Terminal};
 use crate::drill::DrillReport;
 use crate::run::{RunState, Stamped, View};
-use crate::ui::{self, Output, drill_text};
+use crate::ui::{self, drill_text};
 use crate::workflow::{self, DrillCourse, DrillRequest, Notice, Observer, Workflow as _};
 
 /// Test that the cluster survives faults, and measure their effect
@@ -77,6 +78,9 @@ impl DrillArgs {
         let course = judge(&self.cluster, &session, &request).await?;
         ui::print_error(&format!("cluster {cluster} is healthy; the drill:\n{}", lines(&course)));
         if self.dry_run {
+            let fault = |(fault, drill): &(Fault, Result<_, _>)| json!({ "fault": fault.id(), "skipped": drill.as_ref().err().map(ToString::to_string) });
+            let faults = Vec::from_iter(course.faults.iter().map(fault));
+            self.cluster.output.print_result(&json!({ "faults": faults }), String::new);
             return Ok(Exit::Success);
         }
         let (mut former, unreadable) = DrillReport::read_all(&folder, cluster);
@@ -101,11 +105,9 @@ impl DrillArgs {
         former: &[DrillReport],
         folder: &Path,
     ) -> Result<(), CliError> {
-        if self.cluster.output == Output::Json {
-            ui::print(&ui::json::line(report));
-        } else {
-            ui::print(&format!("\n{}", drill_text::text(report, former)));
-        }
+        self.cluster
+            .output
+            .print_result(report, || format!("\n{}", drill_text::text(report, former)));
         let written = report.write(folder, &drill_text::markdown(report, former));
         let path = written.map_err(|error| unwritable(folder, &error))?;
         ui::print_error(&format!("report: {}, and .json\n", path.display()));
@@ -122,7 +124,7 @@ struct Shown {
 impl Observer for Shown {
     fn view(&self) -> Box<dyn View> {
         // The JSON of a drill is its report alone.
-        if self.terminal.output == Output::Json { Box::new(Hidden) } else { self.terminal.view() }
+        if self.terminal.output.is_structured() { Box::new(Hidden) } else { self.terminal.view() }
     }
 
     fn notify(&self, notice: Notice<'_>) {

@@ -2,6 +2,7 @@
 
 use tokio::time::Instant;
 
+use super::confirm::Consent;
 use super::procedure::show_or_carry_out;
 use super::{CliError, ClusterArgs, Exit, warn};
 use crate::procedure::Procedure;
@@ -23,16 +24,25 @@ pub(super) struct ChangeArgs {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
     cluster: ClusterArgs,
 }
 
 impl EndpointCommand {
     pub(super) async fn run(&self) -> Result<Exit, CliError> {
-        let Self::Change(ChangeArgs { dry_run, cluster }) = self;
+        let Self::Change(ChangeArgs { dry_run, consent, cluster }) = self;
         let began = Instant::now();
         let session = cluster.open()?;
         warn(&session.loaded);
         let procedure = Procedure::ChangeEndpoint;
+        if !dry_run {
+            consent.confirm(
+                cluster,
+                &session.loaded.spec.name,
+                &format!("change the endpoint to {}", session.loaded.spec.endpoint),
+            )?;
+        }
         show_or_carry_out(cluster, session, procedure, Detail::Grouped, *dry_run, began).await
     }
 }

@@ -3,17 +3,22 @@
 use std::error::Error;
 
 use quorate_proto::causes;
+use serde::Serialize;
+use serde_json::{Value, json};
 
 use crate::context::ContextError;
+use crate::kubeconfig::KubeconfigError;
 use crate::run::Outcome;
 use crate::run::driver::{DriveError, LockError, LockHolder, now_ms};
 use crate::site::SiteError;
 use crate::store::StoreError;
-use crate::ui;
+use crate::ui::lists::abridged;
+use crate::ui::{self, Output};
 use crate::workflow::{Problem, ProblemKind, WorkflowError};
 
 /// The result of a command. The exit codes are part of the interface.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
 pub enum Exit {
     /// The command succeeded.
     Success,
@@ -27,6 +32,8 @@ pub enum Exit {
     Blocked,
     /// A newer run has taken over.
     Superseded,
+    /// `plan --detailed-exitcode` has found steps that are not satisfied.
+    Pending,
     /// A bug in quorate.
     Bug,
     /// Ctrl-C.
@@ -54,6 +61,7 @@ impl Exit {
             Self::Spec => 3,
             Self::Blocked => 4,
             Self::Superseded => 5,
+            Self::Pending => 6,
             Self::Bug => 70,
             Self::Interrupted => 130,
         }
@@ -70,6 +78,8 @@ pub struct CliError {
     reasons: Vec<String>,
     /// What to do next.
     hints: Vec<String>,
+    /// What was printed for people before the error, such as the problems of a specification.
+    details: Option<Box<str>>,
 }
 
 impl CliError {
@@ -85,12 +95,18 @@ impl CliError {
                 None => facts.push(cause),
             }
         }
-        Self { exit, causes: facts, reasons: Vec::new(), hints }
+        Self { exit, causes: facts, reasons: Vec::new(), hints, details: None }
     }
 
     /// Creates an error from a text.
     pub fn message(exit: Exit, message: impl Into<String>) -> Self {
-        Self { exit, causes: vec![message.into()], reasons: Vec::new(), hints: Vec::new() }
+        Self {
+            exit,
+            causes: vec![message.into()],
+            reasons: Vec::new(),
+            hints: Vec::new(),
+            details: None,
+        }
     }
 
     /// Adds a cause that is not an `Error`.
@@ -111,6 +127,35 @@ impl CliError {
         self
     }
 
+    pub(super) fn details(self, details: Option<String>) -> Self {
+        Self { details: details.map(Into::into), ..self }
+    }
+
+    /// Prints the text to standard error and, in a structured format, the error as a result.
+    pub(super) fn print(&self, output: Output) {
+        ui::print_error(&self.text());
+        if output.is_structured() {
+            output.print_value(&self.value());
+        } else if output == Output::Markdown {
+            ui::print_report(&ui::plan_text::failure(self.details.as_deref(), &self.text()));
+        }
+    }
+
+    /// Returns the error for programs.
+    pub(super) fn value(&self) -> Value {
+        let completed =
+            |texts: &[String]| Value::from_iter(texts.iter().map(|it| ui::hints::completed(it)));
+        json!({ "error": {
+            "kind": self.exit,
+            "exit_code": self.exit.code(),
+            "message": self.causes.first(),
+            "causes": completed(self.causes.get(1..).unwrap_or_default()),
+            "reasons": completed(&self.reasons),
+            "hints": completed(&self.hints),
+            "details": self.details,
+        }})
+    }
+
     /// Returns the causes without reasons and hints, for a log.
     pub fn in_one_line(&self) -> String {
         self.causes.join(": ")
@@ -126,8 +171,10 @@ impl CliError {
         let causes = self.causes.iter().zip(befores).filter(fresh).map(|(cause, _)| cause);
         let causes = causes.enumerate();
         let causes = causes.map(|(depth, cause)| format!("{}{cause}\n", lead(depth)));
-        let reasons =
-            self.reasons.iter().map(|reason| format!("  - {}\n", ui::indented(reason, 4)));
+        let reasons = self
+            .reasons
+            .iter()
+            .map(|reason| format!("  - {}\n", ui::indented(&abridged(reason), 4)));
         let hints = self.hints.iter().map(|hint| format!("hint: {hint}\n"));
         causes.chain(reasons).chain(hints).collect()
     }
@@ -155,6 +202,12 @@ impl From<ContextError> for CliError {
             ContextError::Io { .. } | ContextError::Invalid { .. } | ContextError::Format(_)
         );
         Self::new(if of_file { Exit::Failed } else { Exit::Usage }, &error)
+    }
+}
+
+impl From<KubeconfigError> for CliError {
+    fn from(error: KubeconfigError) -> Self {
+        Self::new(Exit::Failed, &error)
     }
 }
 
@@ -249,7 +302,7 @@ impl From<Problem> for CliError {
             ProblemKind::Failed => Exit::Failed,
         };
         let causes = [message].into_iter().chain(cause).collect();
-        Self { exit, causes, reasons: Vec::new(), hints: Vec::from_iter(hint) }
+        Self { exit, causes, reasons: Vec::new(), hints: Vec::from_iter(hint), details: None }
     }
 }
 

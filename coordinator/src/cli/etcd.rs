@@ -3,12 +3,13 @@
 use tokio::time::Instant;
 use uuid::Uuid;
 
+use super::confirm::Consent;
 use super::procedure::show_or_carry_out;
 use super::{CliError, ClusterArgs, Exit};
 use crate::procedure::{Defrag, Procedure};
 use crate::status::DatabasesStatus;
+use crate::ui::etcd_text;
 use crate::ui::plan_text::Detail;
-use crate::ui::{self, Output, etcd_text};
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum EtcdCommand {
@@ -35,6 +36,8 @@ pub(super) struct DefragArgs {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
     cluster: ClusterArgs,
 }
 
@@ -50,15 +53,21 @@ impl EtcdCommand {
 async fn show(cluster: &ClusterArgs) -> Result<Exit, CliError> {
     let session = cluster.open()?;
     let status = DatabasesStatus::of(&session.loaded.spec, &session.observe().await);
-    let is_json = cluster.output == Output::Json;
-    ui::print(&if is_json { ui::json::line(&status) } else { etcd_text::text(&status) });
+    cluster.output.print_result(&status, || etcd_text::text(&status));
     Ok(Exit::Success)
 }
 
 impl DefragArgs {
     async fn run(&self) -> Result<Exit, CliError> {
-        let Self { dry_run, cluster } = self;
+        let Self { dry_run, consent, cluster } = self;
         let (began, session) = (Instant::now(), cluster.open()?);
+        if !dry_run {
+            consent.confirm(
+                cluster,
+                &session.loaded.spec.name,
+                "defragment etcd, which stops one member at a time",
+            )?;
+        }
         let defrag = Defrag::of(Uuid::now_v7().to_string(), &session.observe().await);
         let procedure = Procedure::Defrag(defrag);
         show_or_carry_out(cluster, session, procedure, Detail::Full, *dry_run, began).await

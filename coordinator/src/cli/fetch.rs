@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use quorate_proto::Role;
+use serde_json::json;
 
 use super::{CliError, ClusterArgs, Exit};
 use crate::fetch::{Fetched, fetch};
@@ -66,13 +67,13 @@ impl FetchArgs {
                 folder.display()
             ));
             match fetch(&*session.fleet, node, &folder).await {
-                Ok(Fetched { files, bytes }) => self.cluster.output.print_text(&format!(
+                Ok(Fetched { files, bytes }) => self.cluster.output.print_result(&json!({ "node": node, "folder": folder.display().to_string(), "files": files, "bytes": bytes }), || format!(
                     "{node}: the copy is up to date: {} with {} fetched\n",
                     plural(files, "file"),
                     backup_text::size(bytes),
                 )),
                 Err(error) => {
-                    ui::print_error(&CliError::new(Exit::Failed, &error).text());
+                    CliError::new(Exit::Failed, &error).print(self.cluster.output);
                     exit = Exit::Failed;
                 }
             }

@@ -3,16 +3,15 @@
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use super::{CliError, Exit, load};
+use serde_json::json;
+
+use super::{CliError, Exit, SiteArgs};
 use crate::site::{ROOT_KEYS, RenewalMode, Site, renew_all};
 use crate::ui::{self, trust_text};
 
 /// Create a new site: its certificate authorities and its state folder
 #[derive(Debug, clap::Args)]
 pub(super) struct InitArgs {
-    /// Create the state folder at this path
-    #[arg(long, value_name = "DIR", default_value = super::STATE, env = "QUORATE_STATE")]
-    state: PathBuf,
     /// Write the keys of the root CAs to this folder, for example on removable media
     ///
     /// Only `trust deny`, `trust rotate`, once a year `trust reissue`, and --recover need them.
@@ -20,28 +19,29 @@ pub(super) struct InitArgs {
     root_keys: Option<PathBuf>,
     /// Create the lost state folder of an existing site again, from the keys of its root CAs
     ///
-    /// Its nodes stay enrolled. At least one of them has to answer. Past runs are lost.
+    /// Its nodes stay enrolled. At least one node of the specification has to answer. Past runs are lost.
     #[arg(long)]
     recover: bool,
-    /// Read the nodes for --recover from this specification
-    #[arg(short, long, value_name = "FILE", default_value = "cluster.yaml")]
-    file: PathBuf,
+    #[command(flatten)]
+    site: SiteArgs,
 }
 
 impl InitArgs {
     pub(super) async fn run(&self) -> Result<Exit, CliError> {
-        let root_keys = self.root_keys.clone().unwrap_or_else(|| self.state.join(ROOT_KEYS));
+        let root_keys = self.root_keys.clone().unwrap_or_else(|| self.site.state.join(ROOT_KEYS));
         if self.recover { self.recover(&root_keys).await } else { self.create(&root_keys) }
     }
 
     fn create(&self, root_keys: &Path) -> Result<Exit, CliError> {
-        let site = Site::create_apart(&self.state, Some(root_keys), SystemTime::now())?;
-        let folder = self.state.display();
-        ui::print(&format!(
+        let site = Site::create_apart(&self.site.state, Some(root_keys), SystemTime::now())?;
+        let folder = self.site.state.display();
+        let file = if self.site.chosen_file().is_some() { "" } else { " -f cluster.yaml" };
+        let value = json!({ "site": site.id(), "state": folder.to_string(), "root_keys": root_keys.display().to_string() });
+        self.site.output.print_result(&value, || format!(
             "created site {} in {folder}\n\
              Keep this folder private: its keys control every node of the site.\n\
              Copy {} to offline storage: if the folder is lost, `quorate init --recover` creates it again.\n\
-             next: run `quorate node token NAME -f cluster.yaml` for each node, and `quorate serve` while they enrol\n",
+             next: run `quorate node token NAME{file}` for each node, and `quorate serve` while they enrol\n",
             site.id(),
             root_keys.display()
         ));
@@ -50,13 +50,18 @@ impl InitArgs {
 
     /// Renews the certificates of all nodes, which records their keys.
     async fn recover(&self, root_keys: &Path) -> Result<Exit, CliError> {
-        let (spec, now) = (load(&self.file)?.spec, SystemTime::now());
-        let site = Site::recover(&self.state, root_keys, &spec, now).await?;
-        ui::print(&format!("recovered site {} in {}\n", site.id(), self.state.display()));
+        let (spec, now) = (self.site.load()?.spec, SystemTime::now());
+        let site = Site::recover(&self.site.state, root_keys, &spec, now).await?;
+        self.site.output.print_text(&format!(
+            "recovered site {} in {}\n",
+            site.id(),
+            self.site.state.display()
+        ));
         let calls = site.run_calls(&spec, now)?;
         let nodes = calls.nodes().cloned().collect();
         let renewed = renew_all(&site, &calls, nodes, RenewalMode::Now, now).await;
-        ui::print(&trust_text::renewed(&renewed));
+        let value = json!({ "site": site.id(), "nodes": ui::json::renewed(&renewed) });
+        self.site.output.print_result(&value, || trust_text::renewed(&renewed));
         let is_complete = renewed.iter().all(|(_, answer)| answer.is_ok());
         Ok(if is_complete { Exit::Success } else { Exit::Failed })
     }

@@ -1,51 +1,116 @@
-//! `quorate kubeconfig`: prints or writes the admin kubeconfig.
+//! `quorate kubeconfig`: prints, writes or merges the kubeconfig of the admin or of a user.
 
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
+use clap::builder::NonEmptyStringValueParser;
 use quorate_proto::Secret;
 use quorate_trust::Role;
-use serde_json::Value;
+use serde_json::{Value, json};
 
+use super::args::duration;
 use super::{CliError, ClusterArgs, Exit};
 use crate::fleet::FleetError;
+use crate::kubeconfig::{self, Access, Merged, User};
 use crate::site::replace_private;
 use crate::spec::{ClusterSpec, NodeSpec, Role as NodeRole};
-use crate::ui;
+use crate::ui::{self, Output};
+use crate::workflow::Session;
 
-/// Print the admin kubeconfig, or write it to a file
+/// Kubernetes signs no certificate for a shorter time.
+const SHORTEST: Duration = Duration::from_mins(10);
+/// kube-controller-manager signs none for a longer time by default.
+const LONGEST: Duration = Duration::from_hours(24 * 365);
+
+/// Print a kubeconfig, write it to a file, or merge it into that of kubectl
 ///
-/// It grants full access to the cluster: protect it like the password of root.
+/// Without --user it is the admin kubeconfig, which grants full access to the cluster: protect it
+/// like the password of root.
 #[derive(Debug, clap::Args)]
 pub(super) struct KubeconfigArgs {
-    #[command(flatten)]
-    cluster: ClusterArgs,
     /// Write the kubeconfig to this file, readable only by its owner, instead of printing it
     ///
-    /// An existing file is replaced only if it is an older kubeconfig of this cluster and contains
-    /// nothing else.
+    /// Without --merge, an existing file is replaced only if it is an older kubeconfig of this
+    /// cluster and contains nothing else.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
+    /// Add it to the file of --out, KUBECONFIG or ~/.kube/config, and select its context
+    ///
+    /// All other entries stay. The former content is kept in FILE.quorate-backup.
+    #[arg(long)]
+    merge: bool,
+    /// Issue a certificate for this user, who has the rights that RBAC grants
+    ///
+    /// Kubernetes cannot revoke it before it expires. This machine has to reach the endpoint.
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    user: Option<String>,
+    /// Put the user in this group; may be repeated
+    #[arg(long = "group", value_name = "GROUP", requires = "user", value_parser = NonEmptyStringValueParser::new())]
+    groups: Vec<String>,
+    /// Expire the certificate of the user after this duration, from 10m to 365d
+    #[arg(long, visible_alias = "for", value_name = "DURATION", default_value = "8h", requires = "user", value_parser = lifetime)]
+    ttl: Duration,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+fn lifetime(text: &str) -> Result<Duration, String> {
+    let lifetime = duration(text).map_err(|error| error.to_string())?;
+    let lifetime = Some(lifetime).filter(|it| (SHORTEST..=LONGEST).contains(it));
+    lifetime.ok_or_else(|| "a certificate is valid for 10m to 365d".to_owned())
 }
 
 impl KubeconfigArgs {
-    /// Requests it from the control planes in turn.
     pub(super) async fn run(&self) -> Result<Exit, CliError> {
-        let cluster = self.cluster.open()?;
-        cluster.require_role(Role::Admin)?;
-        let mut error = CliError::message(Exit::Failed, "no control plane returned a kubeconfig");
-        for node in cluster.loaded.spec.with_role(NodeRole::ControlPlane) {
-            match cluster.fleet.kubeconfig(&node.name).await {
-                Ok(kubeconfig) => {
-                    let kubeconfig = for_this_machine(kubeconfig, &cluster.loaded.spec, node);
-                    return hand_out(&kubeconfig, self.out.as_deref());
-                }
-                Err(refused) => error = error.because(because(&refused)),
+        let (session, output) = (self.cluster.open()?, self.cluster.output);
+        let (admin, cluster) = (fetch(&session).await?, &session.loaded.spec.name);
+        let access = match &self.user {
+            Some(name) => {
+                let user = User { name, groups: &self.groups, lifetime: self.ttl };
+                kubeconfig::issue(&Access::of(&admin)?, user).await?
             }
+            None if self.merge => Access::of(&admin)?,
+            None => return hand_out(&admin, self.out.as_deref(), output),
+        };
+        let user = self.user.as_deref();
+        if let Some(user) = user.filter(|_| !self.merge) {
+            return hand_out(&access.document(cluster, user), self.out.as_deref(), output);
         }
-        Err(error.hint("run `quorate status` to see which control planes are running, and `quorate apply` to complete them"))
+        let path = self.out.clone().map_or_else(kubeconfig::default_file, Ok)?;
+        let merged = kubeconfig::merge(&path, &access, cluster, user).await?;
+        output.print_result(&merged, || merged_text(&merged));
+        Ok(Exit::Success)
     }
+}
+
+/// Merges the admin kubeconfig into the file of kubectl, and prints a line about it for people.
+#[allow(dead_code, clippy::allow_attributes, reason = "for `quorate up`")]
+pub(super) async fn merge(session: &Session, output: Output) -> Result<Merged, CliError> {
+    let (path, access) = (kubeconfig::default_file()?, Access::of(&fetch(session).await?)?);
+    let merged = kubeconfig::merge(&path, &access, &session.loaded.spec.name, None).await?;
+    output.print_text(&merged_text(&merged));
+    Ok(merged)
+}
+
+fn merged_text(Merged { file, context, changed }: &Merged) -> String {
+    let result =
+        if *changed { "merged the kubeconfig into" } else { "the kubeconfig is already in" };
+    format!("{result} {file}; the current context of kubectl is {context}\n")
+}
+
+/// Requests the admin kubeconfig from the control planes in turn.
+async fn fetch(session: &Session) -> Result<Secret, CliError> {
+    session.require_role(Role::Admin)?;
+    let mut error = CliError::message(Exit::Failed, "no control plane returned a kubeconfig");
+    for node in session.loaded.spec.with_role(NodeRole::ControlPlane) {
+        match session.fleet.kubeconfig(&node.name).await {
+            Ok(kubeconfig) => return Ok(for_this_machine(kubeconfig, &session.loaded.spec, node)),
+            Err(refused) => error = error.because(because(&refused)),
+        }
+    }
+    Err(error.hint("run `quorate status` to see which control planes are running, and `quorate apply` to complete them"))
 }
 
 /// Replaces an endpoint that exists only on the nodes by the API server of one.
@@ -58,9 +123,9 @@ fn for_this_machine(kubeconfig: Secret, spec: &ClusterSpec, node: &NodeSpec) -> 
     Secret::new(kubeconfig.expose().replace(&endpoint, &format!("https://{server}")))
 }
 
-fn hand_out(kubeconfig: &Secret, out: Option<&Path>) -> Result<Exit, CliError> {
+fn hand_out(kubeconfig: &Secret, out: Option<&Path>, output: Output) -> Result<Exit, CliError> {
     let Some(path) = out else {
-        ui::print(kubeconfig.expose());
+        output.print_document(kubeconfig.expose());
         return Ok(Exit::Success);
     };
     let failed = |error: io::Error| {
@@ -76,6 +141,7 @@ fn hand_out(kubeconfig: &Secret, out: Option<&Path>) -> Result<Exit, CliError> {
         "kubeconfig written; use it with `export KUBECONFIG={}`\n",
         path.display()
     ));
+    output.print_result(&json!({ "file": path.display().to_string() }), String::new);
     Ok(Exit::Success)
 }
 
@@ -110,9 +176,7 @@ fn holds_others(path: &Path) -> CliError {
     let path = path.display();
     let message =
         format!("{path} contains more than the kubeconfig of this cluster, and was not changed");
-    CliError::message(Exit::Failed, message).hint("select another file with --out").hint(format!(
-        "or merge both files: `KUBECONFIG={path}:OTHER-FILE kubectl config view --flatten`"
-    ))
+    CliError::message(Exit::Failed, message).hint("add --merge, or select another file with --out")
 }
 
 fn because(error: &FleetError) -> String {
@@ -121,8 +185,6 @@ fn because(error: &FleetError) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     fn kubeconfig(server: &str, authority: &str, key: &str) -> Value {
@@ -146,7 +208,7 @@ mod tests {
         let path = folder.path().join("config");
         std::fs::write(&path, old).unwrap();
         let new = kubeconfig("https://10.0.0.1:6443", "one", "new").to_string();
-        let ended = hand_out(&Secret::new(new.clone()), Some(&path));
+        let ended = hand_out(&Secret::new(new.clone()), Some(&path), Output::Auto);
         let content = std::fs::read_to_string(&path).unwrap();
         if ended == Ok(Exit::Success) {
             assert_eq!(content, new);
@@ -187,13 +249,11 @@ mod tests {
     }
 
     #[test]
-    fn refused_file_gives_two_hints() {
+    fn refused_file_points_to_merge() {
         assert_eq!(
             holds_others(Path::new("config")).text(),
             "error: config contains more than the kubeconfig of this cluster, and was not changed\n\
-             hint: select another file with --out\n\
-             hint: or merge both files: `KUBECONFIG=config:OTHER-FILE kubectl config view \
-             --flatten`\n"
+             hint: add --merge, or select another file with --out\n"
         );
     }
 }

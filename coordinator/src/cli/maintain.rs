@@ -5,6 +5,8 @@ use quorate_proto::NodeName;
 use quorate_proto::goal::Service;
 
 use super::args::EvictionArgs;
+use super::confirm::Consent;
+use super::cordon::listed;
 use super::procedure::{judge, run, show};
 use super::{CliError, ClusterArgs, Exit};
 use crate::ui::plan_text::Detail;
@@ -53,6 +55,8 @@ pub(super) struct MaintainArgs {
     #[command(flatten)]
     evictions: EvictionArgs,
     #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
     cluster: ClusterArgs,
 }
 
@@ -61,6 +65,15 @@ impl MaintainArgs {
     pub(super) async fn run(&self) -> Result<Exit, CliError> {
         let Self { cluster, .. } = self;
         let session = cluster.open()?;
+        if !self.dry_run {
+            let action = if self.until_uncordoned { "drain" } else { "drain and reboot" };
+            let nodes = if self.all { "all nodes".to_owned() } else { listed(&self.names) };
+            self.consent.confirm(
+                cluster,
+                &session.loaded.spec.name,
+                &format!("{action} {nodes}"),
+            )?;
+        }
         let reboots = self.request();
         let MaintainRequest { nodes, evictions, pods, .. } = reboots.clone();
         let hand_over = HandOverRequest { nodes, evictions, pods };

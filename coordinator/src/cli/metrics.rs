@@ -1,14 +1,12 @@
 //! `quorate metrics`: lists the agents for Prometheus.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
 
 use quorate_proto::METRICS_PORT;
 use serde_json::{Value, json};
 
-use super::{CliError, Exit, load};
+use super::{CliError, Exit, SiteArgs};
 use crate::spec::{ClusterSpec, NodeSpec};
-use crate::ui;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum MetricsCommand {
@@ -20,16 +18,16 @@ pub(super) enum MetricsCommand {
 /// The alerting rules need the labels of these targets. Agents serve metrics only to their own
 /// machine, until metrics.listen in their /etc/quorate/agent.yaml has another address.
 #[derive(Debug, clap::Args)]
+#[command(mut_arg("state", |arg| arg.hide(true)))]
 pub(super) struct TargetsArgs {
-    /// Read the cluster specification from this file
-    #[arg(short, long, value_name = "FILE", default_value = "cluster.yaml")]
-    file: PathBuf,
     /// Use this port of metrics.listen
     #[arg(long, default_value_t = METRICS_PORT)]
     port: u16,
     /// Select what to print
     #[arg(long, value_enum, default_value_t)]
     format: Format,
+    #[command(flatten)]
+    site: SiteArgs,
 }
 
 #[derive(Debug, Clone, Copy, Default, clap::ValueEnum)]
@@ -43,8 +41,9 @@ enum Format {
 
 impl MetricsCommand {
     pub(super) fn run(&self) -> Result<Exit, CliError> {
-        let Self::Targets(TargetsArgs { file, port, format }) = self;
-        ui::print(&format!("{:#}\n", document(&load(file)?.spec, *port, *format)));
+        let Self::Targets(TargetsArgs { port, format, site }) = self;
+        let document = document(&site.load()?.spec, *port, *format);
+        site.output.print_data(&document, &format!("{document:#}"));
         Ok(Exit::Success)
     }
 }

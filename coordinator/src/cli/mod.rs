@@ -10,6 +10,7 @@ mod bundle;
 mod certs;
 mod claim;
 mod cluster;
+mod completion;
 mod confirm;
 mod context;
 mod cordon;
@@ -20,6 +21,7 @@ mod endpoint;
 mod error;
 mod etcd;
 mod fetch;
+mod help;
 mod init;
 mod install;
 mod kubeconfig;
@@ -39,6 +41,7 @@ mod rotate;
 mod runs;
 mod serve;
 mod spec;
+mod start;
 mod state;
 mod status;
 mod terminal;
@@ -48,24 +51,27 @@ mod upgrade;
 mod verify;
 
 use std::path::Path;
+use std::sync::OnceLock;
 
 use clap::{Parser, Subcommand};
 use cluster::{ClusterArgs, SiteArgs};
+pub use completion::Shell;
 pub use error::{CliError, Exit};
+pub use start::main;
+use terminal::Loading;
 pub(crate) use terminal::Terminal;
 
-use crate::context::SYSTEM_STATE as STATE;
 use crate::spec::{Loaded, Variant};
 use crate::ui::{self, Output};
 use crate::workflow;
 
 /// Build and operate highly available Kubernetes clusters with kubeadm
 #[derive(Debug, Parser)]
-#[command(name = "quorate", version, arg_required_else_help = true)]
+#[command(name = "quorate", version, arg_required_else_help = true, help_template = help::template())]
 pub struct Cli {
     #[command(subcommand)]
     command: Command,
-    /// Log runs and steps to standard error; with -vv also each call to a node
+    /// Print what each step does, and a log on standard error; with -vv also each call to a node
     #[arg(short, long, global = true, action = clap::ArgAction::Count, display_order = 900)]
     verbose: u8,
 }
@@ -134,6 +140,7 @@ enum Command {
     /// Name clusters, and switch between them
     #[command(subcommand)]
     Context(context::ContextCommand),
+    Completion(completion::CompletionArgs),
 }
 
 impl Cli {
@@ -146,8 +153,9 @@ impl Cli {
             Command::Logs(args) => args.run().await,
             Command::Destroy(args) => Box::pin(args.run()).await,
             Command::Context(args) => args.run(),
+            Command::Completion(args) => Ok(args.run()),
             Command::Plan(args) => args.run().await,
-            Command::Apply(args) => args.run().await,
+            Command::Apply(args) => Box::pin(args.run()).await,
             Command::Upgrade(args) => Box::pin(args.run()).await,
             Command::Verify(args) => args.run().await,
             Command::Status(args) => args.run().await,
@@ -188,7 +196,9 @@ fn load(file: &Path) -> Result<Loaded, CliError> {
 }
 
 fn load_as(file: &Path, variant: Variant) -> Result<Loaded, CliError> {
-    Ok(workflow::load(file, variant, &Terminal::new(Output::Plain))?)
+    let observer = Loading { terminal: Terminal::new(Output::Plain), problems: OnceLock::new() };
+    let loaded = workflow::load(file, variant, &observer);
+    loaded.map_err(|error| CliError::from(error).details(observer.problems.into_inner()))
 }
 
 #[cfg(test)]

@@ -1,11 +1,10 @@
 //! `quorate node`: `token` is here, other subcommands are in `nodes`, `claim`, `remove`, `replace`,
 //! `cordon` and `maintain`.
 
-use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use quorate_proto::goal::Scheduling;
 use quorate_proto::{ENROL_PORT, NodeName, Secret};
+use serde_json::json;
 
 use super::args::duration;
 use super::claim::ClaimArgs;
@@ -15,10 +14,9 @@ use super::maintain::MaintainArgs;
 use super::nodes::{ApproveArgs, ListArgs};
 use super::remove::RemoveArgs;
 use super::replace::ReplaceArgs;
-use super::{CliError, Exit, load};
-use crate::procedure::Procedure;
-use crate::site::{Site, TokenTerms};
-use crate::spec::Role;
+use super::{CliError, Exit, SiteArgs};
+use crate::site::TokenTerms;
+use crate::spec::{self, Role};
 use crate::store::Approval;
 use crate::ui;
 
@@ -27,14 +25,15 @@ pub(super) enum NodeCommand {
     Install(InstallArgs),
     CloudInit(CloudInitArgs),
     Token(TokenArgs),
+    #[command(visible_alias = "ls")]
     List(ListArgs),
     Approve(ApproveArgs),
     Claim(ClaimArgs),
     Remove(RemoveArgs),
     Replace(ReplaceArgs),
-    /// Mark a node as unschedulable
+    /// Mark nodes as unschedulable
     Cordon(CordonArgs),
-    /// Mark a node as schedulable
+    /// Mark nodes as schedulable
     Uncordon(CordonArgs),
     Drain(DrainArgs),
     Maintain(MaintainArgs),
@@ -42,27 +41,23 @@ pub(super) enum NodeCommand {
 
 /// Create an enrolment token with which a node can enrol once, and print it
 ///
-/// A control plane gets its certificate only after `quorate node approve`. Without --role or --file
-/// the node is treated as a control plane.
+/// A control plane gets its certificate only after `quorate node approve`. The role is read from the
+/// specification of --file or of the context. Without these and --role it is control-plane.
 #[derive(Debug, clap::Args)]
 pub(super) struct TokenArgs {
     /// Name of the node, as in the specification
     name: NodeName,
     /// Expire the token after this duration, at most 24h
-    #[arg(long, default_value = "1h", value_parser = duration)]
+    #[arg(long, visible_alias = "for", default_value = "1h", value_parser = duration)]
     ttl: Duration,
     /// Set the role of the node
-    #[arg(long, value_enum, conflicts_with = "file")]
+    #[arg(long, value_enum)]
     role: Option<Role>,
-    /// Read the role of the node from this specification
-    #[arg(short, long, value_name = "FILE")]
-    file: Option<PathBuf>,
     /// Select how the enrolment is approved [default: code for control planes and etcd, auto for others]
     #[arg(long, value_enum)]
     approve: Option<Approval>,
-    /// Use the state folder at this path
-    #[arg(long, value_name = "DIR", default_value = super::STATE, env = "QUORATE_STATE")]
-    state: PathBuf,
+    #[command(flatten)]
+    site: SiteArgs,
 }
 
 impl NodeCommand {
@@ -77,23 +72,21 @@ impl NodeCommand {
             Self::Remove(args) => Box::pin(args.run()).await,
             // Its future contains those of several runs.
             Self::Replace(args) => Box::pin(args.run()).await,
-            Self::Cordon(args) => args.run(|node| scheduling(node, true)).await,
-            Self::Uncordon(args) => args.run(|node| scheduling(node, false)).await,
-            Self::Drain(args) => args.run().await,
+            Self::Cordon(args) => args.run(true).await,
+            Self::Uncordon(args) => args.run(false).await,
+            Self::Drain(args) => Box::pin(args.run()).await,
             Self::Maintain(args) => Box::pin(args.run()).await,
         }
     }
-}
-
-fn scheduling(node: NodeName, unschedulable: bool) -> Procedure {
-    Procedure::Cordon(Scheduling { node, unschedulable })
 }
 
 impl TokenArgs {
     fn run(&self) -> Result<Exit, CliError> {
         let (token, hint) = self.issue(SystemTime::now())?;
         // Only the token goes to standard output, so that it can be piped to the node.
-        ui::print(&format!("{}\n", token.expose()));
+        self.site
+            .output
+            .print_data(&json!({ "node": self.name, "token": token.expose() }), token.expose());
         ui::print_error(&hint);
         Ok(Exit::Success)
     }
@@ -101,8 +94,8 @@ impl TokenArgs {
     /// Creates a token, which is not stored, and returns it with a hint.
     fn issue(&self, now: SystemTime) -> Result<(Secret, String), CliError> {
         let terms = self.terms()?;
-        let Self { name, ttl, state, .. } = self;
-        let token = Site::open(state)?.issue_token(name, &terms, now)?;
+        let Self { name, ttl, site, .. } = self;
+        let token = site.site()?.issue_token(name, &terms, now)?;
         let replaces = if token.replaces {
             format!(
                 "{name} is already enrolled: use this token only after the machine was reinstalled, or \
@@ -129,10 +122,13 @@ impl TokenArgs {
     }
 
     fn terms(&self) -> Result<TokenTerms, CliError> {
-        let role = match (self.role, &self.file) {
+        let role = match (self.role, self.site.chosen_file()) {
             (Some(role), _) => role,
-            (None, Some(file)) => self.specified(file)?,
-            (None, None) => Role::ControlPlane,
+            (None, Some(_)) => self.specified()?,
+            (None, None) => {
+                self.warn_of_other_role();
+                Role::ControlPlane
+            }
         };
         let approval = self.approve.unwrap_or(match role {
             Role::ControlPlane | Role::Etcd => Approval::Code,
@@ -141,13 +137,26 @@ impl TokenArgs {
         Ok(TokenTerms { role, approval, ttl: self.ttl })
     }
 
-    /// Returns the role of the node in a specification.
-    fn specified(&self, file: &Path) -> Result<Role, CliError> {
-        let loaded = load(file)?;
+    /// Warns if the cluster.yaml of the working directory, which was not selected, has a lesser role.
+    fn warn_of_other_role(&self) {
+        let (name, file) = (&self.name, &self.site.file);
+        let role = spec::load(file).ok().and_then(|it| Some(it.spec.node(name)?.main_role()));
+        if let Some(role) = role.filter(|role| *role != Role::ControlPlane) {
+            let (file, role) = (file.display(), role.as_str());
+            ui::print_error(&format!(
+                "warning: this token is for a control plane, but {name} has the role {role} in {file}\n\
+                 hint: run `quorate node token {name} -f {file}` for a token with that role\n"
+            ));
+        }
+    }
+
+    /// Returns the role of the node in the specification.
+    fn specified(&self) -> Result<Role, CliError> {
+        let (loaded, file) = (self.site.load()?, &self.site.file);
         let node = loaded.spec.node(&self.name).ok_or_else(|| {
             let message = format!("{} has no node {}", file.display(), self.name);
             CliError::message(Exit::Usage, message)
-                .hint("check the name, or add the node to the specification")
+                .hint("check the name, add the node to the specification, or give --role")
         })?;
         Ok(node.main_role())
     }
@@ -158,6 +167,7 @@ mod tests {
     use clap::Parser as _;
 
     use super::*;
+    use crate::site::Site;
 
     #[derive(Debug, clap::Parser)]
     struct Line {
@@ -186,7 +196,7 @@ mod tests {
         Site::create(&state, now).unwrap();
         let name = NodeName::try_from("cp-1").unwrap();
         let ttl = Duration::from_hours(1);
-        let args = TokenArgs { name, ttl, role: None, file: None, approve: None, state };
+        let args = TokenArgs { name, ttl, role: None, approve: None, site: SiteArgs::at(state) };
         let (token, hint) = args.issue(now).unwrap();
         assert!(token.expose().starts_with("qrt1_"));
         assert!(!hint.contains("qrt1_"), "{hint}");

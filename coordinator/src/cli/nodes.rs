@@ -1,21 +1,19 @@
 //! `quorate node list` and `quorate node approve`.
 
-use std::path::PathBuf;
 use std::time::SystemTime;
 
 use quorate_proto::NodeName;
+use serde_json::json;
 
-use super::{CliError, Exit};
-use crate::site::Site;
-use crate::store::{Approved, Store, seconds};
+use super::{CliError, Exit, SiteArgs};
+use crate::store::{Approved, seconds};
 use crate::ui::{self, nodes_text};
 
 /// List nodes with the state of their enrolment, and those that wait for approval
 #[derive(Debug, clap::Args)]
 pub(super) struct ListArgs {
-    /// Use the state folder at this path
-    #[arg(long, value_name = "DIR", default_value = super::STATE, env = "QUORATE_STATE")]
-    state: PathBuf,
+    #[command(flatten)]
+    site: SiteArgs,
 }
 
 /// Approve the enrolment of a node by the six words that it displays
@@ -30,28 +28,30 @@ pub(super) struct ApproveArgs {
     /// Compare the key of the node with these six words
     #[arg(long, value_name = "WORDS")]
     code: String,
-    /// Use the state folder at this path
-    #[arg(long, value_name = "DIR", default_value = super::STATE, env = "QUORATE_STATE")]
-    state: PathBuf,
+    #[command(flatten)]
+    site: SiteArgs,
 }
 
 impl ListArgs {
     pub(super) fn run(&self, now: SystemTime) -> Result<Exit, CliError> {
-        let store = open(&self.state)?;
+        let store = self.site.site()?.store()?;
         let tokens = store.newest_tokens()?;
-        ui::print(&nodes_text::text(&tokens, seconds(now)));
+        let text = || nodes_text::text(&tokens, seconds(now));
+        self.site.output.print_result(&ui::json::enrolments(&tokens, seconds(now)), text);
         Ok(Exit::Success)
     }
 }
 
 impl ApproveArgs {
     pub(super) fn run(&self, now: SystemTime) -> Result<Exit, CliError> {
-        let Self { name, code, state } = self;
-        let approved = open(state)?.approve(name, code, now)?;
+        let Self { name, code, site } = self;
+        let approved = site.site()?.store()?.approve(name, code, now)?;
         if approved != Approved::Yes {
             return Err(not_approved(name, approved));
         }
-        ui::print(&format!("{name} approved; it receives its certificate within seconds\n"));
+        site.output.print_result(&json!({ "node": name, "enrolment": "approved" }), || {
+            format!("{name} approved; it receives its certificate within seconds\n")
+        });
         Ok(Exit::Success)
     }
 }
@@ -86,10 +86,6 @@ pub(super) fn not_approved(name: &NodeName, approved: Approved) -> CliError {
     }
 }
 
-fn open(state: &std::path::Path) -> Result<Store, CliError> {
-    Ok(Site::open(state)?.store()?)
-}
-
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
@@ -98,7 +94,7 @@ mod tests {
     use quorate_trust::{EnrolCode, KeyDigest};
 
     use super::*;
-    use crate::site::TokenTerms;
+    use crate::site::{Site, TokenTerms};
     use crate::spec::Role;
     use crate::store::{Approval, Claimant};
 
@@ -111,7 +107,12 @@ mod tests {
         let name = NodeName::try_from("cp-1").unwrap();
         let key = KeyDigest([3; 32]);
         let approve = |code: &str| {
-            ApproveArgs { name: name.clone(), code: code.to_owned(), state: state.clone() }.run(now)
+            ApproveArgs {
+                name: name.clone(),
+                code: code.to_owned(),
+                site: SiteArgs::at(state.clone()),
+            }
+            .run(now)
         };
         let right = EnrolCode::of(&key).to_string();
         let early = approve(&right).unwrap_err();
@@ -128,6 +129,6 @@ mod tests {
         assert_eq!((early.exit, wrong.exit), (Exit::Failed, Exit::Failed));
         assert_snapshot!([early, wrong].map(|error| error.text()).join("\n"));
         assert_eq!(approve(&right.to_uppercase()).unwrap(), Exit::Success);
-        ListArgs { state: state.clone() }.run(now).unwrap();
+        ListArgs { site: SiteArgs::at(state.clone()) }.run(now).unwrap();
     }
 }

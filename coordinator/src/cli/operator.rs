@@ -1,13 +1,14 @@
 //! `quorate operator`: issues credentials to operators on other machines.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use quorate_trust::{OperatorName, Role};
+use serde_json::{Value, json};
 
 use super::args::{duration, operator_name};
-use super::{CliError, Exit};
-use crate::site::{Site, SiteError};
+use super::{CliError, Exit, SiteArgs};
+use crate::site::{OperatorCredentials, SiteError};
 use crate::ui;
 
 #[derive(Debug, clap::Subcommand)]
@@ -27,51 +28,80 @@ pub(super) struct IssueArgs {
     /// Grant this role: viewer, operator or admin
     #[arg(long)]
     role: Role,
-    /// Expire the credentials after this duration, at most 24h
-    #[arg(long = "for", value_name = "TIME", default_value = "8h", value_parser = duration)]
+    /// Expire the credentials after this duration, at most 90d; `quorate trust deny` revokes them before
+    #[arg(long = "for", visible_alias = "ttl", value_name = "TIME", default_value = "8h", value_parser = duration)]
     lifetime: Duration,
     /// Write the credentials to this file, readable only by its owner
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
-    /// Use the state folder at this path
-    #[arg(long, value_name = "DIR", default_value = super::STATE, env = "QUORATE_STATE")]
-    state: PathBuf,
+    /// Replace the file even if it holds something else than credentials of this operator
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    site: SiteArgs,
 }
 
 impl OperatorCommand {
     pub(super) fn run(&self) -> Result<Exit, CliError> {
         let Self::Issue(issue) = self;
-        let text = issue.run(SystemTime::now())?;
-        ui::print_error(&text);
+        let (value, text) = issue.run(SystemTime::now())?;
+        ui::print_error_verbatim(&text);
+        issue.site.output.print_result(&value, String::new);
         Ok(Exit::Success)
     }
 }
 
 impl IssueArgs {
-    /// Issues the credentials, and returns the output.
-    fn run(&self, now: SystemTime) -> Result<String, SiteError> {
-        let Self { name, role, lifetime, out, state } = self;
-        let issued = Site::open(state)?.issue_operator(name, *role, *lifetime, now)?;
+    /// Issues the credentials, and returns the result for programs and for people.
+    fn run(&self, now: SystemTime) -> Result<(Value, String), CliError> {
+        let Self { name, role, lifetime, out, force, site } = self;
+        let (site, file) = (site.site()?, out.display());
+        if !force && !may_replace(out, name) {
+            let message = format!("{file} exists, and does not contain credentials of {name}");
+            return Err(CliError::message(Exit::Failed, message)
+                .hint("select another file with --out, or replace it with --force"));
+        }
+        let issued = site.issue_operator(name, *role, *lifetime, now)?;
         issued.write(out)?;
-        let file = out.display();
-        Ok(format!(
-            "issued credentials for {name} to {file}: role {role}, valid for {} min\n\
-             The file contains a private key: transfer it over a secure channel.\n\
-             next: run `quorate status --credentials {file}` on the machine of {name}\n",
-            lifetime.as_secs() / 60,
+        let expires_s = issued.credentials.not_after().map_err(SiteError::Trust)?;
+        let mut text = format!(
+            "issued credentials for {name} to {file}: role {role}, valid until {} UTC\n\
+             The file contains a private key: transfer it over a secure channel.\n",
+            ui::utc_s(expires_s),
+        );
+        if *lifetime > Duration::from_hours(24) {
+            text += "Agents before 0.2.0 reject credentials that are valid for more than a day.\n";
+        }
+        if let Some(until) = site.denied_until(name, now)? {
+            let until = ui::utc_s(until);
+            text.extend([format!(
+                "warning: {name} was denied, so nodes reject this name until {until} UTC\n"
+            )]);
+        }
+        text.extend([format!(
+            "next: run `quorate status --credentials {file}` on the machine of {name}\n"
+        )]);
+        Ok((
+            json!({ "name": name, "role": role, "file": file.to_string(), "expires_s": expires_s }),
+            text,
         ))
     }
 }
 
+/// Returns whether a file is missing, empty, or has former credentials of an operator.
+fn may_replace(path: &Path, name: &OperatorName) -> bool {
+    let Ok(found) = path.symlink_metadata() else { return true };
+    found.is_file() && (found.len() == 0 || OperatorCredentials::owner(path).as_ref() == Some(name))
+}
+
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
-
     use clap::Parser as _;
     use insta::assert_snapshot;
 
     use super::*;
     use crate::cli::{Cli, SPEC, masked};
+    use crate::site::Site;
 
     fn words(folder: &Path, command: &[&str], more: &[&str]) -> Vec<String> {
         let (spec, file) = (folder.join("cluster.yaml"), folder.join("alice.json"));
@@ -128,8 +158,18 @@ mod tests {
             role: Role::Admin,
             lifetime: Duration::from_hours(8),
             out,
-            state,
+            force: false,
+            site: SiteArgs::at(state),
         };
-        assert_snapshot!(masked(&args.run(now).unwrap(), folder.path()));
+        assert_snapshot!(masked(&args.run(now).unwrap().1, folder.path()));
+
+        args.run(now).unwrap();
+        let other = IssueArgs { name: operator_name("carol").unwrap(), ..args };
+        let former = std::fs::read(&other.out).unwrap();
+        assert_eq!(other.run(now).unwrap_err().exit, Exit::Failed);
+        assert_eq!(std::fs::read(&other.out).unwrap(), former);
+        std::fs::write(&other.out, SPEC).unwrap();
+        assert_eq!(other.run(now).unwrap_err().exit, Exit::Failed);
+        IssueArgs { force: true, ..other }.run(now).unwrap();
     }
 }

@@ -1,27 +1,64 @@
 //! `quorate plan`: shows the changes that `apply` would make.
 
-use super::procedure::show;
+use std::path::PathBuf;
+
+use super::cluster::also_as;
+use super::procedure::print_plan;
 use super::{CliError, ClusterArgs, Exit, warn};
 use crate::procedure::Procedure;
-use crate::ui::plan_text::Detail;
+use crate::ui::plan_text::{self, Detail};
+use crate::ui::{self, Output};
+use crate::workflow::SavedPlan;
 
 /// Show the changes that `apply` would make on each node, and why
 #[derive(Debug, clap::Args)]
+#[command(mut_arg("output", |arg| also_as(arg, Output::Markdown)))]
 pub(super) struct PlanArgs {
-    #[command(flatten)]
-    cluster: ClusterArgs,
-    /// Show every step of every node, instead of grouping equal steps
+    /// Show every step of every node instead of grouping equal steps, and the defaults of fields
     #[arg(long)]
     full: bool,
+    /// Exit with 6 if steps are pending or blocked, and with 0 only if there is nothing to do
+    #[arg(long)]
+    detailed_exitcode: bool,
+    /// Save the plan in this file, for `quorate apply FILE`; it contains no secrets
+    #[arg(long, value_name = "FILE")]
+    out: Option<PathBuf>,
+    #[command(flatten)]
+    cluster: ClusterArgs,
 }
 
 impl PlanArgs {
     /// Checks all nodes, and prints the pending steps.
     pub(super) async fn run(&self) -> Result<Exit, CliError> {
-        let session = self.cluster.open()?;
+        let Self { cluster, .. } = self;
+        let session = cluster.open()?;
         warn(&session.loaded);
+        let (spec, procedure) = (&session.loaded.spec, Procedure::BringUp);
+        let plan = session.assess(&procedure).await?.plan;
+        let mut title = procedure.title(&spec.name);
+        if let Some(path) = &self.out {
+            SavedPlan::of(&session, &plan).write(path)?;
+            let path = path.display().to_string();
+            title.command =
+                format!("quorate apply {}", shlex::try_quote(&path).unwrap_or_default());
+        }
         let detail = if self.full { Detail::Full } else { Detail::Grouped };
-        show(&self.cluster, &session, &Procedure::BringUp, &session.loaded.defaults, detail).await
+        let defaults = &session.loaded.defaults;
+        if cluster.output.is_structured() {
+            print_plan(cluster, &session, &procedure, &plan, defaults, detail);
+        } else if cluster.output == Output::Markdown {
+            ui::print_report(&plan_text::markdown(spec, &plan, detail));
+        } else {
+            if self.full && !defaults.is_empty() {
+                ui::print(&format!("{}\n", plan_text::defaults(defaults).trim_start()));
+            }
+            ui::print_report(&plan_text::text(spec, &title, &plan, detail));
+        }
+        Ok(if self.detailed_exitcode && !plan.is_complete() {
+            Exit::Pending
+        } else {
+            Exit::Success
+        })
     }
 }
 

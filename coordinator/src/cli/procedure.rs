@@ -6,8 +6,8 @@ use super::terminal::{Terminal, caller};
 use super::{CliError, ClusterArgs, Exit};
 use crate::plan::Plan;
 use crate::procedure::Procedure;
+use crate::ui;
 use crate::ui::plan_text::{self, Detail};
-use crate::ui::{self, Output};
 use crate::workflow::{self, Caller, Session, Workflow};
 
 /// Runs a procedure or, with `dry_run`, only shows its plan.
@@ -38,7 +38,7 @@ pub(super) async fn show(
     Ok(Exit::Success)
 }
 
-/// Prints a plan in the selected format.
+/// Prints a plan in the selected format. Only JSON and YAML have the defaults.
 pub(super) fn print_plan(
     args: &ClusterArgs,
     session: &Session,
@@ -47,12 +47,11 @@ pub(super) fn print_plan(
     defaults: &[(String, String)],
     detail: Detail,
 ) {
-    if args.output == Output::Json {
-        ui::print(&ui::json::plan(plan, defaults));
+    if args.output.is_structured() {
+        args.output.print_json(&ui::json::plan(plan, defaults));
     } else {
         let spec = &session.loaded.spec;
-        ui::print(&plan_text::text(spec, &procedure.title(&spec.name), plan, detail));
-        ui::print(&plan_text::defaults(defaults));
+        ui::print_report(&plan_text::text(spec, &procedure.title(&spec.name), plan, detail));
     }
 }
 

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use quorate_proto::NodeName;
 
 use super::args::{BackupArgs, EvictionArgs};
+use super::confirm::Consent;
 use super::procedure::{judge, run, show};
 use super::{CliError, ClusterArgs, Exit};
 use crate::procedure::Procedure;
@@ -38,6 +39,8 @@ pub(super) struct RemoveArgs {
     #[command(flatten)]
     first: BackupArgs,
     #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
     cluster: ClusterArgs,
 }
 
@@ -47,6 +50,12 @@ impl RemoveArgs {
         let Self { cluster, .. } = self;
         let (session, request) = (cluster.open()?, self.request());
         if !self.dry_run {
+            let reset = if self.reset { ", and delete its data" } else { "" };
+            self.consent.confirm(
+                cluster,
+                &session.loaded.spec.name,
+                &format!("remove {}{reset}", self.name),
+            )?;
             return run(cluster, &session, &request, false).await;
         }
         let procedure = Procedure::Remove(judge(cluster, &session, &request).await?);

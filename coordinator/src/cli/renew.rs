@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use quorate_proto::NodeName;
+use serde_json::json;
 
 use super::{CliError, ClusterArgs, Exit};
 use crate::site::{RenewalMode, renew_all};
-use crate::ui::trust_text;
+use crate::ui::{self, trust_text};
 
 /// Renew the certificates of nodes: those past a third of their lifetime, or the named ones
 ///
@@ -55,7 +56,8 @@ impl RenewArgs {
         let nodes =
             if self.nodes.is_empty() { known } else { self.nodes.iter().cloned().collect() };
         let renewed = renew_all(&site, &calls, nodes, call, SystemTime::now()).await;
-        self.cluster.output.print_text(&trust_text::renewed(&renewed));
+        let value = json!({ "nodes": ui::json::renewed(&renewed) });
+        self.cluster.output.print_result(&value, || trust_text::renewed(&renewed));
         let whole = renewed.iter().all(|(_, answer)| answer.is_ok());
         Ok(if whole { Exit::Success } else { Exit::Failed })
     }

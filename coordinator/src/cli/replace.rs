@@ -3,6 +3,7 @@
 use quorate_proto::NodeName;
 
 use super::args::{BackupArgs, EvictionArgs};
+use super::confirm::Consent;
 use super::procedure::{judge, run, show};
 use super::{CliError, ClusterArgs, Exit};
 use crate::procedure::Procedure;
@@ -29,6 +30,8 @@ pub(super) struct ReplaceArgs {
     #[command(flatten)]
     first: BackupArgs,
     #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
     cluster: ClusterArgs,
 }
 
@@ -45,6 +48,8 @@ impl ReplaceArgs {
             backup: self.first.backup,
         };
         if !self.dry_run {
+            let action = format!("replace {} by {}, and delete its data", self.old, self.new);
+            self.consent.confirm(cluster, &session.loaded.spec.name, &action)?;
             return run(cluster, &session, &request, false).await;
         }
         let ReplaceCourse { join, removal, remaining } = judge(cluster, &session, &request).await?;

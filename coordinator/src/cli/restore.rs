@@ -3,12 +3,13 @@
 use quorate_proto::NodeName;
 
 use super::args::BackupArgs;
+use super::confirm::Consent;
 use super::procedure::{judge, print_plan, run};
 use super::{CliError, ClusterArgs, Exit};
 use crate::procedure::{Procedure, RestoreFrom};
 use crate::run::driver::{Assessment, now_ms};
 use crate::ui::plan_text::Detail;
-use crate::ui::{self, Output, backup_text};
+use crate::ui::{self, backup_text};
 use crate::workflow::RestoreRequest;
 
 /// Restore etcd from a backup, or from a member that lost its quorum
@@ -39,6 +40,8 @@ pub(super) struct RestoreArgs {
     #[command(flatten)]
     first: BackupArgs,
     #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
     cluster: ClusterArgs,
 }
 
@@ -46,13 +49,21 @@ impl RestoreArgs {
     pub(super) async fn run(&self) -> Result<Exit, CliError> {
         let (session, request) = (self.cluster.open()?, self.request());
         if !self.dry_run {
+            let name = &session.loaded.spec.name;
+            if self.abort {
+                self.consent.confirm(&self.cluster, name, "give etcd its former data again")?;
+            } else if self.consent.is_needed(&self.cluster) {
+                let warning =
+                    format!("This stops the API of cluster {name}, and replaces the data of etcd.");
+                self.consent.ask_for_name(&warning, name)?;
+            }
             return run(&self.cluster, &session, &request, false).await;
         }
         let (procedure, Assessment { observed, plan }) =
             judge(&self.cluster, &session, &request).await?;
         print_plan(&self.cluster, &session, &procedure, &plan, &[], Detail::Full);
         if let Procedure::Restore(restoration) = &procedure
-            && self.cluster.output != Output::Json
+            && !self.cluster.output.is_structured()
         {
             let spec = &session.loaded.spec;
             ui::print(&match restoration.resumed_version(spec, &observed) {

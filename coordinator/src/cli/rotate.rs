@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use quorate_proto::NodeName;
 
 use super::args::RootKeysArgs;
+use super::confirm::Consent;
 use super::procedure::run;
 use super::{CliError, ClusterArgs, Exit};
 use crate::site::Phase;
-use crate::ui::{self, Output};
+use crate::ui;
 use crate::workflow::RotateRootsRequest;
 
 /// Replace both root CAs without downtime
@@ -29,6 +30,8 @@ pub(super) struct RotateArgs {
     #[command(flatten)]
     keys: RootKeysArgs,
     #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
     cluster: ClusterArgs,
 }
 
@@ -43,15 +46,23 @@ impl RotateArgs {
             retire: self.retire,
         };
         if !self.dry_run {
+            if self.retire || !self.without.is_empty() {
+                let action = if self.retire {
+                    "remove the old root CAs for good"
+                } else {
+                    "rotate the root CAs, and lock out the skipped nodes"
+                };
+                self.consent.confirm(&self.cluster, &session.loaded.spec.name, action)?;
+            }
             return run(&self.cluster, &session, &request, false).await;
         }
         let (phase, late) = request.status(&session).await?;
-        if self.cluster.output == Output::Json {
-            ui::print(&ui::json::rotation(phase, &late));
+        if self.cluster.output.is_structured() {
+            self.cluster.output.print_json(&ui::json::rotation(phase, &late));
         } else {
-            ui::print(&format!("{}\nnext: {}\n", phase_text(phase), next(phase)));
+            ui::print_report(&format!("{}\nnext: {}\n", phase_text(phase), next(phase)));
             if !late.is_empty() {
-                ui::print(&format!("waiting for nodes:\n{}", names(&late)));
+                ui::print_report(&format!("waiting for nodes:\n{}", names(&late)));
             }
         }
         Ok(if late.is_empty() { Exit::Success } else { Exit::Blocked })

@@ -1,41 +1,35 @@
 //! `quorate runs`: lists past runs of this state folder, and shows one of them.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use super::{CliError, Exit};
+use super::{CliError, Exit, SiteArgs};
 use crate::run::driver::{LockHolder, RunLock, now_ms, past_runs};
 use crate::run::{Fate, NoSuchRun, PastRun, find};
 use crate::site::history;
 use crate::store::{Store, StoredRun};
-use crate::ui::{self, Output, runs_text};
+use crate::ui::{self, runs_text};
 
 /// List past runs, newest first, or show one of them
 ///
 /// The newest 100 runs are kept. Only `quorate node maintain` reads them, to continue an
 /// interrupted run.
 #[derive(Debug, clap::Args)]
+#[command(mut_args(|arg| arg.global(true)))]
 pub(super) struct RunsArgs {
     #[command(subcommand)]
     command: Option<RunsCommand>,
     /// List at most this many runs
     #[arg(short = 'n', long, value_name = "COUNT", default_value_t = 20)]
     limit: usize,
-    /// Use the state folder at this path
-    #[arg(
-        long,
-        value_name = "DIR",
-        default_value = super::STATE,
-        env = "QUORATE_STATE",
-        global = true
-    )]
-    state: PathBuf,
-    /// Select the output format
-    #[arg(long, value_enum, default_value_t, value_name = "FORMAT", global = true)]
-    output: Output,
+    #[command(flatten)]
+    site: SiteArgs,
 }
 
 #[derive(Debug, clap::Subcommand)]
 enum RunsCommand {
+    /// List past runs, newest first, as without a subcommand
+    #[command(visible_alias = "ls")]
+    List,
     Show(ShowArgs),
 }
 
@@ -52,20 +46,20 @@ struct ShowArgs {
 impl RunsArgs {
     /// Reads only the store.
     pub(super) fn run(&self) -> Result<Exit, CliError> {
-        let store = history(&self.state)?;
+        let store = history(&self.site.state)?;
         match &self.command {
-            None => self.list(&store),
+            None | Some(RunsCommand::List) => self.list(&store),
             Some(RunsCommand::Show(args)) => self.show(args, &store, &store.runs()?),
         }
     }
 
     fn list(&self, store: &Store) -> Result<Exit, CliError> {
-        let mut runs = past_runs(store, RunLock::holder(&self.state)?)?;
+        let mut runs = past_runs(store, RunLock::holder(&self.site.state)?)?;
         let past = runs.by_ref().take(self.limit).collect::<Result<Vec<_>, _>>()?;
-        if self.output == Output::Json {
-            ui::print(&ui::json::runs(&past, now_ms()));
+        if self.site.output.is_structured() {
+            self.site.output.print_json(&ui::json::runs(&past, now_ms()));
         } else {
-            ui::print(&runs_text::list(&past, runs.len(), now_ms()));
+            ui::print_report(&runs_text::list(&past, runs.len(), now_ms()));
         }
         Ok(Exit::Success)
     }
@@ -76,13 +70,13 @@ impl RunsArgs {
             None => runs.first().ok_or_else(none_yet)?,
         };
         let events = store.events(&run.id)?;
-        if self.output == Output::Json {
-            ui::print(&events.iter().map(ui::json::stored).collect::<String>());
+        if self.site.output.is_structured() {
+            self.site.output.print_json(&events.iter().map(ui::json::stored).collect::<String>());
         } else {
-            ui::print(&runs_text::replay(&events, args.timings));
+            ui::print_report(&runs_text::replay(&events, args.timings));
         }
         // Standard output has exactly the original output.
-        match PastRun::of(run.clone(), &events, running(&self.state, run)?).fate {
+        match PastRun::of(run.clone(), &events, running(&self.site.state, run)?).fate {
             Fate::Ended => {}
             Fate::Running { pid } => {
                 ui::print_error(&format!("run {} is still active (process {pid})\n", run.id));

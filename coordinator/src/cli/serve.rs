@@ -1,7 +1,6 @@
 //! `quorate serve`: runs the enrolment service. It is only reachable while this command runs.
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -9,18 +8,19 @@ use futures_util::{FutureExt as _, TryFutureExt as _};
 use quorate_proto::metrics::Readings;
 use quorate_proto::{ENROL_PORT, NodeName, in_one_line};
 use quorate_trust::{listen, serve_scrapes};
+use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
 use super::terminal::{Terminal, caller};
-use super::{CliError, Exit, load};
+use super::{CliError, Exit, SiteArgs};
 use crate::metrics;
 use crate::plan::Observed;
 use crate::run::Fate;
 use crate::run::driver::{RunLock, now_ms, past_runs, survey};
 use crate::site::{Clock, EnrolEvent, Site, SiteError, serve_enrolment};
 use crate::spec::Loaded;
-use crate::ui::{self, Output};
+use crate::ui::Output;
 use crate::workflow::{AutoJoin, Paths, Session};
 
 const ANYWHERE: SocketAddr = SocketAddr::new(IpAddr::V6(Ipv6Addr::UNSPECIFIED), ENROL_PORT);
@@ -34,20 +34,18 @@ pub(super) struct ServeArgs {
     /// Exit once these nodes have enrolled with their newest tokens
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     until_enrolled: Vec<NodeName>,
-    /// Use the state folder at this path
-    #[arg(long, value_name = "DIR", default_value = super::STATE, env = "QUORATE_STATE")]
-    state: PathBuf,
     /// Serve metrics about runs and nodes at this address, without TLS, such as 127.0.0.1:7446
+    ///
+    /// Those about nodes need --file or a context.
     #[arg(long, value_name = "ADDRESS:PORT")]
     metrics_listen: Option<SocketAddr>,
     /// Join each worker of the specification as soon as it has enrolled
     ///
     /// Other nodes wait for `quorate apply`, and so do other edits of the file.
-    #[arg(long, requires = "file")]
+    #[arg(long)]
     join: bool,
-    /// Read this cluster specification, for --join and for metrics about its nodes
-    #[arg(short, long, value_name = "FILE")]
-    file: Option<PathBuf>,
+    #[command(flatten)]
+    site: SiteArgs,
 }
 
 /// Listens at the address that a flag has selected.
@@ -70,16 +68,21 @@ impl ServeArgs {
                 std::future::pending::<()>().await;
             }
         };
-        let notify = |line: &str| ui::print(&format!("{line}\n"));
-        let file = self.file.as_deref().filter(|_| self.join);
+        let output = self.site.output;
+        let notify = |value: Value, line: &str| output.print_result(&value, || format!("{line}\n"));
+        let file = self.join.then_some(self.site.file.as_path());
         // An invalid file is reported before any machine has enrolled.
-        let paths = Paths { state: self.state.clone(), credentials: None };
-        let session =
-            file.map(load).transpose()?.map(|loaded| Session::open(loaded, paths)).transpose()?;
+        let paths = Paths { state: self.site.state.clone(), credentials: None };
+        let session = file
+            .map(|_| self.site.load())
+            .transpose()?
+            .map(|loaded| Session::open(loaded, paths))
+            .transpose()?;
         let (sender, enrolled) = unbounded_channel();
         let joins = async {
             let Some((file, session)) = file.zip(session.as_ref()) else { return Ok(Vec::new()) };
-            let terminal = Terminal::new(Output::Plain);
+            let terminal =
+                Terminal::new(if output.is_structured() { output } else { Output::Plain });
             AutoJoin { file, session, caller: caller(&terminal) }.run(enrolled).await
         };
         let served = self.serve(Arc::new(SystemTime::now), stop, notify, sender).err_into();
@@ -88,9 +91,9 @@ impl ServeArgs {
     }
 
     fn serve_metrics(&self, address: SocketAddr) -> Result<(), CliError> {
-        let spec = self.file.as_deref().map(load).transpose()?;
+        let spec = self.site.chosen_file().map(|_| self.site.load()).transpose()?;
         let listener = listen_at(address, "--metrics-listen")?;
-        let paths = Paths { state: self.state.clone(), credentials: None };
+        let paths = Paths { state: self.site.state.clone(), credentials: None };
         let collect = move || {
             let readings = scrape(spec.clone(), paths.clone()).inspect_err(|error| {
                 tracing::warn!("cannot collect metrics: {}", error.in_one_line());
@@ -101,33 +104,45 @@ impl ServeArgs {
         Ok(())
     }
 
-    /// Serves until `stop`, or until the named nodes have enrolled. `notify` gets a line for each
-    /// event, and `enrolled` the names of nodes.
+    /// Serves until `stop`, or until the named nodes have enrolled. `notify` gets each event as a
+    /// value and as a line, and `enrolled` the names of nodes.
     async fn serve(
         &self,
         clock: Clock,
         stop: impl Future<Output = ()>,
-        notify: impl Fn(&str),
+        notify: impl Fn(Value, &str),
         enrolled: UnboundedSender<NodeName>,
     ) -> Result<(), SiteError> {
-        let site = Arc::new(Site::open(&self.state)?);
+        let site = Arc::new(Site::open(&self.site.state)?);
         let failed = |source| SiteError::Listen { address: self.listen.to_string(), source };
         let listener = listen(self.listen).map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
-        notify(&format!("listening on {address} for nodes of site {}", site.id()));
+        notify(
+            json!({ "listening": address, "site": site.id() }),
+            &format!("listening on {address} for nodes of site {}", site.id()),
+        );
         let awaited = self.until_enrolled.iter().cloned().collect();
         let happened = |event: &EnrolEvent| {
             if let EnrolEvent::Enrolled(node) = event {
                 // Without --join nothing receives it.
                 enrolled.send(node.clone()).ok();
             }
-            notify(&match event {
-                EnrolEvent::Enrolled(node) => format!("{node} is enrolled"),
-                EnrolEvent::Waiting { node, source } => format!(
-                    "{node} is waiting for approval, from {source}: read the six words on its console, \
+            let value = match event {
+                EnrolEvent::Enrolled(node) => json!({ "node": node, "enrolment": "enrolled" }),
+                EnrolEvent::Waiting { node, source } => {
+                    json!({ "node": node, "enrolment": "waiting-for-approval", "from": source })
+                }
+            };
+            notify(
+                value,
+                &match event {
+                    EnrolEvent::Enrolled(node) => format!("{node} is enrolled"),
+                    EnrolEvent::Waiting { node, source } => format!(
+                        "{node} is waiting for approval, from {source}: read the six words on its console, \
                      then run `quorate node approve {node} --code \"SIX WORDS\"` here"
-                ),
-            });
+                    ),
+                },
+            );
         };
         serve_enrolment(site, listener, clock, awaited, stop, happened).await
     }
@@ -187,15 +202,14 @@ mod tests {
         let args = ServeArgs {
             listen,
             until_enrolled: Vec::new(),
-            state: state.clone(),
+            site: SiteArgs::at(state.clone()),
             metrics_listen: None,
             join: false,
-            file: None,
         };
         let now = SystemTime::now();
         let clock: Clock = Arc::new(move || now);
         let output = RefCell::new(String::new());
-        let notify = |text: &str| output.borrow_mut().push_str(text);
+        let notify = |_: Value, text: &str| output.borrow_mut().push_str(text);
         let early = args
             .serve(Arc::clone(&clock), std::future::ready(()), notify, unbounded_channel().0)
             .await;

@@ -29,8 +29,7 @@ impl StateCommand {
         let Self::Backup(BackupArgs { folder, site: args }) = self;
         let site = args.site()?;
         site.copy_to(folder)?;
-        let copied =
-            json!({ "site": site.id().to_string(), "folder": folder.display().to_string() });
+        let copied = json!({ "site": site.id(), "folder": folder.display().to_string() });
         args.output.print_result(&copied, || format!(
             "copied site {} to {}\nKeep this folder private: its keys control every node of the site.\n",
             site.id(),

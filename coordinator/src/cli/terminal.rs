@@ -1,5 +1,7 @@
 //! The terminal as the caller of workflows: prints their events, and passes on Ctrl-C.
 
+use std::sync::OnceLock;
+
 use tokio::sync::watch;
 
 use super::CliError;
@@ -43,8 +45,8 @@ impl Observer for Terminal {
             }
             Notice::Planned(spec, plan) => {
                 let has_news = !plan.is_complete() || !plan.warnings.is_empty();
-                if self.output != Output::Json && has_news {
-                    ui::print(&plan_text::brief(spec, plan));
+                if !self.output.is_structured() && has_news {
+                    ui::print_report(&plan_text::brief(spec, plan));
                 }
             }
             Notice::InvalidSpec(problems) => ui::print_error(&problems.render(ui::use_colours())),
@@ -58,6 +60,25 @@ impl Observer for Terminal {
                 self.output.print_text(&backup_text::loss(backup, now_ms()));
             }
         }
+    }
+}
+
+/// Prints the problems of a specification, and keeps them for an error in JSON.
+pub(super) struct Loading {
+    pub(super) terminal: Terminal,
+    pub(super) problems: OnceLock<String>,
+}
+
+impl Observer for Loading {
+    fn view(&self) -> Box<dyn View> {
+        self.terminal.view()
+    }
+
+    fn notify(&self, notice: Notice<'_>) {
+        if let Notice::InvalidSpec(problems) = notice {
+            self.problems.get_or_init(|| problems.render(false));
+        }
+        self.terminal.notify(notice);
     }
 }
 

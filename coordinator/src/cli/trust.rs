@@ -1,15 +1,16 @@
 //! `quorate trust`: manages certificates and the trust bundle.
 
-use std::path::PathBuf;
 use std::time::SystemTime;
 
 use quorate_proto::{NodeName, Sha256, unhex};
 use quorate_trust::{KeyDigest, OperatorName};
+use serde_json::json;
 
-use super::args::{RootKeysArgs, operator_name};
+use super::args::{RootKeysArgs, StrictArgs, operator_name};
+use super::confirm::Consent;
 use super::renew::RenewArgs;
 use super::rotate::RotateArgs;
-use super::{CliError, ClusterArgs, Exit, load};
+use super::{CliError, ClusterArgs, Exit, SiteArgs};
 use crate::fleet::{FleetError, Pushed, TrustCalls};
 use crate::site::{Deny, Site, TrustReport};
 use crate::spec::first_few;
@@ -38,6 +39,8 @@ pub(super) struct StatusArgs {
     /// Print expiry times as Prometheus metrics, for the textfile collector of node_exporter
     #[arg(long)]
     metrics: bool,
+    #[command(flatten)]
+    strict: StrictArgs,
 }
 
 #[derive(Debug, clap::Subcommand)]
@@ -74,8 +77,13 @@ pub(super) enum DenyTarget {
 
 #[derive(Debug, clap::Args)]
 pub(super) struct DenyWith {
+    /// Show what would be revoked, and on which nodes, without changing anything
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     keys: RootKeysArgs,
+    #[command(flatten)]
+    consent: Consent,
     #[command(flatten)]
     cluster: ClusterArgs,
 }
@@ -92,9 +100,8 @@ pub(super) struct PushArgs {
 pub(super) struct ReissueArgs {
     #[command(flatten)]
     keys: RootKeysArgs,
-    /// Use the state folder at this path
-    #[arg(long, value_name = "DIR", default_value = super::STATE, env = "QUORATE_STATE")]
-    state: PathBuf,
+    #[command(flatten)]
+    site: SiteArgs,
 }
 
 impl TrustCommand {
@@ -118,35 +125,51 @@ impl StatusArgs {
         let report = TrustReport::of(&site, statuses, SystemTime::now())?;
         if self.metrics {
             ui::print(&trust_text::metrics(&report));
-        } else if self.cluster.output == Output::Json {
-            ui::print(&ui::json::trust(&report));
+        } else if self.cluster.output.is_structured() {
+            self.cluster.output.print_json(&ui::json::trust(&report));
         } else {
-            ui::print(&trust_text::text(&report));
+            ui::print_report(&trust_text::text(&report));
         }
-        Ok(Exit::Success)
+        Ok(self.strict.exit(report.reported.iter().all(|node| node.generation.is_some())))
     }
 }
 
 impl DenyTarget {
     async fn run(&self) -> Result<Exit, CliError> {
-        let (deny, with) = match self {
-            Self::Operator { name, with } => (Deny::Operator(name.clone()), with),
-            Self::Operators { with } => (Deny::Operators, with),
-            Self::Node { name, with } => (Deny::Node(name.clone()), with),
-            Self::Key { digest, with } => (Deny::Key(*digest), with),
+        let (deny, with, what) = match self {
+            Self::Operator { name, with } => {
+                (Deny::Operator(name.clone()), with, format!("operator {name}"))
+            }
+            Self::Operators { with } => (Deny::Operators, with, "all operators".to_owned()),
+            Self::Node { name, with } => (Deny::Node(name.clone()), with, format!("node {name}")),
+            Self::Key { digest, with } => (Deny::Key(*digest), with, format!("key {digest}")),
         };
         let site = with.cluster.site()?;
         // Read first: without it the bundle could not be sent to any node.
-        let spec = load(&with.cluster.file)?.spec;
+        let spec = with.cluster.load()?.spec;
         let keys = with.keys.root_keys.as_deref();
         // It is denied anyway, because a recovered store lacks earlier certificates.
-        if !site.has_issued(&deny)? {
+        let is_known = site.has_issued(&deny)?;
+        if !is_known {
             ui::print_error(
                 "warning: this site has no record of such a certificate\nhint: compare the spelling with `quorate trust status`\n",
             );
         }
-        let bundle = site.deny(&deny, keys, SystemTime::now())?;
         let output = with.cluster.output;
+        if with.dry_run {
+            let nodes = Vec::from_iter(spec.nodes.iter().map(|node| node.name.to_string()));
+            let text =
+                || format!("would revoke the certificates of {what} on {}\n", first_few(&nodes, 8));
+            output
+                .print_result(&json!({ "revokes": what, "known": is_known, "nodes": nodes }), text);
+            return Ok(Exit::Success);
+        }
+        with.consent.confirm(
+            &with.cluster,
+            &spec.name,
+            &format!("revoke the certificates of {what}"),
+        )?;
+        let bundle = site.deny(&deny, keys, SystemTime::now())?;
         output.print_text(&format!("revoked in trust bundle generation {}\n", bundle.generation));
         let exit = push(&site, &site.run_calls(&spec, SystemTime::now())?, output).await?;
         let others = site.enrolled_beside(&spec, SystemTime::now())?;
@@ -172,10 +195,11 @@ impl PushArgs {
 impl ReissueArgs {
     fn run(&self) -> Result<Exit, CliError> {
         let keys = self.keys.root_keys.as_deref();
-        Site::open(&self.state)?.reissue(keys, SystemTime::now())?;
-        ui::print(
-            "both intermediate CAs reissued for one year; existing certificates stay valid\n",
-        );
+        let mut site = self.site.site()?;
+        site.reissue(keys, SystemTime::now())?;
+        let text =
+            "both intermediate CAs reissued for one year; existing certificates stay valid\n";
+        self.site.output.print_result(&json!({ "site": site.id() }), || text.to_owned());
         Ok(Exit::Success)
     }
 }
@@ -185,7 +209,8 @@ async fn push(site: &Site, calls: &TrustCalls, output: Output) -> Result<Exit, C
     let (bundle, signed) = site.bundle()?;
     let statuses = calls.statuses().await;
     let pushed = calls.push(statuses, bundle.generation, &signed.to_json()).await;
-    output.print_text(&trust_text::pushed(bundle.generation, &pushed));
+    let value = json!({ "generation": bundle.generation, "nodes": ui::json::pushed(&pushed) });
+    output.print_result(&value, || trust_text::pushed(bundle.generation, &pushed));
     let current = |(_, answer): &(NodeName, Result<Pushed, FleetError>)| {
         matches!(answer, Ok(Pushed::Updated(_) | Pushed::Current(_)))
     };

@@ -3,11 +3,12 @@
 use quorate_proto::{NodeName, Version};
 
 use super::args::{BackupArgs, EvictionArgs};
+use super::confirm::Consent;
 use super::procedure::{judge, print_plan, run};
 use super::{CliError, ClusterArgs, Exit, warn};
 use crate::procedure::Procedure;
+use crate::ui;
 use crate::ui::plan_text::{self, Detail};
-use crate::ui::{self, Output};
 use crate::workflow::{Session, UpgradeRequest};
 
 /// Upgrade Kubernetes on a running cluster to the version in the specification
@@ -46,6 +47,8 @@ pub(super) struct UpgradeArgs {
     #[command(flatten)]
     first: BackupArgs,
     #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
     cluster: ClusterArgs,
     /// Print the duration of each step at the end
     #[arg(long)]
@@ -69,6 +72,12 @@ impl UpgradeArgs {
             backup: self.first.backup,
         };
         if !self.dry_run {
+            let spec = &session.loaded.spec;
+            self.consent.confirm(
+                &self.cluster,
+                &spec.name,
+                &format!("upgrade to Kubernetes {}", spec.version),
+            )?;
             return run(&self.cluster, &session, &request, self.timings).await;
         }
         // The plans for later versions depend on the result of the first.
@@ -84,7 +93,7 @@ impl UpgradeArgs {
     /// Shows the plan, how long its restarts took before, and what etcd tolerates meanwhile.
     async fn show(&self, session: &Session, procedure: &Procedure) -> Result<Exit, CliError> {
         let assessed = session.assess(procedure).await?;
-        if self.cluster.output != Output::Json {
+        if !self.cluster.output.is_structured() {
             let took_ms = UpgradeRequest::former_durations(session)?;
             ui::print(&plan_text::outlook(&assessed.plan, &assessed.observed, &took_ms));
         }

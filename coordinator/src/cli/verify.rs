@@ -3,7 +3,7 @@
 use super::{CliError, ClusterArgs, Exit};
 use crate::run::driver::{Checks, SETTLING, settled};
 use crate::status::VirtualIpStatus;
-use crate::ui::{self, Output, drift_text, plan_text};
+use crate::ui::{self, drift_text, plan_text};
 
 /// Check that the cluster matches its specification, and report every difference
 #[derive(Debug, clap::Args)]
@@ -11,13 +11,17 @@ pub(super) struct VerifyArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
     /// Also print for each check a command that shows the same, to run as root on the node
-    #[arg(long, conflicts_with = "output")]
+    #[arg(long)]
     explain: bool,
 }
 
 impl VerifyArgs {
     /// Returns exit code 0 if there is no difference, otherwise 1.
     pub(super) async fn run(&self) -> Result<Exit, CliError> {
+        if self.explain && self.cluster.output.is_structured() {
+            let error = CliError::message(Exit::Usage, "--explain prints text for people");
+            return Err(error.hint("omit --explain or --output"));
+        }
         let cluster = self.cluster.open()?;
         let spec = &cluster.loaded.spec;
         let checks = match settled(&cluster.fleet, spec, report_waiting).await {
@@ -37,8 +41,8 @@ impl VerifyArgs {
         let satisfied = observed.unreachable().next().is_none()
             && desired.differing(findings).next().is_none()
             && virtual_ip.as_ref().is_none_or(VirtualIpStatus::is_assigned);
-        if self.cluster.output == Output::Json {
-            ui::print(&ui::json::verdict(
+        if self.cluster.output.is_structured() {
+            self.cluster.output.print_json(&ui::json::verdict(
                 satisfied,
                 desired,
                 findings,
@@ -49,7 +53,7 @@ impl VerifyArgs {
             if self.explain {
                 ui::print(&format!("{}\n", plan_text::commands(spec, desired).trim_start()));
             }
-            ui::print(&drift_text::text(spec, desired, findings, observed));
+            ui::print_report(&drift_text::text(spec, desired, findings, observed));
         }
         Ok(if satisfied { Exit::Success } else { Exit::Failed })
     }

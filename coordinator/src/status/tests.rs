@@ -152,6 +152,22 @@ fn unstarted(id: u64, host: u8) -> EtcdMember {
 }
 
 #[test]
+fn large_cluster_shares_rows_unless_wide() {
+    let mut status = Site::half_way().status();
+    let wide = status_text::text(&status, true);
+    let worker = status.nodes[3].clone();
+    for number in 3..5_000 {
+        let mut node =
+            super::NodeStatus { node: name(&format!("worker-{number}")), ..worker.clone() };
+        if number > 4_000 {
+            (node.stage, node.unreachable) = (Stage::Unreachable, Some("timed out".to_owned()));
+        }
+        status.nodes.push(node);
+    }
+    assert_snapshot!([wide, status_text::text(&status, false)].join("\n"));
+}
+
+#[test]
 fn interrupted_join_is_shown() {
     let mut site = Site::half_way();
     site.etcd(&[voter(0xa1, "cp-1", 11), voter(0xb2, "cp-2", 12), learner(0xc3, "cp-3", 13)]);

@@ -10,7 +10,7 @@ use crate::status::{VirtualIpStatus, recovery};
 /// Returns the unreachable nodes, one per line.
 pub fn unreachable(observed: &Observed) -> String {
     let line = |(node, why): (&NodeName, &str)| format!("{node} is {}: {why}\n", absence(why));
-    observed.unreachable().map(line).collect()
+    super::lists::few(observed.unreachable().map(line))
 }
 
 /// Returns the warning about nodes that cluster.yaml does not have, such as those of an autoscaler.

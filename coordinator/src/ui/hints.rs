@@ -66,13 +66,20 @@ impl Hints {
             }
         }
         let flag = |(long, value): &(&str, String)| {
-            let arg = command.get_arguments().find(|arg| arg.get_long() == Some(long))?;
+            let arg = command.get_arguments().find(|arg| arg.get_long() == Some(long));
+            let arg = arg.filter(|arg| !arg.is_hide_set())?;
             let long = format!("--{long}");
             let name = arg.get_short().map_or_else(|| long.clone(), |short| format!("-{short}"));
             let has = words.iter().any(|word| [&name, &long, "--help"].contains(word));
             let value = shlex::try_quote(value).ok().filter(|_| !has)?;
             Some(format!(" {name}{}{value}", if value.starts_with('-') { '=' } else { ' ' }))
         };
+        // A command without credentials is for the machine of the site, which has other paths.
+        let has_credentials = command.get_arguments().any(|arg| arg.get_id() == "credentials");
+        let is_remote = self.flags.iter().any(|(long, _)| *long == "credentials");
+        if is_remote && !has_credentials && command.get_name() != "runs" {
+            return String::new();
+        }
         self.flags.iter().filter_map(flag).collect()
     }
 }

@@ -5,14 +5,15 @@ use std::collections::BTreeMap;
 
 use quorate_proto::{NodeName, Version};
 use serde::Serialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::compat::reports::{self, with_former};
+use crate::fleet::{FleetError, Pushed};
 use crate::plan::{DesiredSteps, Findings, Observed, Plan};
 use crate::run::{PastRun, RunState, Stamped, View};
-use crate::site::{Phase, TrustReport};
+use crate::site::{Phase, RenewError, Renewed, TrustReport};
 use crate::status::{Status, VirtualIpStatus};
-use crate::store::StoredEvent;
+use crate::store::{StoredEvent, TokenRecord, TokenState};
 
 /// Prints each event in a structured format.
 pub(super) struct Json(pub(super) super::Output);
@@ -88,6 +89,61 @@ pub fn status(status: &Status, specified: Version) -> String {
 /// The result of `trust status`.
 pub fn trust(report: &TrustReport) -> String {
     line(&with_former(json!(report), reports::TRUST))
+}
+
+/// The result of `trust push`, for each node.
+pub fn pushed(pushed: &[(NodeName, Result<Pushed, FleetError>)]) -> Value {
+    let node = |(node, answer): &(NodeName, Result<Pushed, FleetError>)| {
+        let (result, generation) = match answer {
+            Ok(Pushed::Updated(generation)) => ("updated", Some(generation)),
+            Ok(Pushed::Current(generation)) => ("current", Some(generation)),
+            Ok(Pushed::Newer(generation)) => ("newer", Some(generation)),
+            Err(_) => ("failed", None),
+        };
+        let why = answer.as_ref().err().map(FleetError::why);
+        json!({ "node": node, "result": result, "generation": generation, "why": why })
+    };
+    pushed.iter().map(node).collect()
+}
+
+/// The result of `trust renew`, for each node.
+pub fn renewed(renewed: &[(NodeName, Result<Renewed, RenewError>)]) -> Value {
+    let node = |(node, answer): &(NodeName, Result<Renewed, RenewError>)| {
+        let (result, expires_s) = match answer {
+            Ok(Renewed::Until(ends)) => ("renewed", Some(ends)),
+            Ok(Renewed::NotDue(ends)) => ("not-due", Some(ends)),
+            Err(_) => ("failed", None),
+        };
+        let why = answer.as_ref().err().map(RenewError::why);
+        json!({ "node": node, "result": result, "expires_s": expires_s, "why": why })
+    };
+    renewed.iter().map(node).collect()
+}
+
+/// The result of `node list`.
+pub fn enrolments(tokens: &[TokenRecord], now_s: i64) -> Value {
+    let node = |token: &TokenRecord| {
+        let state = match token.state {
+            TokenState::Issued if now_s > token.not_after => "token-expired",
+            TokenState::Issued => "token-created",
+            TokenState::Awaiting(_) if token.waited_out(now_s) => "approval-timed-out",
+            TokenState::Awaiting(_) => "waiting-for-approval",
+            TokenState::Claimed(_) => "approved",
+            TokenState::Signed(_) => "enrolled",
+            TokenState::Burned => "token-revoked",
+            TokenState::Rejected => "rejected",
+            TokenState::Void => "replaced",
+        };
+        let claimant = token.claimant.as_ref();
+        json!({
+            "node": token.node,
+            "role": token.role.as_str(),
+            "enrolment": state,
+            "since_s": claimant.map_or(token.issued_at, |claimant| claimant.at),
+            "from": claimant.map(|claimant| &claimant.from),
+        })
+    };
+    json!({ "nodes": Value::from_iter(tokens.iter().map(node)) })
 }
 
 /// The result of `trust rotate --dry-run`.

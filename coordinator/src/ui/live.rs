@@ -12,6 +12,9 @@ use super::{duration, plain, summary};
 use crate::plan::absence;
 use crate::run::{NodeState, RunEvent, RunState, Stamped, View};
 
+/// The most nodes that have a line. A terminal cannot update lines that have left its screen.
+const ROWS: usize = 20;
+
 /// The lines on the terminal, while a run is shown.
 static DRAWN: ArcSwapOption<MultiProgress> = ArcSwapOption::const_empty();
 
@@ -47,18 +50,21 @@ impl Live {
     }
 
     fn draw(&mut self, state: &RunState, at_ms: u64) {
-        while self.rows.len() < state.nodes.len() {
+        let lines = rows(state, at_ms);
+        while self.rows.len() < lines.len() {
             self.rows.push(self.lines.add(bar()));
         }
+        for bar in self.rows.drain(lines.len()..) {
+            self.lines.remove(&bar);
+        }
         self.head.set_message(head(state, at_ms));
-        let width = state.nodes.iter().map(|(node, _)| node.as_str().len()).max().unwrap_or(0);
-        for (bar, (name, node)) in self.rows.iter().zip(&state.nodes) {
-            bar.set_message(format!("{name:<width$}  {}", row(state, name, node, at_ms)));
+        for (bar, line) in self.rows.iter().zip(lines) {
+            bar.set_message(line);
         }
     }
 
     fn above(&self, text: &str) {
-        for line in text.lines() {
+        for line in super::hints::completed(text).lines() {
             // The terminal may be closed.
             self.lines.println(line).ok();
         }
@@ -70,7 +76,7 @@ impl View for Live {
         if let RunEvent::Finished { outcome, account } = &stamped.event {
             self.draw(state, stamped.at_ms);
             self.close();
-            super::print(&summary::text(state, outcome, account));
+            super::print_report(&summary::text(state, outcome, account));
             if self.timings {
                 super::print(&summary::timings(state));
             }
@@ -131,6 +137,24 @@ fn head(state: &RunState, at_ms: u64) -> String {
     let all = state.done + state.pending.len();
     let end = if state.interrupted { ", interrupted" } else { "" };
     format!("cluster {}: {} of {all} steps, {}{end}", state.cluster, state.done, duration(at_ms))
+}
+
+/// Returns a line for each node or, in a large cluster, for the first ones that are not idle.
+fn rows(state: &RunState, at_ms: u64) -> Vec<String> {
+    let is_listed = |(name, node): &&(NodeName, NodeState)| {
+        let has_failed = || state.failed.iter().any(|failed| failed.step.node == *name);
+        state.nodes.len() <= ROWS
+            || node.doing.is_some()
+            || node.unreachable.is_some()
+            || has_failed()
+    };
+    let listed = Vec::from_iter(state.nodes.iter().filter(is_listed).take(ROWS));
+    let width = listed.iter().map(|(name, _)| name.as_str().len()).max().unwrap_or(0);
+    let lines = listed
+        .iter()
+        .map(|(name, node)| format!("{name:<width$}  {}", row(state, name, node, at_ms)));
+    let others = state.nodes.len() - listed.len();
+    lines.chain((others > 0).then(|| super::plural(others, "other node"))).collect()
 }
 
 /// Returns the line of a node.

@@ -13,7 +13,9 @@ pub mod drill_text;
 pub mod etcd_text;
 pub mod hints;
 pub mod json;
+pub(crate) mod lists;
 mod live;
+mod node_table;
 pub mod nodes_text;
 mod output;
 pub(crate) mod plain;
@@ -27,6 +29,7 @@ pub mod trust_text;
 
 use std::io::{self, IsTerminal as _};
 use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use jiff::Timestamp;
 use quorate_proto::StepId;
@@ -37,10 +40,32 @@ pub use crate::elapsed::duration;
 use crate::elapsed::seconds;
 use crate::spec::{first_few, plural};
 
+/// Whether the command has `--verbose`.
+static VERBOSE: AtomicBool = AtomicBool::new(false);
+/// Whether a write to standard output has failed.
+static CLOSED: AtomicBool = AtomicBool::new(false);
+
 /// Prints data as it is, such as a log or a file. A closed pipe, such as to `head`, is not an
 /// error.
 pub fn print(text: &str) {
-    io::Write::write_all(&mut io::stdout().lock(), text.as_bytes()).ok();
+    if io::Write::write_all(&mut io::stdout().lock(), text.as_bytes()).is_err() {
+        CLOSED.store(true, Ordering::Relaxed);
+    }
+}
+
+/// Returns whether standard output has been closed, so that a command without an end can stop.
+pub fn is_closed() -> bool {
+    CLOSED.load(Ordering::Relaxed)
+}
+
+/// Returns whether standard output is a terminal that [`clear_screen`] can clear.
+pub fn can_redraw() -> bool {
+    io::stdout().is_terminal() && std::env::var_os("TERM").is_some_and(|term| term != "dumb")
+}
+
+/// Moves the cursor to the top of the terminal, and erases all below it.
+pub fn clear_screen() {
+    print("\x1b[H\x1b[J");
 }
 
 /// Prints a text for people, whose [`hints`] select the cluster of this command.
@@ -62,6 +87,7 @@ pub fn print_error_verbatim(text: &str) {
 /// Prints the log to standard error: warnings, with verbosity 1 also runs and steps, and with 2
 /// also calls. Keeps a log that was started before.
 pub fn start_log(verbosity: u8) {
+    VERBOSE.fetch_or(verbosity > 0, Ordering::Relaxed);
     let level = match verbosity {
         0 => LevelFilter::WARN,
         1 => LevelFilter::INFO,
@@ -122,6 +148,6 @@ fn utc(ms: u64) -> String {
 }
 
 /// Formats seconds since 1970 as UTC.
-fn utc_s(seconds: i64) -> String {
+pub(crate) fn utc_s(seconds: i64) -> String {
     utc(u64::try_from(seconds).unwrap_or_default().saturating_mul(1000))
 }

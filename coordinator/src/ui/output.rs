@@ -1,6 +1,7 @@
 //! The formats of `--output`, and how a result is printed in each.
 
 use std::io::{self, IsTerminal as _};
+use std::sync::atomic::Ordering;
 
 use clap::ValueEnum;
 use serde::Serialize;
@@ -12,7 +13,7 @@ use crate::run::View;
 /// The output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
 pub enum Output {
-    /// `live` on a terminal, otherwise one line per finished step
+    /// `live` on a terminal, otherwise one line per finished step, or `plain` with -v
     #[default]
     Auto,
     /// One line per node, updated in place
@@ -42,6 +43,11 @@ impl Output {
         if self.is_structured() { self.print_value(value) } else { print_report(&text()) }
     }
 
+    /// Prints `value` as JSON or YAML, otherwise one line as it is, such as a token.
+    pub fn print_data(self, value: &impl Serialize, line: &str) {
+        if self.is_structured() { self.print_value(value) } else { print(&format!("{line}\n")) }
+    }
+
     /// Prints a value as a YAML document if that is the format, otherwise as a line of JSON.
     pub fn print_value(self, value: &impl Serialize) {
         self.print_json(&json::line(value));
@@ -56,6 +62,14 @@ impl Output {
         }
     }
 
+    /// Prints a YAML file, such as a kubeconfig: as it is, or as JSON.
+    pub fn print_document(self, yaml: &str) {
+        match (self == Self::Json).then(|| serde_saphyr::from_str::<Value>(yaml).ok()).flatten() {
+            Some(value) => self.print_value(&value),
+            None => print(yaml),
+        }
+    }
+
     /// Prints a text for people: to standard error if standard output is for programs.
     pub fn print_text(self, text: &str) {
         if self.is_structured() { print_error(text) } else { print_report(text) }
@@ -63,15 +77,15 @@ impl Output {
 
     /// Returns the view. Without a terminal, `live` is `plain`.
     pub fn view(self, timings: bool) -> Box<dyn View> {
+        let is_verbose = super::VERBOSE.load(Ordering::Relaxed);
         match self {
             Self::Json | Self::Yaml => Box::new(json::Json(self)),
-            Self::Plain => Box::new(plain::Plain { timings }),
-            Self::Auto | Self::Live | Self::Wide | Self::Markdown => {
-                if io::stdout().is_terminal() {
-                    Box::new(live::Live::new(timings))
-                } else {
-                    Box::new(plain::Plain { timings })
-                }
+            Self::Auto | Self::Live if io::stdout().is_terminal() => {
+                Box::new(live::Live::new(timings))
+            }
+            Self::Auto if !is_verbose => Box::new(plain::Plain { timings, activities: false }),
+            Self::Auto | Self::Live | Self::Plain | Self::Wide | Self::Markdown => {
+                Box::new(plain::Plain { timings, activities: true })
             }
         }
     }

@@ -2,6 +2,7 @@
 
 use quorate_proto::{Activity, ActivityKind, Event, NodeName, StepId};
 
+use super::lists::few;
 use super::{blocked, duration, plural, seconds, summary};
 use crate::plan::absence;
 use crate::run::{RunEvent, RunStarted, RunState, Stamped, UnreachableNode, View};
@@ -11,12 +12,22 @@ use crate::store::StoredEvent;
 pub(super) struct Plain {
     /// Whether to print the duration of each step at the end.
     pub(super) timings: bool,
+    /// Whether to print the activities within steps, such as the phases of kubeadm.
+    pub(super) activities: bool,
 }
 
 impl View for Plain {
     fn show(&mut self, state: &RunState, stamped: &Stamped) {
-        super::print(&text(state, stamped, self.timings));
+        if self.activities || !is_routine(&stamped.event) {
+            super::print_report(&text(state, stamped, self.timings));
+        }
     }
+}
+
+/// Returns whether an event is an activity that neither warns nor explains a stall of the agent.
+fn is_routine(event: &RunEvent) -> bool {
+    let RunEvent::Progress { event: Event::Activity(it), .. } = event else { return false };
+    !is_warning(it) && (it.kind != ActivityKind::Own || !it.text.starts_with("waiting for"))
 }
 
 /// Returns all output for one event.
@@ -57,20 +68,16 @@ pub(super) fn lines(state: &RunState, stamped: &Stamped) -> String {
             if !steps.is_empty() {
                 text += &at("", &format!("{} by unreachable nodes", blocked(steps.iter())));
             }
-            for unreachable in unreachable {
-                text += &on(
-                    &unreachable.node,
-                    &format!("{}: {}", absence(&unreachable.why), unreachable.why),
-                );
-            }
-            text
+            let absent =
+                |UnreachableNode { node, why }: &_| on(node, &format!("{}: {why}", absence(why)));
+            text + &few(unreachable.iter().map(absent))
         }
         RunEvent::Waiting { unreachable, seconds } => {
             let missed = |unreachable: &UnreachableNode| {
                 let UnreachableNode { node, why } = unreachable;
                 on(node, &format!("{}, waiting up to {seconds} s: {why}", absence(why)))
             };
-            unreachable.iter().map(missed).collect()
+            few(unreachable.iter().map(missed))
         }
         RunEvent::Followed { step, by, doing, .. } => {
             let by = by.as_ref().map(|by| format!(" for run {}", by.run));
@@ -166,5 +173,16 @@ mod tests {
         };
         let texts = ["waiting for shop/db-0: budget db", "warning: pod x crashes", "swapoff -a"];
         assert_eq!(texts.map(is_shown), [true, true, false]);
+        let is_brief = |(kind, text): (_, &str)| {
+            let event = Event::Activity(Activity { kind, text: text.to_owned() });
+            !is_routine(&RunEvent::Progress { step: step.clone(), event })
+        };
+        let activities = [
+            (ActivityKind::Own, "waiting for the package database"),
+            (ActivityKind::Wait, "warning: pod x crashes"),
+            (ActivityKind::Wait, "waiting for the API server"),
+            (ActivityKind::Kubeadm, "kubeadm join phase etcd-join"),
+        ];
+        assert_eq!(activities.map(is_brief), [true, true, false, false]);
     }
 }

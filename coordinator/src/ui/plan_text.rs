@@ -2,12 +2,16 @@
 //! steps, and the failures that etcd tolerates.
 
 mod grouped;
+mod markdown;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::mem::discriminant;
 
 use quorate_proto::{Drift, Finding, NodeName, StepId};
 
 pub use self::grouped::commands;
+pub use self::markdown::{failure, markdown};
+use super::lists::{abridged, few};
 use super::{blocked, duration, indented, plural};
 use crate::plan::{Count, Observed, PendingStep, Plan, REJECTED, Tolerance, Warning};
 use crate::procedure::Title;
@@ -38,18 +42,28 @@ pub fn text(spec: &ClusterSpec, title: &Title, plan: &Plan, detail: Detail) -> S
     } else {
         format!("run `{}`", title.command)
     };
-    let (pending, satisfied) = (plural(plan.steps.len(), "step"), plan.satisfied.len());
+    format!("{}{}{}\nnext: {next}\n", head(spec, plan), changes(spec, plan, detail), around(plan))
+}
+
+/// Returns the plan without a next command, to ask whether it is to be applied.
+pub fn proposal(spec: &ClusterSpec, plan: &Plan) -> String {
+    format!("{}{}{}\n", head(spec, plan), changes(spec, plan, Detail::Grouped), around(plan))
+}
+
+fn head(spec: &ClusterSpec, plan: &Plan) -> String {
     let open = if plan.steps.is_empty() && !plan.blocked.is_empty() {
         format!("{} blocked", plural(plan.blocked.len(), "step"))
     } else {
-        format!("{pending} pending")
+        format!("{} pending", plural(plan.steps.len(), "step"))
     };
-    let head = format!("cluster {}: {open}, {satisfied} satisfied\n", spec.name);
-    let steps = match detail {
+    format!("cluster {}: {open}, {} satisfied\n", spec.name, plan.satisfied.len())
+}
+
+fn changes(spec: &ClusterSpec, plan: &Plan, detail: Detail) -> String {
+    match detail {
         Detail::Grouped => grouped::steps(spec, plan),
         Detail::Full => each(spec, plan),
-    };
-    format!("{head}{steps}{}\nnext: {next}\n", around(plan))
+    }
 }
 
 /// Returns the nodes without facts, each with the reason.
@@ -143,11 +157,14 @@ fn shown(drifts: &[Drift]) -> String {
 }
 
 fn blocked_and_warnings(plan: &Plan) -> String {
-    let warning = |warning: &Warning| format!("  {}\n", indented(&warning.to_string(), 4));
-    let mut text: String = plan.warnings.iter().map(warning).collect();
+    let warning =
+        |warning: &Warning| format!("  {}\n", indented(&abridged(&warning.to_string()), 4));
+    // The warnings about single nodes follow each other.
+    let kinds = plan.warnings.chunk_by(|one, next| discriminant(one) == discriminant(next));
+    let mut text: String = kinds.map(|kind| few(kind.iter().map(warning))).collect();
     if !plan.blocked.is_empty() && absent(plan).any(|(_, why)| !why.starts_with(REJECTED)) {
-        let unreachable = plan.blocked.iter().map(|blocked| blocked.unreachable.as_str());
-        let unreachable = Vec::from_iter(unreachable.collect::<BTreeSet<_>>()).join(", ");
+        let unreachable = plan.blocked.iter().map(|blocked| blocked.unreachable.to_string());
+        let unreachable = first_few(&Vec::from_iter(unreachable.collect::<BTreeSet<_>>()), 8);
         let steps = blocked(plan.blocked.iter().map(|blocked| &blocked.step));
         text.extend([format!(
             "  {steps} while unreachable: {unreachable}\n    hint: if a machine is permanently lost, remove \

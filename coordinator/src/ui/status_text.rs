@@ -1,8 +1,9 @@
 //! The output of `quorate status`: a summary, the nodes, the members of etcd, and what to do next.
 
-use quorate_proto::{DriftRecord, Facts, NodeName};
+use quorate_proto::{DriftRecord, NodeName};
 
-use super::{backup_text, duration, first_few, indented, plural, table, utc, utc_s};
+use super::lists::{abridged, few};
+use super::{backup_text, duration, first_few, indented, node_table, plural, table, utc, utc_s};
 use crate::plan::absence;
 use crate::run::short;
 use crate::spec::Role;
@@ -14,32 +15,40 @@ use crate::status::{
 /// The smallest offset of a clock that is shown.
 const CLOCK_MS: u64 = 500;
 
-/// Returns the status. `machines` adds details of the machines.
+/// Returns the status. `machines` adds columns about the machines.
 pub fn text(status: &Status, machines: bool) -> String {
     let versions: Vec<String> = status.versions.iter().map(ToString::to_string).collect();
     let versions = match versions.join(" and ") {
         none if none.is_empty() => none,
         versions => format!(", Kubernetes {versions}"),
     };
-    let mut nodes = Vec::new();
-    for node in &status.nodes {
-        let names = std::iter::once(node.node.to_string()).chain(std::iter::repeat(String::new()));
-        nodes.extend(names.zip(lines(node, machines)).map(<[String; 2]>::from));
-    }
-    let unspecified = "NOT IN cluster.yaml, but a node of the cluster";
-    nodes.extend(status.unspecified.iter().map(|node| [node.clone(), unspecified.to_owned()]));
-    let blocked = status.blocked.iter().map(|reason| format!("blocked: {}\n", indented(reason, 2)));
+    let width = status.nodes.iter().map(|node| node.node.as_str().len()).max().unwrap_or(0);
+    let notes = few(status.nodes.iter().filter_map(|node| {
+        let lines = lines(node)?.join("\n");
+        Some(format!("{:width$}  {}\n", node.node.as_str(), indented(&lines, width + 2)))
+    }));
+    let notes = if notes.is_empty() { notes } else { notes + "\n" };
+    let blocked =
+        status.blocked.iter().map(|it| format!("blocked: {}\n", indented(&abridged(it), 2)));
     format!(
-        "cluster {}{versions}\n{}\n\n{}\n{}{}{}\n{}next: {}\n",
+        "cluster {}{versions}\n{}\n\n{}\n{notes}{}{}{}\n{}next: {}\n",
         status.cluster,
         status.summary,
-        table(&nodes, 0..0),
+        node_table::text(status, machines),
         status.virtual_ip.as_ref().map(virtual_ip).unwrap_or_default(),
         status.etcd.as_ref().map_or_else(|| "etcd: no member is reachable\n".to_owned(), etcd),
         status.backup.as_ref().map(backup_text::line).unwrap_or_default(),
         blocked.collect::<String>(),
         status.next,
     )
+}
+
+/// Returns a text that changes with the state of the cluster, but not with time.
+pub fn state(status: &Status) -> String {
+    let Status { summary, next, virtual_ip: held, .. } = status;
+    [summary, next, &node_table::text(status, false), &held.iter().map(virtual_ip).collect()]
+        .map(String::as_str)
+        .concat()
 }
 
 /// Returns which load balancer has the virtual IP address.
@@ -60,7 +69,8 @@ pub(super) fn virtual_ip(status: &VirtualIpStatus) -> String {
     }
 }
 
-fn lines(node: &NodeStatus, machines: bool) -> Vec<String> {
+/// Returns what the row of a node cannot say; `None` if the row says all.
+fn lines(node: &NodeStatus) -> Option<Vec<String>> {
     let roles: Vec<&str> = node.roles.iter().map(|role| role_name(*role)).collect();
     let mut lines = vec![format!("{}: {}", roles.join(" and "), stage(node))];
     if let Some(under_way) = &node.under_way {
@@ -81,10 +91,8 @@ fn lines(node: &NodeStatus, machines: bool) -> Vec<String> {
     if let Some(DriftRecord { at_s, drifted }) = node.drift() {
         lines.push(format!("DRIFT at {} UTC: {}", utc_s(*at_s), first_few(drifted, 2)));
     }
-    if let Some(facts) = node.facts.as_ref().filter(|_| machines) {
-        lines.push(machine(node, facts));
-    }
-    lines
+    let is_stuck = (Stage::MemberUnstarted..=Stage::NoApiServer).contains(&node.stage);
+    (lines.len() > 1 || is_stuck || node.unreachable.is_some()).then_some(lines)
 }
 
 fn role_name(role: Role) -> &'static str {
@@ -141,20 +149,6 @@ fn operation(under_way: &OperationStatus) -> [String; 2] {
         format!("{doing} for {elapsed}, since {since} UTC"),
         format!("for run {} (term {}), {whose}", short(&term.run), term.number),
     ]
-}
-
-fn machine(node: &NodeStatus, facts: &Facts) -> String {
-    let machine = &facts.machine;
-    format!(
-        "{}, {}, kernel {}, {} CPUs, {} MiB memory, {} GiB free, agent {}",
-        node.address,
-        machine.os,
-        machine.kernel,
-        machine.cpus,
-        machine.memory_mib,
-        machine.disk_free_mib / 1024,
-        facts.agent_version,
-    )
 }
 
 fn etcd(etcd: &EtcdStatus) -> String {

@@ -1,8 +1,11 @@
 //! The summary of a run: failures and their causes, pending steps, time spent, and what to do next.
 
+use std::collections::BTreeSet;
+
 use quorate_proto::{Finding, StepId};
 
-use super::{duration, indented, plural, seconds};
+use super::lists::{abridged, few};
+use super::{duration, first_few, indented, plural, seconds};
 use crate::plan::absence;
 use crate::run::{Account, Ended, Failed, Outcome, REJECTED, RunState};
 use crate::status::recovery;
@@ -31,7 +34,8 @@ pub fn text(state: &RunState, outcome: &Outcome, account: &Account) -> String {
             format!("cluster {cluster} is incomplete: {}\n{}", pending_on(pending), again(state))
         }
         Outcome::Blocked { reasons } => {
-            let reasons = reasons.iter().map(|reason| format!("  - {}\n", indented(reason, 4)));
+            let reasons =
+                reasons.iter().map(|reason| format!("  - {}\n", indented(&abridged(reason), 4)));
             let blocked = title.blocked.as_ref().map(|blocked| format!("  {blocked}\n"));
             format!(
                 "cluster {cluster}: the pending steps are blocked\n{}\
@@ -57,7 +61,7 @@ pub fn text(state: &RunState, outcome: &Outcome, account: &Account) -> String {
             format!(
                 "interrupted: {} pending\n{}next: run `{command}` again {how}\n",
                 plural(*pending, "step"),
-                running.collect::<String>(),
+                few(running),
             )
         }
     };
@@ -141,7 +145,7 @@ fn again(state: &RunState) -> String {
         let hint = if why.starts_with(REJECTED) { "" } else { &hint };
         format!("  {node} is {}: {why}\n{hint}", absence(why))
     });
-    let (failures, hints): (String, String) = (failures.collect(), hints.collect());
+    let (failures, hints) = (few(failures), few(hints));
     let fix = (!failures.is_empty()).then(|| "fix the failures, ".to_owned());
     let start = (!hints.is_empty()).then(|| format!("{}, ", recovery(unreachable)));
     let first: String = fix.into_iter().chain(start).collect();
@@ -151,11 +155,8 @@ fn again(state: &RunState) -> String {
 }
 
 fn pending_on(steps: &[StepId]) -> String {
-    let mut nodes: Vec<&str> = Vec::new();
-    for StepId { node, .. } in steps {
-        if !nodes.contains(&node.as_str()) {
-            nodes.push(node.as_str());
-        }
-    }
-    format!("{} pending on {}", plural(steps.len(), "step"), nodes.join(", "))
+    let mut seen = BTreeSet::new();
+    let nodes = steps.iter().map(|step| &step.node).filter(|node| seen.insert(*node));
+    let nodes = Vec::from_iter(nodes.map(ToString::to_string));
+    format!("{} pending on {}", plural(steps.len(), "step"), first_few(&nodes, 8))
 }

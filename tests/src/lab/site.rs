@@ -7,6 +7,9 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
 
+/// Stories wait for activities within steps, and their logs need them.
+const EVERY_EVENT: (&str, &str) = ("QUORATE_OUTPUT", "plain");
+
 /// Names of nodes of the sample specification, or of the spare node.
 pub type Nodes<'a> = &'a [&'a str];
 
@@ -141,6 +144,7 @@ impl Lab {
     pub fn quorate(&self, spec: &Path, args: &[&str]) -> Command {
         let mut command = Command::new(self.program("quorate"));
         command.args(args).arg("--state").arg(&self.site).arg("-f").arg(spec);
+        command.env(EVERY_EVENT.0, EVERY_EVENT.1);
         command
     }
 
@@ -219,7 +223,7 @@ impl Lab {
     /// Returns the command of one of the lab's scripts.
     pub fn command(&self, name: &str) -> Command {
         let mut command = Command::new(self.checkout.join("tests/lab").join(name));
-        command.env("QUORATE_BIN", &self.programs);
+        command.env("QUORATE_BIN", &self.programs).env(EVERY_EVENT.0, EVERY_EVENT.1);
         command
     }
 

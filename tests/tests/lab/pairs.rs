@@ -60,7 +60,7 @@ fn data_are_lost_during_an_edit(cluster: &Cluster) {
     assert!(cluster.must(&["etcd", "status"]).contains("alarms: none"));
     cluster.kubectl(&["delete", "configmap", "saved"]);
     cluster.kubectl(&["get", "node", "worker-2"]);
-    assert!(restored.contains("next: run `quorate apply`"), "{restored}");
+    assert!(restored.contains("next: run `quorate apply "), "{restored}");
     cluster.must(&["apply"]);
     cluster.must(&["verify"]);
 }

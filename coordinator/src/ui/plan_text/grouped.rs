@@ -6,8 +6,8 @@ use quorate_proto::{Drift, NodeName};
 
 use super::{change, doing, drifts, shown};
 use crate::plan::{DesiredSteps, Plan, Step};
-use crate::spec::{ClusterSpec, NodeSpec};
-use crate::ui::plural;
+use crate::spec::{ClusterSpec, NodeSpec, first_few};
+use crate::ui::{lists, plural};
 
 /// The most differences that are listed for several nodes; otherwise only their number is shown.
 const FEW: usize = 4;
@@ -142,26 +142,8 @@ fn named(spec: &ClusterSpec, nodes: &[usize]) -> String {
 
 /// Returns names as ranges: `cp-[1-3], worker-[01-50]`.
 fn ranges(spec: &ClusterSpec, nodes: &[usize]) -> String {
-    // The part before the number, the first number, and the last one, as written.
-    let mut runs: Vec<(&str, &str, &str)> = Vec::new();
-    for name in nodes.iter().filter_map(|place| spec.nodes.get(*place)) {
-        let name = name.name.as_str();
-        let stem = name.trim_end_matches(|c: char| c.is_ascii_digit());
-        let number = name.strip_prefix(stem).unwrap_or_default();
-        match runs.last_mut() {
-            Some((before, _, last)) if *before == stem && follows(last, number) => *last = number,
-            Some(_) | None => runs.push((stem, number, number)),
-        }
-    }
-    let shown = runs.iter().map(|(stem, first, last)| {
-        if first == last { format!("{stem}{first}") } else { format!("{stem}[{first}-{last}]") }
-    });
-    shown.collect::<Vec<_>>().join(", ")
-}
-
-fn follows(last: &str, number: &str) -> bool {
-    let next = last.parse::<u64>().ok().and_then(|last| last.checked_add(1));
-    next.is_some_and(|next| format!("{next:0width$}", width = last.len()) == number)
+    let names = nodes.iter().filter_map(|place| spec.nodes.get(*place));
+    first_few(&lists::ranges(names.map(|node| node.name.as_str())), 12)
 }
 
 #[cfg(test)]
@@ -176,7 +158,7 @@ mod tests {
     use crate::plan::{ConcurrencyGroup, PendingStep};
     use crate::procedure::Procedure;
     use crate::spec;
-    use crate::ui::plan_text::{Detail, brief, text};
+    use crate::ui::plan_text::{Detail, brief, markdown, text};
 
     fn spec() -> ClusterSpec {
         let node = "  - {name: cp-1, address: 10.0.0.11, roles: [control-plane]}\n";
@@ -222,5 +204,17 @@ mod tests {
         step.step.restarts = Some("restarts the kubelet".to_owned());
         let plan = Plan { steps: vec![step.clone(), step], ..Plan::default() };
         assert_snapshot!(brief(&spec(), &plan));
+    }
+
+    #[test]
+    fn markdown_lists_interruptions_first() {
+        let step = |node| {
+            let mut step = pending(node, Goal::Host(HostGoal::SwapOff), &["a"]);
+            step.step.restarts = Some("restarts the kubelet".to_owned());
+            step
+        };
+        let plans = [["worker-09", "worker-08"].map(step).to_vec(), Vec::new()];
+        let page = |steps| markdown(&spec(), &Plan { steps, ..Plan::default() }, Detail::Grouped);
+        assert_snapshot!(plans.map(page).join("\n"));
     }
 }
