@@ -1,5 +1,8 @@
 //! The real programs over mutual TLS, with the real executor on a machine in memory.
 
+mod contexts;
+mod output;
+mod pipeline;
 pub(crate) mod site;
 
 use std::fs;

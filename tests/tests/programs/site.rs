@@ -2,12 +2,12 @@
 //! change this machine, are part of the test.
 
 use std::fs::{self, Permissions};
-use std::io::{BufRead as _, BufReader, Read};
+use std::io::{BufRead, BufReader, Read};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Child, ChildStdout, Command, Output, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
@@ -30,6 +30,18 @@ impl Drop for Running {
     }
 }
 
+/// A running program, and its standard output.
+pub(crate) struct Printing {
+    output: BufReader<ChildStdout>,
+    _running: Running,
+}
+
+impl Printing {
+    pub(crate) fn wait_for(&mut self, wanted: &str) {
+        read_until(&mut self.output, wanted);
+    }
+}
+
 /// A folder with the state of a coordinator, cluster.yaml in it, and the files of its agents.
 pub(crate) struct LocalSite {
     pub(crate) runtime: Runtime,
@@ -48,16 +60,26 @@ impl LocalSite {
         self.folder.path().canonicalize().unwrap().join(name)
     }
 
-    fn command(&self, words: &str) -> Command {
+    pub(crate) fn command(&self, words: &str) -> Command {
         let mut command = Command::new(program("quorate"));
         let state = self.path("state");
         command.current_dir(if state.exists() { &state } else { self.folder.path() });
         command.args(words.split(' ')).env_clear().env("QUORATE_STATE", state);
+        command.env("HOME", self.path("home"));
         command
     }
 
     pub(crate) fn quorate(&self, words: &str) -> Output {
         self.command(words).output().unwrap()
+    }
+
+    /// Starts `quorate`, and waits until it has printed a text.
+    pub(crate) fn until(&self, words: &str, wanted: &str) -> Printing {
+        let mut running = Running(self.command(words).stdout(Stdio::piped()).spawn().unwrap());
+        let output = BufReader::new(running.0.stdout.take().unwrap());
+        let mut printing = Printing { output, _running: running };
+        printing.wait_for(wanted);
+        printing
     }
 
     /// Runs `quorate`, requires an exit code, and returns all that it printed.
@@ -158,9 +180,14 @@ fn free_address() -> SocketAddr {
 
 /// Reads the output of a program up to a text, and discards the rest.
 fn wait_for(output: impl Read + Send + 'static, wanted: &str) {
-    let (mut output, mut read) = (BufReader::new(output), String::new());
+    let mut output = BufReader::new(output);
+    read_until(&mut output, wanted);
+    std::thread::spawn(move || std::io::copy(&mut output, &mut std::io::sink()));
+}
+
+fn read_until(output: &mut impl BufRead, wanted: &str) {
+    let mut read = String::new();
     while !read.contains(wanted) {
         assert_ne!(output.read_line(&mut read).unwrap(), 0, "the program has ended: {read}");
     }
-    std::thread::spawn(move || std::io::copy(&mut output, &mut std::io::sink()));
 }

@@ -1,0 +1,122 @@
+//! Contexts and hints, for a user with two clusters.
+
+use std::fs;
+use std::process::Output;
+
+use quorate_tests::lab::text;
+
+use super::one_node;
+use super::site::LocalSite;
+
+/// Runs `quorate` without QUORATE_STATE, in a folder of the site.
+fn within(site: &LocalSite, folder: &str, words: &str) -> Output {
+    site.command(words).env_remove("QUORATE_STATE").current_dir(site.path(folder)).output().unwrap()
+}
+
+/// Returns the command after `next:`, without the name of the program.
+fn next(output: &Output) -> String {
+    let printed = text(output);
+    let line = printed.lines().find(|line| line.starts_with("next: ")).expect(&printed);
+    line.split('`').nth(1).unwrap().strip_prefix("quorate ").unwrap().to_owned()
+}
+
+/// Adds the current context `production`, whose agent is the only one, and `staging`.
+fn add_contexts(site: &LocalSite) {
+    let spec = fs::read_to_string(site.path("state/cluster.yaml")).unwrap();
+    fs::write(site.path("staging.yaml"), spec.replace("name: local", "name: staging")).unwrap();
+    for words in [
+        "context add production -f state/cluster.yaml --state state",
+        "context add -f staging.yaml",
+        "init --context staging",
+    ] {
+        let output = within(site, "", words);
+        assert!(output.status.success(), "{words}: {}", text(&output));
+    }
+}
+
+#[test]
+fn pasted_hint_selects_the_same_cluster() {
+    let (site, _, _agent) = one_node();
+    fs::copy(site.path("state/cluster.yaml"), site.path("a.yaml")).unwrap();
+    assert_eq!(
+        next(&within(&site, "", "plan -f a.yaml --state state")),
+        "apply -f a.yaml --state state"
+    );
+    let state = site.path("state");
+    assert_eq!(next(&site.quorate("status")), format!("apply --state {}", state.display()));
+    add_contexts(&site);
+    assert_eq!(next(&within(&site, "", "plan")), "apply --context production");
+    assert_eq!(
+        next(&within(&site, "", "plan --context production -f a.yaml")),
+        "apply --context production -f a.yaml"
+    );
+}
+
+#[test]
+fn file_is_used_with_its_own_site_only() {
+    let (site, _, _agent) = one_node();
+    add_contexts(&site);
+    assert!(site.path("home/.local/share/quorate/sites/staging/site.id").exists());
+    let reaches =
+        |folder, words| within(&site, folder, &format!("status --strict{words}")).status.code();
+    assert_eq!((reaches("", ""), reaches("", " -f staging.yaml")), (Some(0), Some(1)));
+    assert_eq!(reaches("", " --context production -f staging.yaml"), Some(2));
+    fs::copy(site.path("staging.yaml"), site.path("copy.yaml")).unwrap();
+    assert_eq!(reaches("", " --context production -f copy.yaml"), Some(2));
+    within(&site, "", "context use staging");
+    assert_eq!((reaches("", ""), reaches("state", "")), (Some(1), Some(0)));
+}
+
+#[test]
+fn only_a_context_makes_commands_ask() {
+    let (site, _, _agent) = one_node();
+    add_contexts(&site);
+    let asks = |words: &str| {
+        let output = within(&site, "state", words);
+        output.status.code() == Some(4) && text(&output).contains("again with --yes")
+    };
+    for words in [
+        "apply",
+        "upgrade",
+        "restore",
+        "restore --abort",
+        "node remove cp-2",
+        "node replace cp-1 cp-2",
+        "node drain cp-1",
+        "node maintain --all --reboot",
+        "certs renew",
+        "certs rotate-ca",
+        "endpoint change",
+        "etcd defrag",
+        "trust rotate --retire",
+        "trust deny operator alice",
+    ] {
+        assert!(asks(words), "{words}");
+        assert!(!asks(&format!("{words} --dry-run")), "{words}");
+    }
+    assert_eq!(site.report("runs")["runs"], serde_json::json!([]));
+    assert_eq!(site.report("trust status")["generation"], 1);
+    assert!(!asks("trust deny operator alice --yes") && !asks("trust deny operator bob --state ."));
+    assert_eq!(site.report("trust status")["generation"], 3);
+}
+
+#[test]
+fn bash_completes_nodes_and_contexts() {
+    let (site, _, _agent) = one_node();
+    add_contexts(&site);
+    let completed = |words: &str| {
+        let quorate = site.command("");
+        let script = format!(
+            "source <(\"$0\" completion bash); COMP_WORDS=(quorate {words}); \
+             COMP_CWORD=$((${{#COMP_WORDS[@]}} - 1)); \
+             _quorate \"$0\" \"${{COMP_WORDS[-1]}}\" \"${{COMP_WORDS[-2]}}\"; echo \"${{COMPREPLY[*]}}\""
+        );
+        let mut bash = std::process::Command::new("bash");
+        bash.args(["-c", &script]).arg(quorate.get_program()).env_clear();
+        let output = bash.env("HOME", site.path("home")).current_dir(site.path("")).output();
+        text(&output.unwrap()).trim().to_owned()
+    };
+    assert_eq!(completed("node drain ''"), "cp-1");
+    assert_eq!(completed("status --context s"), "staging");
+    assert_eq!(completed("context use ''"), "production staging");
+}
