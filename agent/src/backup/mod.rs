@@ -190,10 +190,12 @@ async fn back_up(host: &dyn Host, plan: &BackupPlan, repository: &Repository<'_>
     let request = host.text(REQUESTED).await?;
     let before = Occasion::ALL.into_iter().find(|it| Some(it.to_string()) == request);
     let is_wanted = has_authority || request.is_some();
+    let cluster = host.read(ETCD_CA).await?.map(|authority| Sha256::of(&authority));
     if plan.backups.is_shared() && !is_wanted {
         let is_other = |backup: &Backup| {
             let age_s = now_s - backup.at_s;
-            backup.etcd.is_some() == has_member && (0..START_WINDOW_S).contains(&age_s)
+            let is_alike = backup.etcd.is_some() == has_member && backup.cluster == cluster;
+            is_alike && (0..START_WINDOW_S).contains(&age_s)
         };
         if repository.backups().await?.iter().any(is_other) {
             return Ok(());
@@ -221,7 +223,7 @@ async fn back_up(host: &dyn Host, plan: &BackupPlan, repository: &Repository<'_>
         kubernetes: api_server.tag().parse().ok(),
         etcd: None,
         bytes,
-        cluster: host.read(ETCD_CA).await?.map(|authority| Sha256::of(&authority)),
+        cluster,
         before,
     };
     match verify(host, repository, &backup.id, has_member).await {

@@ -184,7 +184,7 @@ impl<'a> Repository<'a> {
         self.mark(backup, [UNVERIFIED, UNVERIFIED_AT], has_authority).await?;
         // A restore may be about to read an older one.
         if backup.before.is_none() {
-            self.retain(UNVERIFIED, None).await?;
+            self.retain(backup, UNVERIFIED, None).await?;
         }
         Ok(())
     }
@@ -234,12 +234,15 @@ impl<'a> Repository<'a> {
         let way_back = format!("--keep-tag=before={}", Occasion::Upgrade);
         let mut verified = snapshots.iter().filter_map(|it| described(it, VERIFIED_AT));
         let way_back = verified.any(is_way_back).then_some(&*way_back);
-        self.retain(VERIFIED, way_back).await
+        self.retain(new, VERIFIED, way_back).await
     }
 
     /// Applies the retention of the plan, and a further option, to the snapshots with a tag.
-    async fn retain(&self, kind: &str, option: Option<&str>) -> Result<()> {
-        let tags = format!("{},{kind}", self.of_cluster());
+    async fn retain(&self, new: &Backup, kind: &str, option: Option<&str>) -> Result<()> {
+        // A common repository has the only backups of a destroyed cluster with the same name.
+        let own = new.cluster.as_ref().filter(|_| self.plan.backups.is_shared());
+        let own = own.map(|digest| format!(",etcd-ca={digest}")).unwrap_or_default();
+        let tags = format!("{},{kind}{own}", self.of_cluster());
         let keep = self.plan.backups.keep.iter();
         let keep = Vec::from_iter(keep.map(|(period, count)| format!("--keep-{period}={count}")));
         let mut args = vec!["forget", "--prune", "--tag", &tags, "--group-by", "paths"];

@@ -91,6 +91,18 @@ async fn one_node_backs_up_to_a_common_repository() {
 }
 
 #[tokio::test]
+async fn next_cluster_keeps_the_backups_of_the_former() {
+    let host = control_plane("sftp:backup@10.0.0.9:/quorate");
+    for authority in ["former", "next"] {
+        host.state().put(ETCD_CA, authority);
+        run(&host).await.unwrap();
+        let own = format!(",etcd-ca={}", Sha256::of(authority.as_bytes()));
+        assert!(host.state().restic.pruned.last().unwrap().ends_with(&own));
+    }
+    assert_eq!(host.state().restic.snapshots.len(), 2);
+}
+
+#[tokio::test]
 async fn interrupted_backup_is_removed() {
     let host = control_plane("/var/backups/quorate");
     host.state().restic.password = Some("password".to_owned());
