@@ -41,6 +41,10 @@ impl Capability {
         Self::new("drain-options", "0.2.0", "--pod-selector and --grace-period");
     pub const NODE_REGISTRATION: Self =
         Self::new("node-registration", "0.2.0", "the registration of a deleted Node");
+    pub const LOGS: Self = Self::new("logs", "0.2.0", "`quorate logs`");
+    pub const DESTROY: Self = Self::new("destroy", "0.2.0", "`quorate destroy`");
+    pub const AGENT_UPGRADE: Self =
+        Self::new("agent-upgrade", "0.2.0", "`quorate agent upgrade` without SSH");
 
     const ALL: &[Self] = &[
         Self::PACKAGE_SEARCH,
@@ -53,6 +57,9 @@ impl Capability {
         Self::SURVEY,
         Self::DRAIN_OPTIONS,
         Self::NODE_REGISTRATION,
+        Self::LOGS,
+        Self::DESTROY,
+        Self::AGENT_UPGRADE,
     ];
 
     const fn new(name: &'static str, since: &'static str, used_by: &'static str) -> Self {
@@ -85,6 +92,8 @@ impl Capability {
             (_, Goal::Host(HostGoal::PackageSource(it))) if it.upstream.is_some() => {
                 Some(Self::UPSTREAM)
             }
+            (Kind::ClusterRemoved, _) => Some(Self::DESTROY),
+            (Kind::AgentInstalled | Kind::AgentConfirmed, _) => Some(Self::AGENT_UPGRADE),
             (Kind::NodeRegistered, _) => Some(Self::NODE_REGISTRATION),
             (_, Goal::Cluster(ClusterGoal::NodeDrained(it))) if !it.pods.is_default() => {
                 Some(Self::DRAIN_OPTIONS)

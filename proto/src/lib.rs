@@ -3,11 +3,13 @@
 //! Only [`wire`], the crate `trust` and the agent's etcd client use generated types; everything
 //! else uses plain data.
 
+mod agent_package;
 pub mod audit;
 mod backup;
 mod capability;
 mod causes;
 pub mod compat;
+mod component_log;
 pub mod diagnosis;
 mod digest;
 pub mod drill;
@@ -34,6 +36,7 @@ mod table;
 mod version;
 pub mod wire;
 
+pub use agent_package::{InstalledAgent, PackageForm};
 pub use audit::AuditHead;
 pub use backup::{
     Backup, BackupRecord, Drill, Occasion, RepositoryFile, Restore, RestoreRecord, RestoreSource,
@@ -41,6 +44,7 @@ pub use backup::{
 };
 pub use capability::Capability;
 pub use causes::{causes, in_one_line};
+pub use component_log::{Component, LogLine, LogRequest, NoSuchComponent};
 pub use digest::{DigestError, Sha256, hex, unhex};
 pub use duration::{DurationError, parse_duration};
 pub use etcd_database::EtcdDatabase;

@@ -88,11 +88,14 @@ pub enum Right {
     BeginRenewal,
     FinishRenewal,
     Survey,
+    Logs,
+    AgentPackage,
+    PutPackage,
 }
 
 impl Right {
     /// All rights.
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 22] = [
         Self::Describe,
         Self::Claim,
         Self::Check,
@@ -112,6 +115,9 @@ impl Right {
         Self::BeginRenewal,
         Self::FinishRenewal,
         Self::Survey,
+        Self::Logs,
+        Self::AgentPackage,
+        Self::PutPackage,
     ];
 
     /// Returns the method, as `package.Service/Method`, and the least role with this right.
@@ -129,11 +135,14 @@ impl Right {
             Self::Served => ("quorate.node.v1.Node/Served", Role::Viewer),
             // Logs and the names of workloads are not for every viewer.
             Self::Examine => ("quorate.node.v1.Node/Examine", Role::Operator),
+            Self::Logs => ("quorate.node.v1.Node/Logs", Role::Operator),
             Self::Survey => ("quorate.node.v1.Node/Survey", Role::Operator),
             Self::Objects => ("quorate.node.v1.Node/Objects", Role::Operator),
             Self::Measure => ("quorate.node.v1.Node/Measure", Role::Operator),
             Self::Watch => ("quorate.node.v1.Node/Watch", Role::Operator),
             Self::Audit => ("quorate.node.v1.Node/Audit", Role::Admin),
+            Self::AgentPackage => ("quorate.node.v1.Node/AgentPackage", Role::Admin),
+            Self::PutPackage => ("quorate.node.v1.Node/PutPackage", Role::Admin),
             Self::TrustStatus => ("quorate.trust.v1.Trust/Status", Role::Admin),
             Self::PutBundle => ("quorate.trust.v1.Trust/PutBundle", Role::Admin),
             Self::BeginRenewal => ("quorate.trust.v1.Trust/BeginRenewal", Role::Admin),
@@ -178,6 +187,8 @@ impl fmt::Display for Right {
             Self::Measure => "a measurement",
             Self::Watch => "a change of the watched goals",
             Self::Audit => "the audit log",
+            Self::Logs => "the log of a component",
+            Self::AgentPackage | Self::PutPackage => "an upgrade of the agent",
             Self::TrustStatus => "the trust status of a node",
             Self::PutBundle => "a new trust bundle",
             Self::BeginRenewal | Self::FinishRenewal => "a new certificate for the node",

@@ -13,7 +13,7 @@ use crate::goal::Invalid;
 use crate::id::{NodeName, OperationId, Term};
 use crate::role::Right;
 use crate::secret::{JoinMaterial, Secret};
-use crate::{ClusterSettings, Facts, Goal, RepositoryFile, ServedCertificate};
+use crate::{ClusterSettings, Facts, Goal, LogRequest, RepositoryFile, ServedCertificate, Sha256};
 
 /// Largest message in bytes. A manifest may have 4 MiB, which JSON escapes doubles at most, and is
 /// sent together with the other goals of its node. Facts and kubeconfigs are far smaller.
@@ -48,6 +48,12 @@ pub enum Command {
     ReadRepository { file: RepositoryFile, offset: u64 },
     /// Stores the goals that the node checks for drift. They were just found satisfied.
     Watch(Vec<Goal>),
+    /// Returns lines of the log of a component.
+    Logs(LogRequest),
+    /// Returns the package from which the agent was installed.
+    AgentPackage,
+    /// Stores the part of a package that has this digest, from this byte on.
+    PutPackage { offset: u64, part: Sha256 },
 }
 
 impl Command {
@@ -63,7 +69,12 @@ impl Command {
                 Goal::validate_count(goals.len())?;
                 goals.iter().try_for_each(Goal::validate)
             }
-            Self::Kubeconfig | Self::ListRepository | Self::ReadRepository { .. } => Ok(()),
+            Self::Kubeconfig
+            | Self::ListRepository
+            | Self::ReadRepository { .. }
+            | Self::Logs(_)
+            | Self::AgentPackage
+            | Self::PutPackage { .. } => Ok(()),
         }
     }
 
@@ -75,6 +86,9 @@ impl Command {
             Self::Kubeconfig => Right::Kubeconfig,
             Self::ListRepository | Self::ReadRepository { .. } => Right::Repository,
             Self::Watch(_) => Right::Watch,
+            Self::Logs(_) => Right::Logs,
+            Self::AgentPackage => Right::AgentPackage,
+            Self::PutPackage { .. } => Right::PutPackage,
         }
     }
 }

@@ -8,6 +8,7 @@
 )]
 
 mod administrator;
+mod agent_upgrade;
 mod architectures;
 mod attacks;
 mod bad_days;

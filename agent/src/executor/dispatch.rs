@@ -19,12 +19,13 @@ use crate::executor::audit::AuditError;
 use crate::executor::drift;
 use crate::executor::operators::{Operators, VerifyError};
 use crate::executor::worker::{RequestError, Worker};
+use crate::goal::agent_package;
 use crate::host::HostError;
 use crate::host::redacted;
 use crate::kubeadm::ETCD_DATA;
 use crate::kubernetes::config_maps;
-use crate::node::facts;
 use crate::node::observe::{self, Collector};
+use crate::node::{facts, logs};
 use crate::socket::caller::Caller;
 use crate::socket::{Call, Execute, Replies, Reply, Request};
 
@@ -101,9 +102,15 @@ impl Dispatcher {
                 lines.chain(stream::iter([Ok(Reply::AuditEnd)])).boxed()
             }
             Call::Command(signed) => {
-                let executed = to_the_end(self.execute(caller, signed)).await;
+                let executed = to_the_end(self.execute(caller, signed, Vec::new())).await;
                 executed.unwrap_or_else(one)
             }
+            Call::PutPackage { command, part } => match BASE64_STANDARD.decode(part) {
+                Ok(part) => {
+                    to_the_end(self.execute(caller, command, part)).await.unwrap_or_else(one)
+                }
+                Err(error) => one(Reply::Refused(Refusal::Invalid(redacted(&error)))),
+            },
             Call::PutBundle(json) => one(recorded(to_the_end(self.put(caller, json)).await)),
             Call::RecordCertificate(key) => {
                 let change = FrontEndChange::Certificate { key };
@@ -114,8 +121,8 @@ impl Dispatcher {
     }
 
     /// Executes a command if an operator signed it. The audit log names that operator, not the one
-    /// that the front end reports.
-    async fn execute(self, mut caller: Caller, signed: SignedCommand) -> Replies {
+    /// that the front end reports. `sent` are the bytes whose digest a command may have.
+    async fn execute(self, mut caller: Caller, signed: SignedCommand, sent: Vec<u8>) -> Replies {
         let Self { worker, operators, .. } = self;
         let command = match operators.verify(&signed).await {
             Ok((operator, command)) => {
@@ -168,6 +175,24 @@ impl Dispatcher {
             Command::Watch(goals) => {
                 reply(drift::watch(&**worker.host(), &goals).await.map(|()| Reply::Recorded))
             }
+            Command::Logs(request) => {
+                tracing::info!(%operator, %address, component = %request.component, "log requested");
+                match logs::read(Arc::clone(worker.host()), request).await {
+                    Ok(portions) => {
+                        let lines = portions.map(|it| it.map_or_else(explained, Reply::LogLines));
+                        lines.chain(stream::iter([Reply::LogEnd])).map(Ok).boxed()
+                    }
+                    Err(error) => one(explained(error)),
+                }
+            }
+            Command::AgentPackage => {
+                let installed = agent_package::installed(&**worker.host()).await;
+                one(installed.map_or_else(explained, Reply::AgentPackage))
+            }
+            Command::PutPackage { offset, part } => {
+                let received = agent_package::receive(&**worker.host(), offset, &part, &sent).await;
+                one(received.map_or_else(explained, |()| Reply::Recorded))
+            }
         }
     }
 
@@ -211,6 +236,17 @@ fn rejected(error: RequestError) -> Reply {
         RequestError::Audit(error) => failed(&error),
         RequestError::Host(error) => failed(&error),
     }
+}
+
+/// Distinguishes a request that does not fit this node from a failure, and adds the last words of a
+/// program.
+fn explained(error: HostError) -> Reply {
+    if let HostError::Refused(why) = error {
+        return Reply::Refused(Refusal::Invalid(why));
+    }
+    let HostError::Failed { output, .. } = &error else { return failed(&error) };
+    let last = output.last().map(|line| format!(": {line}")).unwrap_or_default();
+    Reply::Failed { why: redacted(&error) + &last }
 }
 
 fn failed(error: &(dyn Error + 'static)) -> Reply {

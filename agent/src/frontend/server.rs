@@ -82,6 +82,7 @@ const NO_KUBECONFIG: &str =
 impl Node for NodeService {
     type EnsureStream = BoxStream<'static, Result<node::Event, Status>>;
     type MeasureStream = BoxStream<'static, Result<Document, Status>>;
+    type LogsStream = BoxStream<'static, Result<Document, Status>>;
     type AuditStream = BoxStream<'static, Result<node::AuditReply, Status>>;
 
     async fn describe(
@@ -259,6 +260,49 @@ impl Node for NodeService {
             })
         });
         Ok(Response::new(self.while_permitted(peer, replies.boxed())))
+    }
+
+    async fn logs(
+        &self,
+        request: Request<SignedCommand>,
+    ) -> Result<Response<Self::LogsStream>, Status> {
+        let caller = self.authorise(&request, Right::Logs)?;
+        let peer = request.extensions().get::<Peer>().cloned();
+        let (first, others) = self.ask(caller, Call::Command(request.into_inner())).await?;
+        let replies = stream::iter([Ok(first)]).chain(others).filter_map(|reply| {
+            ready(match reply {
+                Ok(Reply::LogLines(lines)) => Some(Ok(Document::of(&lines))),
+                Ok(Reply::LogEnd) => None,
+                Ok(Reply::Failed { why }) => Some(Err(Status::internal(why))),
+                Ok(other) => Some(Err(unexpected(&other))),
+                Err(failed) => Some(Err(unavailable(&failed))),
+            })
+        });
+        Ok(Response::new(self.while_permitted(peer, replies.boxed())))
+    }
+
+    async fn agent_package(
+        &self,
+        request: Request<SignedCommand>,
+    ) -> Result<Response<Document>, Status> {
+        let caller = self.authorise(&request, Right::AgentPackage)?;
+        match self.ask(caller, Call::Command(request.into_inner())).await? {
+            (Reply::AgentPackage(installed), _) => Ok(Response::new(Document::of(&installed))),
+            (other, _) => Err(unexpected(&other)),
+        }
+    }
+
+    async fn put_package(
+        &self,
+        request: Request<node::PutPackageRequest>,
+    ) -> Result<Response<node::PutPackageReply>, Status> {
+        let caller = self.authorise(&request, Right::PutPackage)?;
+        let node::PutPackageRequest { command, part } = request.into_inner();
+        let (command, part) = (command.unwrap_or_default(), BASE64_STANDARD.encode(part));
+        match self.ask(caller, Call::PutPackage { command, part }).await? {
+            (Reply::Recorded, _) => Ok(Response::new(node::PutPackageReply {})),
+            (other, _) => Err(unexpected(&other)),
+        }
     }
 }
 

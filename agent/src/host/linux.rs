@@ -22,6 +22,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
+use futures_util::stream::BoxStream;
 use quorate_proto::{Machine, Secret, Sha256};
 use tokio::time;
 
@@ -209,6 +210,10 @@ impl Commands for LinuxHost {
 
     fn remembered_files(&self) -> &str {
         self.remembered_files
+    }
+
+    async fn stream(&self, command: &Command) -> Result<BoxStream<'static, Result<Vec<u8>>>> {
+        command::stream(command, &self.path)
     }
 
     async fn processes(&self, program: &str) -> Result<Vec<Process>> {

@@ -16,6 +16,7 @@ pub mod work;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures_util::stream::{self, BoxStream, StreamExt as _};
 use quorate_proto::{Machine, Secret, Sha256};
 
 pub use self::command::{Command, Output, Profile, Unit};
@@ -134,6 +135,12 @@ pub trait Commands: Send + Sync {
     /// one process.
     fn remembered_files(&self) -> &str {
         REMEMBERED_FILES
+    }
+    /// Returns the standard output of a command in parts, as fast as they are read. It has neither
+    /// input nor deadline, and is killed when the stream is dropped. A status other than 0 is the
+    /// last item.
+    async fn stream(&self, command: &Command) -> Result<BoxStream<'static, Result<Vec<u8>>>> {
+        Ok(stream::iter([self.output_of(command).await.map(String::into_bytes)]).boxed())
     }
     /// Returns all processes of a program.
     async fn processes(&self, program: &str) -> Result<Vec<Process>>;

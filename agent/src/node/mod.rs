@@ -8,6 +8,7 @@ pub mod facts;
 pub(crate) mod haproxy;
 pub mod hosts_file;
 pub mod keepalived;
+pub(crate) mod logs;
 pub(crate) mod observe;
 
 /// The first line of files with comments that quorate overwrites as a whole.

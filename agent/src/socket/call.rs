@@ -5,8 +5,8 @@ use quorate_proto::drill::{Measurement, Sample};
 use quorate_proto::goal::Invalid;
 use quorate_proto::wire::node::SignedCommand;
 use quorate_proto::{
-    ClusterSettings, Event, Facts, Finding, Goal, NodeName, Refusal, RepositoryFile, Secret,
-    ServedCertificate, Sha256,
+    ClusterSettings, Event, Facts, Finding, Goal, InstalledAgent, LogLine, NodeName, Refusal,
+    RepositoryFile, Secret, ServedCertificate, Sha256,
 };
 use serde::{Deserialize, Serialize};
 
@@ -54,6 +54,8 @@ pub enum Call {
     Audit { after: u64 },
     /// Executes a command that an operator signed.
     Command(SignedCommand),
+    /// Executes a signed command that names a part of a package, which is given in base64.
+    PutPackage { command: SignedCommand, part: String },
     /// Stores a newer trust bundle, which a root has signed, as JSON.
     PutBundle(String),
     /// Records that the front end will use a certificate for the key with this digest.
@@ -71,7 +73,7 @@ impl Call {
     }
 }
 
-/// A reply of the executor. All but audit lines, samples and most events end their call.
+/// A reply of the executor. All but lines of logs, samples and most events end their call.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Reply {
@@ -93,6 +95,9 @@ pub enum Reply {
     Metrics(String),
     AuditLines(Vec<String>),
     AuditEnd,
+    LogLines(Vec<LogLine>),
+    LogEnd,
+    AgentPackage(InstalledAgent),
     /// The call has had its effect, and has no result.
     Recorded,
     Refused(Refusal),
@@ -107,7 +112,7 @@ impl Reply {
     pub fn is_last(&self) -> bool {
         match self {
             Self::Event(event) => matches!(event, Event::Ended { .. }),
-            Self::AuditLines(_) | Self::Sample(_) => false,
+            Self::AuditLines(_) | Self::LogLines(_) | Self::Sample(_) => false,
             Self::Facts(_)
             | Self::Findings(_)
             | Self::Kubeconfig(_)
@@ -120,6 +125,8 @@ impl Reply {
             | Self::Objects(_)
             | Self::Metrics(_)
             | Self::AuditEnd
+            | Self::LogEnd
+            | Self::AgentPackage(_)
             | Self::Recorded
             | Self::Refused(_)
             | Self::Failed { .. } => true,

@@ -16,8 +16,8 @@ use quorate_proto::wire::node::Document;
 use quorate_proto::wire::node::node_client::NodeClient;
 use quorate_proto::wire::{Command, MESSAGE_BYTES, OperationRequest, Statement, WireError, node};
 use quorate_proto::{
-    ClusterSettings, Event, Facts, Finding, Goal, NodeName, Refusal, RepositoryFile, Secret,
-    ServedCertificate, Term, in_one_line,
+    ClusterSettings, Event, Facts, Finding, Goal, InstalledAgent, LogLine, LogRequest, NodeName,
+    Refusal, RepositoryFile, Secret, ServedCertificate, Sha256, Term, in_one_line, plain,
 };
 use quorate_trust::{Contact, Credentials, SiteId, TrustError, explain};
 use tokio::sync::mpsc::{Sender, UnboundedSender};
@@ -246,6 +246,44 @@ impl Fleet for GrpcFleet {
                 }
             }
         }
+    }
+
+    async fn logs(
+        &self,
+        node: &NodeName,
+        request: LogRequest,
+        lines: Sender<Vec<LogLine>>,
+    ) -> Result<(), FleetError> {
+        let request = self.sign(node, Command::Logs(request))?;
+        let mut stream = within(node, "logs", CHECK, self.client(node)?.logs(request)).await?;
+        while let Some(portion) = stream.message().await.map_err(|status| meaning(node, &status))? {
+            let portion: Vec<LogLine> = portion.read().map_err(|error| wire(node, &error))?;
+            // A node must not control the terminal.
+            let shown = |line: LogLine| LogLine { text: plain(&line.text).into_owned(), ..line };
+            if lines.send(portion.into_iter().map(shown).collect()).await.is_err() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    async fn agent_package(&self, node: &NodeName) -> Result<InstalledAgent, FleetError> {
+        let request = self.sign(node, Command::AgentPackage)?;
+        let reply =
+            within(node, "agent-package", CHECK, self.client(node)?.agent_package(request)).await?;
+        let agent: InstalledAgent = reply.read().map_err(|error| wire(node, &error))?;
+        Ok(InstalledAgent { version: plain(&agent.version).into_owned(), ..agent })
+    }
+
+    async fn put_package(
+        &self,
+        node: &NodeName,
+        offset: u64,
+        part: &[u8],
+    ) -> Result<(), FleetError> {
+        let command = self.sign(node, Command::PutPackage { offset, part: Sha256::of(part) })?;
+        let request = node::PutPackageRequest { command: Some(command), part: part.to_vec() };
+        within(node, "put-package", CHECK, self.client(node)?.put_package(request)).await.map(drop)
     }
 }
 

@@ -14,8 +14,8 @@ use quorate_proto::diagnosis::{Evidence, Objects, Probes, SurveyReply, SurveySte
 use quorate_proto::drill::{Measurement, Sample};
 use quorate_proto::wire::OperationRequest;
 use quorate_proto::{
-    ClusterSettings, Event, Facts, Finding, Goal, GoalId, NodeName, OperationId, RepositoryFile,
-    Secret, ServedCertificate, Term,
+    ClusterSettings, Event, Facts, Finding, Goal, GoalId, InstalledAgent, LogLine, LogRequest,
+    NodeName, OperationId, RepositoryFile, Secret, ServedCertificate, Term,
 };
 use tokio::sync::mpsc::{Sender, UnboundedSender};
 pub use trust::{NodeTrust, Pushed, Statuses, TrustCalls};
@@ -85,6 +85,28 @@ pub trait Fleet: Send + Sync {
     }
     /// Sends the lines of the audit log of a node, oldest first.
     async fn audit(&self, node: &NodeName, _lines: Sender<String>) -> Result<(), FleetError> {
+        Err(unsupported(node))
+    }
+    /// Sends lines of the log of a component, until it ends or the receiver is dropped.
+    async fn logs(
+        &self,
+        node: &NodeName,
+        _request: LogRequest,
+        _lines: Sender<Vec<LogLine>>,
+    ) -> Result<(), FleetError> {
+        Err(unsupported(node))
+    }
+    /// Returns the package from which the agent of a node was installed.
+    async fn agent_package(&self, node: &NodeName) -> Result<InstalledAgent, FleetError> {
+        Err(unsupported(node))
+    }
+    /// Sends the next part of a package of the agent. The part at offset 0 begins a new one.
+    async fn put_package(
+        &self,
+        node: &NodeName,
+        _offset: u64,
+        _part: &[u8],
+    ) -> Result<(), FleetError> {
         Err(unsupported(node))
     }
 }

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 use super::kubeadm::KubeNode;
+use crate::agent_package::PackageForm;
 use crate::digest::Sha256;
 use crate::drill::Fault;
 use crate::id::NodeName;
@@ -33,6 +34,27 @@ pub enum HostGoal {
     FaultSurvived(Box<Injection>),
     /// Kubernetes and etcd are removed. Only on request of a person.
     Reset(Reset),
+    /// The same although the cluster still has the node, which `quorate destroy` requests for all.
+    ClusterRemoved,
+    /// The agent runs from another package. The node reverts that unless it is confirmed in time.
+    AgentInstalled(AgentRelease),
+    /// The new agent has executed a command of the coordinator, and stays.
+    AgentConfirmed(AgentRelease),
+}
+
+/// A package of the agent that the node has received.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AgentRelease {
+    /// Distinguishes the upgrade from earlier ones. A node tries each only once.
+    pub id: String,
+    /// Of the file.
+    pub sha256: Sha256,
+    pub form: PackageForm,
+    /// With its revision, for messages.
+    pub version: String,
+    /// How many seconds the new agent waits for its confirmation.
+    pub trial_s: u16,
 }
 
 /// Nothing on the machine prevents its work, and a new node has no leftovers of a former cluster.

@@ -25,9 +25,9 @@ pub use etcd::{
     EtcdIssued, EtcdRelease, EtcdSigning, EtcdSubject, MemberRemoval, RestorePlan, Resumption,
 };
 pub use host::{
-    ApiServerFiles, Availability, ConfigFile, DebRepository, Firewall, Hook, HookPoint, HostGoal,
-    Hosts, Injection, Inspection, KernelModules, Package, PackageSource, Packages, Proxy, Reboot,
-    Reset, RpmRepository, Service, Sysctls, Upstream,
+    AgentRelease, ApiServerFiles, Availability, ConfigFile, DebRepository, Firewall, Hook,
+    HookPoint, HostGoal, Hosts, Injection, Inspection, KernelModules, Package, PackageSource,
+    Packages, Proxy, Reboot, Reset, RpmRepository, Service, Sysctls, Upstream,
 };
 pub use kubeadm::{
     CaRotation, CaStage, Cluster, Endpoint, Entry, ExternalEtcd, ExtraArgs, KubeNode, KubeadmGoal,

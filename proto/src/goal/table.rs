@@ -277,6 +277,16 @@ table! {
             => text("removing Kubernetes and etcd", "Kubernetes and etcd are removed")
                 .by_hand("ls /etc/kubernetes /var/lib/kubelet /var/lib/etcd").within_s(900)
                 .by_admin();
+        ClusterRemoved "cluster-removed"
+            => text("removing the cluster from the machine", "the machine has no part of the cluster")
+                .by_hand("ls /etc/kubernetes /var/lib/kubelet /var/lib/etcd").within_s(900)
+                .by_admin();
+        AgentInstalled "agent-installed" shown |release| release.version.clone(),
+            => text("installing agent {}", "agent {} is installed")
+                .by_hand("journalctl --unit quorate-agent-upgrade").within_s(900).by_admin();
+        AgentConfirmed "agent-confirmed" shown |release| release.version.clone(),
+            => text("confirming agent {}", "agent {} answers")
+                .by_hand("quorate-agent --version").by_admin();
     }
 
     Runtime(RuntimeGoal) {

@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 use quorate_proto::goal::{ClusterGoal, HostGoal, NodeRemoval};
 use quorate_proto::wire::node::node_client::NodeClient;
 use quorate_proto::wire::{Command, OperationRequest, node};
-use quorate_proto::{Goal, NodeName, OperationId, RunId, Secret, Term};
+use quorate_proto::{Goal, LogRequest, NodeName, OperationId, RunId, Secret, Sha256, Term};
 use quorate_trust::calls::trust_client::TrustClient;
 use quorate_trust::{
     Contact, Credentials, NodeKey, OperatorName, Role, Roots, SigningRequest, calls, explain,
@@ -172,6 +172,19 @@ async fn make(right: Right, credentials: &Credentials, channel: &Channel) -> End
         Right::Measure => client.measure(boasting(node::Document::default())).await.map(drop),
         Right::Watch => client.watch(boasting(sign(Command::Watch(Vec::new())))).await.map(drop),
         Right::Audit => client.audit(boasting(node::AuditRequest { after: 0 })).await.map(drop),
+        Right::Logs => {
+            let component = quorate_proto::Component::Kubelet;
+            let request = LogRequest { component, since_s: None, tail: None, follow: false };
+            client.logs(boasting(sign(Command::Logs(request)))).await.map(drop)
+        }
+        Right::AgentPackage => {
+            client.agent_package(boasting(sign(Command::AgentPackage))).await.map(drop)
+        }
+        Right::PutPackage => {
+            let command = Some(sign(Command::PutPackage { offset: 0, part: Sha256::of(b"") }));
+            let request = node::PutPackageRequest { command, part: Vec::new() };
+            client.put_package(boasting(request)).await.map(drop)
+        }
         Right::TrustStatus => {
             trust.status(boasting(calls::StatusRequest::default())).await.map(drop)
         }

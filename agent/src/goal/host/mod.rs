@@ -1,8 +1,10 @@
 //! Goals that prepare a machine for Kubernetes.
 
+pub(in crate::goal) mod agent;
 mod api_server_files;
 mod apt;
 mod boot_file;
+mod cluster_removed;
 mod dnf;
 mod fault_survived;
 mod firewall;
@@ -26,6 +28,7 @@ mod time_sync;
 
 use quorate_proto::goal::HostGoal;
 
+use self::agent::{confirmed as agent_confirmed, installed as agent_installed};
 use super::modules;
 
 modules!(HostGoal {
@@ -46,4 +49,7 @@ modules!(HostGoal {
     HostGoal::Rebooted(goal) => rebooted(goal),
     HostGoal::FaultSurvived(goal) => fault_survived(goal),
     HostGoal::Reset(goal) => reset(goal),
+    HostGoal::ClusterRemoved => cluster_removed(),
+    HostGoal::AgentInstalled(release) => agent_installed(release),
+    HostGoal::AgentConfirmed(release) => agent_confirmed(release),
 });

@@ -18,7 +18,7 @@ const SCRIPT: &str = include_str!("reset.sh");
 const TIMEOUT: Duration = Duration::from_secs(600);
 /// Exists from the first change to the last. The credentials with which the cluster was asked are
 /// gone after an interruption. Its content is the argument of the script.
-const STARTED: &str = "/var/lib/quorate-executor/reset";
+pub(super) const STARTED: &str = "/var/lib/quorate-executor/reset";
 
 pub(super) async fn check(host: &dyn Host, reset: &Reset) -> Result<Finding> {
     let mut left = Vec::new();
@@ -42,17 +42,27 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, reset: &Reset) -> Re
         Finding::Refused { why } => return Err(HostError::Refused(why)),
         Finding::Drifted(_) | Finding::Unknown { .. } => {}
     }
+    run(host, work, host.read(ETCD_CA).await?.is_some(), "node").await
+}
+
+/// Runs the script, for one `node` or for the whole `cluster`.
+pub(super) async fn run(
+    host: &dyn Host,
+    work: &Work<'_>,
+    is_member: bool,
+    scope: &str,
+) -> Result<()> {
     let role = match host.text(STARTED).await? {
         Some(role) => role,
         None => {
-            let role = if host.read(ETCD_CA).await?.is_some() { "member" } else { "other" };
+            let role = if is_member { "member" } else { "other" };
             host.write(STARTED, role.as_bytes(), 0o600).await?;
             role.to_owned()
         }
     };
     work.progress.doing(ActivityKind::Kubeadm, "kubeadm reset");
     admin_kubeconfig::remove(host).await?;
-    let command = Command::new("sh", &["{dir}/reset.sh", &role]).within(TIMEOUT);
+    let command = Command::new("sh", &["{dir}/reset.sh", &role, scope]).within(TIMEOUT);
     let files = vec![("reset.sh".to_owned(), Secret::new(SCRIPT.to_owned()))];
     host.run_unit(&Unit::new(Profile::Reset, command).with_files(files), work.progress).await?;
     etcd_snapshot::remove_all(host).await?;

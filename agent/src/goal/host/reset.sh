@@ -1,10 +1,19 @@
-# Removes Kubernetes from a machine, and etcd if the argument is `member`. Packages and containerd
-# stay. It can be interrupted and run again.
+# Removes Kubernetes from a machine, and etcd if the first argument is `member`. The second one is
+# `cluster` if all nodes are reset, and may form a new cluster. Packages and containerd stay. It can
+# be interrupted and run again.
 set -eu
 
 stop() {
   if systemctl cat "$1" >/dev/null 2>&1; then systemctl disable --now "$1"; fi
 }
+
+if [ "$2" = cluster ]; then
+  # A running backup would write its record afterwards.
+  stop quorate-backup.timer
+  systemctl stop quorate-backup.service || true
+  # kubeadm would wait for an API server that is gone.
+  rm -f /etc/kubernetes/admin.conf
+fi
 
 if command -v kubeadm >/dev/null; then
   # The member was removed from etcd before.
@@ -34,8 +43,12 @@ grep -ls '^# Written by quorate' /etc/containerd/certs.d/*/hosts.toml | xargs -r
 
 # The password is that of all repositories of the site. The local repository stays.
 stop quorate-backup.timer
-rm -rf /etc/systemd/system/quorate-backup.timer.d /etc/quorate/backup.* \
-  /var/lib/quorate-backup/work /var/lib/quorate-executor/backup.json
+for file in /etc/quorate/backup.*; do
+  # The next cluster needs the administrator's credentials for the repository.
+  if [ "$2 $file" != 'cluster /etc/quorate/backup.env' ]; then rm -rf "$file"; fi
+done
+rm -rf /etc/systemd/system/quorate-backup.timer.d /var/lib/quorate-backup/work \
+  /var/lib/quorate-executor/backup.json
 rm -rf /var/lib/quorate-executor/restore.json /var/lib/etcd/before-* /var/lib/etcd/restored-*
 
 if [ "$1" = member ]; then
@@ -55,3 +68,11 @@ keepalived /etc/keepalived/keepalived.conf
 haproxy /etc/haproxy/haproxy.cfg
 nginx /etc/nginx/nginx.conf
 FILES
+
+if [ "$2" = cluster ]; then
+  # A static pod of the next cluster has the same folder for its logs, by which restarts are counted.
+  rm -rf /var/log/pods/* /var/log/containers/*.log
+  rm -rf /etc/quorate/applied-cluster.yaml /var/lib/quorate-executor/replaced \
+    /run/quorate/backup-requested /run/quorate/etcd-defragmented /run/quorate/registered-again
+  systemctl daemon-reload
+fi

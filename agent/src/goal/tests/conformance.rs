@@ -20,6 +20,7 @@ use tokio::sync::mpsc;
 use super::{etcd, foreign, packages};
 use crate::goal::balancer;
 use crate::goal::etcd::tests as members;
+use crate::goal::host::agent::tests as agent;
 use crate::goal::host::inspected;
 use crate::goal::{Work, cluster, of};
 use crate::host::HostError;
@@ -43,6 +44,16 @@ fn samples() -> Vec<Sample> {
         sample(foreign::proxy(), FakeHost::bare),
         sample(foreign::hook(0), FakeHost::bare),
         sample(foreign::registries(None), FakeHost::bare),
+        sample(agent::installed("1", "0.3.0-1"), agent::received),
+        sample(agent::confirmed("1", "0.3.0-1"), agent::on_trial),
+        sample(Goal::Host(HostGoal::ClusterRemoved), balanced),
+        sample(Goal::Host(HostGoal::ClusterRemoved), || {
+            let host = FakeHost::bare();
+            for path in ["/etc/kubernetes/pki/etcd/ca.crt", "/etc/quorate/backup.key"] {
+                host.state().put(path, "of the cluster");
+            }
+            host
+        }),
         sample(hosts(), FakeHost::bare),
         sample(Goal::Host(HostGoal::SwapOff), FakeHost::bare),
         sample(Goal::Host(HostGoal::SwapOff), zram),

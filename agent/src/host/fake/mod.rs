@@ -14,6 +14,7 @@ mod nginx;
 pub mod restic;
 mod selinux;
 pub mod systemd;
+pub mod upgrade;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -234,7 +235,9 @@ impl State {
             "sh" if args.first().is_some_and(|script| script.ends_with("/fault.sh")) => {
                 self.change(args.join(" ")).map(|()| printed(""))
             }
+            "sh" if args.starts_with(&["-s", "describe"]) => Ok(upgrade::describe(self)),
             "sh" => self.reset(),
+            "journalctl" if args.contains(&"--output=json") => Ok(printed(&self.systemd.journal)),
             "journalctl" if args.contains(&"--reverse") => {
                 let newest_first = self.systemd.journal.lines().rev();
                 Ok(printed(newest_first.collect::<Vec<_>>().join("\n")))
@@ -311,8 +314,11 @@ impl State {
 
     /// Models the script that resets a machine.
     fn reset(&mut self) -> Result<Output, HostError> {
-        for folders in [["/etc/kubernetes/", "/var/lib/kubelet/"], ["/etc/etcd/", "/var/lib/etcd/"]]
-        {
+        for folders in [
+            ["/etc/kubernetes/", "/var/lib/kubelet/"],
+            ["/etc/quorate/backup.", "/etc/haproxy/haproxy.cfg"],
+            ["/etc/etcd/", "/var/lib/etcd/"],
+        ] {
             self.change(format!("removing {}", folders.join(" and ")))?;
             self.files.retain(|path, _| !folders.iter().any(|folder| path.starts_with(folder)));
         }
@@ -497,6 +503,7 @@ impl Clock for FakeHost {
         let mut state = self.state();
         state.uptime_ms += u64::try_from(time.as_millis()).unwrap_or_default();
         systemd::finish_reloads(&mut state);
+        upgrade::proceed(&mut state);
         cluster::sign_kubelet(&mut state);
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{State, cluster, etcd, failed, printed, restic};
+use super::{State, cluster, etcd, failed, printed, restic, upgrade};
 use crate::host::{HostError, Output};
 use crate::kubeadm::paths::ETCD_CONFIG;
 
@@ -95,6 +95,7 @@ pub(super) fn run(state: &mut State, args: &[&str]) -> Result<Output, HostError>
     match args {
         ["daemon-reload"] => {
             etcd::reload(state);
+            upgrade::reload(state);
             return Ok(printed(""));
         }
         ["show-environment"] => return Ok(printed(&state.systemd.environment)),

@@ -3,6 +3,7 @@
 use std::os::unix::process::ExitStatusExt as _;
 use std::process::{ExitStatus, Stdio};
 
+use futures_util::stream::{self, BoxStream, StreamExt as _};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
@@ -14,27 +15,15 @@ use crate::host::{Command, HostError, Output, Result};
 
 /// Bytes of each output stream. Queries print less, and the rest is discarded.
 const KEPT: usize = 4 << 20;
+/// Bytes of one part of a stream: the capacity of a pipe.
+const PART: usize = 64 << 10;
 
 /// Runs a command. Its environment has only a path, a locale, a home folder, and the command's own
 /// variables.
 #[tracing::instrument(name = "command", level = "debug", skip_all, fields(line = command.line()))]
 pub(super) async fn run(command: &Command, path: &str) -> Result<Output> {
     let failed = |source| HostError::Io { attempt: format!("running {}", command.line()), source };
-    let mut child = tokio::process::Command::new(program(command, path))
-        .args(&command.args)
-        .env_clear()
-        .env("PATH", path)
-        .env("LANG", "C.UTF-8")
-        .env("HOME", "/root") // Go programs need it
-        .envs(command.env.iter().map(|(name, value)| (name, value)))
-        .current_dir("/")
-        .stdin(if command.stdin.is_some() { Stdio::piped() } else { Stdio::null() })
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .process_group(0)
-        .spawn()
-        .map_err(failed)?;
-    let group = Group(child.id().and_then(|id| i32::try_from(id).ok()).map(Pid::from_raw));
+    let (mut child, group) = spawn(command, path).map_err(failed)?;
     let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
     let ended =
         time::timeout(command.deadline, finish(&mut child, command, &mut stdout, &mut stderr));
@@ -50,6 +39,55 @@ pub(super) async fn run(command: &Command, path: &str) -> Result<Output> {
     group.disarm();
     tracing::debug!(status = code(status), "ended");
     Ok(Output { status: code(status), stdout: text(&stdout), stderr: text(&stderr) })
+}
+
+/// Starts a command whose output is read in parts. A full pipe makes it wait for its reader.
+pub(super) fn stream(command: &Command, path: &str) -> Result<BoxStream<'static, Result<Vec<u8>>>> {
+    let failed = |command: &Command, source| HostError::Io {
+        attempt: format!("running {}", command.line()),
+        source,
+    };
+    let (mut child, group) = spawn(command, path).map_err(|error| failed(command, error))?;
+    let stderr = child.stderr.take();
+    let errors = tokio::spawn(async move {
+        let mut errors = Vec::new();
+        collect(stderr, &mut errors).await.ok();
+        text(&errors)
+    });
+    let running = (command.clone(), child, group, errors);
+    let parts =
+        stream::try_unfold(running, move |(command, mut child, group, errors)| async move {
+            let mut part = Vec::with_capacity(PART);
+            if let Some(stdout) = &mut child.stdout {
+                stdout.read_buf(&mut part).await.map_err(|error| failed(&command, error))?;
+            }
+            if !part.is_empty() {
+                return Ok(Some((part, (command, child, group, errors))));
+            }
+            let status = code(child.wait().await.map_err(|error| failed(&command, error))?);
+            group.disarm();
+            let stderr = errors.await.unwrap_or_default();
+            Output { status, stdout: String::new(), stderr }.success(&command).map(|_| None)
+        });
+    Ok(parts.boxed())
+}
+
+fn spawn(command: &Command, path: &str) -> std::io::Result<(Child, Group)> {
+    let child = tokio::process::Command::new(program(command, path))
+        .args(&command.args)
+        .env_clear()
+        .env("PATH", path)
+        .env("LANG", "C.UTF-8")
+        .env("HOME", "/root") // Go programs need it
+        .envs(command.env.iter().map(|(name, value)| (name, value)))
+        .current_dir("/")
+        .stdin(if command.stdin.is_some() { Stdio::piped() } else { Stdio::null() })
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .process_group(0)
+        .spawn()?;
+    let group = Group(child.id().and_then(|id| i32::try_from(id).ok()).map(Pid::from_raw));
+    Ok((child, group))
 }
 
 /// Writes the input of a child process, and reads its output until it exits.

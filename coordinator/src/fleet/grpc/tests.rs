@@ -23,6 +23,7 @@ struct Agent;
 impl Node for Agent {
     type EnsureStream = UnboundedReceiverStream<Result<node::Event, Status>>;
     type MeasureStream = futures_util::stream::Empty<Result<Document, Status>>;
+    type LogsStream = UnboundedReceiverStream<Result<Document, Status>>;
     type AuditStream = UnboundedReceiverStream<Result<node::AuditReply, Status>>;
 
     async fn audit(
@@ -87,6 +88,27 @@ impl Node for Agent {
         _: Request<node::SignedCommand>,
     ) -> Result<Response<node::KubeconfigReply>, Status> {
         Ok(Response::new((&Secret::new("the kubeconfig".to_owned())).into()))
+    }
+
+    async fn logs(
+        &self,
+        _: Request<node::SignedCommand>,
+    ) -> Result<Response<Self::LogsStream>, Status> {
+        Err(Status::unimplemented(""))
+    }
+
+    async fn agent_package(
+        &self,
+        _: Request<node::SignedCommand>,
+    ) -> Result<Response<Document>, Status> {
+        Err(Status::unimplemented(""))
+    }
+
+    async fn put_package(
+        &self,
+        _: Request<node::PutPackageRequest>,
+    ) -> Result<Response<node::PutPackageReply>, Status> {
+        Err(Status::unimplemented(""))
     }
 
     async fn examine(&self, _: Request<Document>) -> Result<Response<Document>, Status> {
