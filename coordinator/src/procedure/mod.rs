@@ -2,12 +2,14 @@
 //!
 //! A procedure consists of its file here, a variant of [`Procedure`], and its command in `cli`.
 
+mod agent_upgrade;
 mod back_up;
 mod backup_drill;
 mod bring_up;
 mod ca_rotation;
 mod certificate_renewal;
 mod cordon;
+mod destroy;
 mod drain;
 mod drained_pods;
 mod encryption;
@@ -30,6 +32,7 @@ mod steps;
 mod title;
 mod upgrade;
 
+pub use agent_upgrade::AgentUpgrade;
 pub use back_up::BackUp;
 pub use backup_drill::BackupDrill;
 pub use ca_rotation::AuthorityRotation;
@@ -54,6 +57,7 @@ pub use title::Title;
 pub use upgrade::{Upgrade, UpgradedNodes};
 
 use self::bring_up::BringUp;
+use self::destroy::Destruction;
 use self::endpoint_change::EndpointChange;
 use self::steps::prepare;
 use crate::plan::{Blocked, ClusterState, DesiredSteps, Observed, StepsBuilder, skew};
@@ -107,6 +111,10 @@ pub enum Procedure {
     Fault(FaultDrill),
     /// Another procedure, whose drains have options for pods.
     WithDrainedPods(WithDrainedPods),
+    /// Installs other packages of the agent.
+    UpgradeAgents(AgentUpgrade),
+    /// Removes the cluster from all its machines.
+    Destroy,
 }
 
 /// The parts that differ between procedures.
@@ -159,6 +167,8 @@ impl Procedure {
             Self::HandOver(hand_over) => hand_over,
             Self::Fault(drill) => drill,
             Self::WithDrainedPods(other) => other,
+            Self::UpgradeAgents(upgrade) => upgrade,
+            Self::Destroy => &Destruction,
         }
     }
 
@@ -195,7 +205,10 @@ impl Procedure {
         spec: &ClusterSpec,
         observed: &Observed,
     ) -> Result<DesiredSteps, Blocked> {
-        if !matches!(self, Self::Restore(_) | Self::AbortRestore(_)) {
+        if !matches!(
+            self,
+            Self::Restore(_) | Self::AbortRestore(_) | Self::UpgradeAgents(_) | Self::Destroy
+        ) {
             restore::check_complete(observed)?;
         }
         let desired = self.of().steps(spec, observed)?;

@@ -75,6 +75,10 @@ impl SimCluster {
             Goal::Kubeadm(KubeadmGoal::NodeRegistered, _) => self.node(node).registered,
             Goal::Host(HostGoal::FaultSurvived(it)) => self.has_survived(node, &it.id),
             Goal::Host(HostGoal::Reset(_)) => self.facts(node).kubernetes.is_bare(),
+            Goal::Host(HostGoal::ClusterRemoved) => {
+                let balances = self.has_applied(node, Kind::LoadBalancer);
+                !balances && self.facts(node).kubernetes.is_bare()
+            }
             // The simulated machines are new, and need neither a proxy nor a mirror.
             Goal::Host(HostGoal::Inspected(_) | HostGoal::Proxy(_))
             | Goal::Runtime(RuntimeGoal::Registries(_)) => true,
@@ -240,10 +244,13 @@ impl SimCluster {
             return;
         }
         match goal {
-            Goal::Host(HostGoal::Reset(_)) => {
+            Goal::Host(HostGoal::Reset(_) | HostGoal::ClusterRemoved) => {
                 let node = self.node_mut(node);
                 let SimNode { machine, address, prepared, term, .. } = std::mem::take(node);
                 *node = SimNode { machine, address, prepared, term, ..SimNode::default() };
+                if goal.kind() == Kind::ClusterRemoved {
+                    self.forget_lost_cluster();
+                }
             }
             Goal::Kubeadm(KubeadmGoal::NodeRegistered, _) => self.node_mut(node).registered = true,
             Goal::Host(_) | Goal::Runtime(_) | Goal::Balancer(_) => self.record_applied(node, goal),

@@ -112,6 +112,17 @@ impl SimCluster {
         self.spec = spec;
     }
 
+    /// Forgets all that was stored in etcd, once no node has its data.
+    pub(super) fn forget_lost_cluster(&mut self) {
+        if self.nodes.values().any(|node| node.etcd_data) {
+            return;
+        }
+        let Self { etcd, once, config, tokens, sealed, .. } = self;
+        (*etcd, *once, *config, *tokens, *sealed) = Default::default();
+        (self.initialisations, self.authorities) = (0, 0);
+        (self.initialised_as, self.etcd_authority) = (None, None);
+    }
+
     /// Returns a node's machine, to change its facts.
     pub fn machine_mut(&mut self, node: &NodeName) -> &mut Machine {
         &mut self.node_mut(node).machine

@@ -17,19 +17,27 @@ const PAUSES_MS: [u64; 8] = [500, 1_000, 2_000, 6_000, 20_000, 30_000, 30_000, 3
 const BOOT_PAUSE_MS: u64 = 5_000;
 const BOOT_PAUSES: usize = 540;
 
+/// The same for an agent that is replaced, ten minutes in total. The new one has to be reached
+/// within its trial, and the former one returns after systemd's timeouts at the latest.
+const AGENT_PAUSE_MS: u64 = 1_000;
+const AGENT_PAUSES: usize = 600;
+
 /// Counts failed reconnections.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Backoff {
     failed: usize,
-    /// The operation reboots the machine.
-    reboots: bool,
+    /// The pause and the number of pauses, if the operation stops the agent on purpose.
+    steady: Option<(u64, usize)>,
 }
 
 impl Backoff {
     /// Returns the pauses during an operation of this kind.
     pub(super) fn during(goal: Option<Kind>) -> Self {
         let interrupts = goal.and_then(|kind| kind.traits().interrupts);
-        Self { failed: 0, reboots: interrupts == Some(Interruption::Machine) }
+        let boot =
+            (interrupts == Some(Interruption::Machine)).then_some((BOOT_PAUSE_MS, BOOT_PAUSES));
+        let agent = (goal == Some(Kind::AgentInstalled)).then_some((AGENT_PAUSE_MS, AGENT_PAUSES));
+        Self { failed: 0, steady: boot.or(agent) }
     }
 
     /// Starts again with the first pause.
@@ -41,8 +49,8 @@ impl Backoff {
     pub(super) fn next(&mut self) -> Option<u64> {
         let failed = self.failed;
         self.failed += 1;
-        if self.reboots {
-            return (failed < BOOT_PAUSES).then_some(BOOT_PAUSE_MS);
+        if let Some((pause_ms, pauses)) = self.steady {
+            return (failed < pauses).then_some(pause_ms);
         }
         PAUSES_MS.get(failed).copied()
     }
@@ -98,7 +106,7 @@ impl Attempt {
 
     /// Whether the loss of the connection is news: a machine that reboots is expected to be away.
     pub(super) fn is_news(&self) -> bool {
-        !self.backoff.reboots || self.backoff.failed == 1
+        self.backoff.steady.is_none() || self.backoff.failed == 1
     }
 
     /// Continues after a lost connection, by what the node is running.
