@@ -22,16 +22,22 @@ pub(crate) fn check(steps: &[Step], observed: &Observed) -> Result<(), Blocked> 
                 .insert(facts.node.to_string());
         }
     }
-    let reasons = lacking.into_iter().map(|((Capability { since, used_by, .. }, agent), nodes)| {
-        let have = if nodes.len() == 1 { "has" } else { "have" };
-        let nodes = first_few(&Vec::from_iter(nodes), 8);
-        format!(
-            "{nodes} {have} agent {agent}, this needs {since}: {used_by}\nhint: upgrade the package \
-             quorate-agent there, then run the same command again"
-        )
-    });
+    let reasons = lacking
+        .into_iter()
+        .map(|((needed, agent), nodes)| too_old(&Vec::from_iter(nodes), agent, needed));
     let reasons = Vec::from_iter(reasons);
     if reasons.is_empty() { Ok(()) } else { Err(Blocked::AgentsTooOld(reasons)) }
+}
+
+/// Returns the reason for nodes whose agents have this version, and lack a capability.
+pub(crate) fn too_old(nodes: &[String], agent: &str, needed: Capability) -> String {
+    let Capability { since, used_by, .. } = needed;
+    let have = if nodes.len() == 1 { "has" } else { "have" };
+    format!(
+        "{} {have} agent {agent}, this needs {since}: {used_by}\nhint: run `quorate agent upgrade`, \
+         then run the same command again",
+        first_few(nodes, 8)
+    )
 }
 
 /// Blocks a change of the settings that a kubelet checkpoints, such as `cpuManagerPolicy`, if its
@@ -62,8 +68,8 @@ pub(super) fn check_managers(
         return Ok(());
     }
     Err(Blocked::AgentsTooOld(vec![format!(
-        "a change of the kubelet's CPU or memory manager needs agent 0.2.0 on {}\nhint: upgrade the \
-         package quorate-agent there, then run the same command again",
+        "a change of the kubelet's CPU or memory manager needs agent 0.2.0 on {}\nhint: run `quorate \
+         agent upgrade`, then run the same command again",
         first_few(&nodes, 8)
     )]))
 }
