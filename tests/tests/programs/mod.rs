@@ -1,6 +1,7 @@
 //! The real programs over mutual TLS, with the real executor on a machine in memory.
 
 mod contexts;
+mod life;
 mod output;
 mod pipeline;
 pub(crate) mod site;

@@ -9,12 +9,14 @@ use quorate::driver::now_ms;
 use quorate::fleet::{Fleet, FleetError};
 use quorate_proto::diagnosis::{Evidence, Objects, Probes};
 use quorate_proto::drill::{Measurement, STEADY, Sample};
-use quorate_proto::goal::{ClusterGoal, DrainPurpose, HostGoal};
+use quorate_proto::goal::{ClusterGoal, DrainPurpose, EtcdGoal, HostGoal, Kind};
 use quorate_proto::wire::OperationRequest;
 use quorate_proto::{
-    Activity, ActivityKind, Drift, Event, Facts, Finding, Goal, NodeName, Secret, StepId, Term,
+    Activity, ActivityKind, Drift, Event, Facts, Finding, Goal, InstalledAgent, NodeName,
+    PackageForm, RepositoryFile, Secret, Sha256, StepId, Term,
 };
 use quorate_tests::sim::{Random, SimCluster};
+use serde_json::json;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::time::sleep;
 
@@ -31,7 +33,22 @@ pub(super) struct Nodes {
     pub failing: BTreeSet<String>,
     /// Goals that their checks refuse.
     pub refused: BTreeSet<String>,
+    pub machines: BTreeMap<NodeName, Extras>,
     random: Random,
+}
+
+/// The parts of a machine that the simulation does not have.
+#[derive(Default)]
+pub(super) struct Extras {
+    /// The number of its backups.
+    pub backups: i64,
+    /// The package of its agent, and the one that it has received.
+    pub installed: Vec<u8>,
+    pub received: Vec<u8>,
+    /// Its agent is 0.1.0.
+    pub is_old: bool,
+    /// It does not send its repository.
+    pub withholds: bool,
 }
 
 impl Nodes {
@@ -39,7 +56,7 @@ impl Nodes {
         if self.refused.contains(&goal.id().to_string()) {
             return Finding::Refused { why: "the test refuses it".to_owned() };
         }
-        match self.own_check(goal) {
+        match self.own_check(node, goal) {
             Some(true) => Finding::Satisfied,
             Some(false) => Finding::Drifted(vec![Drift::new("operation", "missing", "done")]),
             None => self.world.answer_check(node, goal),
@@ -47,7 +64,15 @@ impl Nodes {
     }
 
     /// Checks the goals that are modelled here: those with a person, and those that happen once.
-    fn own_check(&self, goal: &Goal) -> Option<bool> {
+    fn own_check(&self, node: &NodeName, goal: &Goal) -> Option<bool> {
+        if let Goal::Etcd(EtcdGoal::BackupMade(request)) = goal {
+            let made = self.machines.get(node).map_or(0, |it| it.backups);
+            return Some(made > request.former.unwrap_or(0));
+        }
+        if matches!(goal.kind(), Kind::AgentInstalled | Kind::AgentConfirmed) {
+            let is_done = self.operations.iter().any(|(on, done)| on == node && done == goal);
+            return Some(is_done && !self.failing.contains(&goal.id().to_string()));
+        }
         if let Some((node, wanted)) = hand_over(goal) {
             return Some(self.handed_over.contains_key(node) == wanted);
         }
@@ -61,7 +86,13 @@ impl Nodes {
             _ if self.failing.contains(&goal.id().to_string()) => {}
             Some((node, true)) => drop(self.handed_over.insert(node.clone(), true)),
             Some((node, false)) => drop(self.handed_over.remove(node)),
-            None if self.own_check(&goal).is_some() => {}
+            None if self.own_check(node, &goal).is_some() => {
+                let machine = self.machines.entry(node.clone()).or_default();
+                machine.backups += i64::from(goal.kind() == Kind::BackupMade);
+                if goal.kind() == Kind::AgentInstalled {
+                    machine.installed = std::mem::take(&mut machine.received);
+                }
+            }
             None => self.world.start_operation(node, request),
         }
         if let Goal::Cluster(ClusterGoal::NodeRemoved(removal)) = &goal {
@@ -96,13 +127,14 @@ fn hand_over(goal: &Goal) -> Option<(&NodeName, bool)> {
 
 impl SimFleet {
     pub(super) fn of(world: SimCluster) -> Self {
-        let (operations, handed_over, failing, refused) = Default::default();
+        let (operations, handed_over, failing, refused, machines) = Default::default();
         Self(Mutex::new(Nodes {
             world,
             operations,
             handed_over,
             failing,
             refused,
+            machines,
             random: Random::new(1),
         }))
     }
@@ -126,6 +158,13 @@ impl Fleet for SimFleet {
         let nodes = self.reach(node)?;
         let mut facts = nodes.world.answer_describe(node);
         facts.machine.clock_ms = now_ms();
+        if let Some(Extras { backups, is_old, .. }) = nodes.machines.get(node) {
+            facts.machine.architecture = "x86_64".to_owned();
+            facts.capabilities.retain(|_| !is_old);
+            let backup = json!({"id": "1", "node": node, "at_s": backups});
+            let record = json!({"at_s": backups, "backups": [backup]});
+            facts.kubernetes.backup = serde_json::from_value(record).ok().filter(|_| *backups > 0);
+        }
         for object in facts.nodes.iter_mut().flatten() {
             if let Some(cordoned) = nodes.handed_over.get(&object.name.parse::<NodeName>().unwrap())
             {
@@ -163,6 +202,49 @@ impl Fleet for SimFleet {
 
     async fn kubeconfig(&self, _: &NodeName) -> Result<Secret, FleetError> {
         panic!("no workflow needs a kubeconfig")
+    }
+
+    async fn repository_files(&self, node: &NodeName) -> Result<Vec<RepositoryFile>, FleetError> {
+        if self.reach(node)?.machines[node].withholds {
+            return Err(FleetError::Refused {
+                node: node.clone(),
+                why: "it is damaged".to_owned(),
+            });
+        }
+        Ok(vec![RepositoryFile::CONFIG.to_owned().try_into().unwrap()])
+    }
+
+    async fn repository_part(
+        &self,
+        node: &NodeName,
+        _: &RepositoryFile,
+        offset: u64,
+    ) -> Result<Vec<u8>, FleetError> {
+        let backups = self.reach(node)?.machines[node].backups;
+        Ok(if offset == 0 { backups.to_string().into_bytes() } else { Vec::new() })
+    }
+
+    async fn agent_package(&self, node: &NodeName) -> Result<InstalledAgent, FleetError> {
+        let Extras { installed, received, .. } = &self.reach(node)?.machines[node];
+        Ok(InstalledAgent {
+            form: PackageForm::Rpm,
+            version: "0.2.0-1".to_owned(),
+            installed: [Sha256::of(installed)].into(),
+            received: Some(Sha256::of(received)),
+        })
+    }
+
+    async fn put_package(
+        &self,
+        node: &NodeName,
+        offset: u64,
+        part: &[u8],
+    ) -> Result<(), FleetError> {
+        let mut nodes = self.reach(node)?;
+        let received = &mut nodes.machines.get_mut(node).unwrap().received;
+        received.truncate(offset.try_into().unwrap());
+        received.extend(part);
+        Ok(())
     }
 
     async fn examine(&self, node: &NodeName, _: &Probes) -> Result<Evidence, FleetError> {

@@ -1,6 +1,8 @@
 //! Workflows with the real driver, store and locks, on a simulated cluster.
 
+pub(crate) mod agents;
 mod bench;
+mod destroy;
 mod fleet;
 mod maintain;
 mod stored;

@@ -4,6 +4,8 @@ use std::fs::{self, DirBuilder, Permissions};
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 
 use quorate::site::SiteError;
+use quorate::workflow::agent_upgrade::AgentUpgradeRequest;
+use quorate::workflow::destroy::DestroyRequest;
 use quorate::workflow::{
     DrillRequest, HandOverRequest, Journal, MaintainRequest, RemoveRequest, ReplaceRequest,
     RestoreRequest, RotateRootsRequest, Selection, UpgradeRequest, Workflow, WorkflowError,
@@ -45,6 +47,8 @@ async fn requests_of_version_1_are_read() {
     assert_eq!(read::<HandOverRequest>(&bench).1.done.len(), 1);
     assert_eq!(read::<DrillRequest>(&bench).1.faults.len(), 1);
     assert!(!read::<RotateRootsRequest>(&bench).0.retire);
+    assert!(read::<DestroyRequest>(&bench).1.saved.is_some());
+    assert_eq!(read::<AgentUpgradeRequest>(&bench).0.packages.len(), 1);
     assert!(auto_join(&bench, &[], 0).await.unwrap().unwrap().is_empty());
 }
 
