@@ -38,7 +38,13 @@ pub fn completed(text: &str) -> Cow<'_, str> {
 
 impl Hints {
     fn text(&self, text: &str) -> String {
-        let line = |line: &str| if is_quotation(line) { line.to_owned() } else { self.line(line) };
+        let mut is_evidence = false;
+        let line = |line: &str| {
+            // The evidence of `doctor` has lines of logs, aligned below its label.
+            is_evidence =
+                line.starts_with("  evidence: ") || (is_evidence && line.starts_with("   "));
+            if is_evidence || is_quotation(line) { line.to_owned() } else { self.line(line) }
+        };
         text.split_inclusive('\n').map(line).collect()
     }
 
@@ -121,6 +127,7 @@ mod tests {
         for text in [
             "12 | # after an edit, run `quorate apply`\n",
             "      | hint: hook failed, see `quorate status`\n",
+            "  evidence: job: `quorate apply`\n            job: `quorate plan`\n",
             "      annotation note: none -> run `quorate apply`\n",
             "    annotation note: missing, expected run `quorate apply`\n",
             "quorate apply, `quorate-agent enrol`, `quorate spec schema`, `quorate node` `quorate plan",
