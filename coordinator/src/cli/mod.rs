@@ -98,7 +98,7 @@ enum Command {
     #[command(subcommand)]
     Audit(audit::AuditCommand),
     Kubeconfig(kubeconfig::KubeconfigArgs),
-    /// Validate a cluster specification, or print its JSON schema
+    /// Write, validate and explain a cluster specification
     #[command(subcommand)]
     Spec(spec::SpecCommand),
     /// Install clusters on nodes that have no access to the internet
