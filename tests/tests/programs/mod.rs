@@ -41,6 +41,8 @@ fn one_node() -> (LocalSite, Arc<FakeHost>, Running) {
     let fake = Arc::new(FakeHost::bare());
     let trusted = fs::read_to_string(site.path("cp-1/executor/trust.json")).unwrap();
     fake.state().put(&format!("{EXECUTOR}/trust.json"), &trusted);
+    fake.state().put("/etc/resolv.conf", "nameserver 192.0.2.53\n");
+    fake.state().put("/sys/module/vxlan/initstate", "live\n");
     fake.state().machine = Machine {
         clock_ms: now_ms(),
         architecture: "x86_64".to_owned(),

@@ -28,7 +28,7 @@ const LINES: &[(&str, i32)] = &[
     ("upgrade --dry-run", 4),
     ("verify", 1),
     ("status", 0),
-    ("doctor", 1),
+    ("doctor", 0),
     ("drill --dry-run", 4),
     ("metrics targets", 0),
     ("kubeconfig", 0),
@@ -37,7 +37,7 @@ const LINES: &[(&str, i32)] = &[
     ("endpoint change --dry-run", 4),
     ("serve --listen 127.0.0.1:0 --until-enrolled cp-1", 0),
     ("node install -f missing.yaml", 3),
-    ("node cloud-init cp-1 --preinstalled -f missing.yaml", 3),
+    ("node cloud-init cp-9 --preinstalled", 2),
     ("node token cp-9", 0),
     ("node list", 0),
     ("node approve cp-9 --code wrong", 1),
@@ -47,9 +47,9 @@ const LINES: &[(&str, i32)] = &[
     ("node cordon cp-1", 4),
     ("node uncordon cp-1", 4),
     ("node drain cp-1 cp-2", 2),
-    ("node maintain cp-1 --reboot --dry-run", 4),
+    ("node maintain cp-1 --reboot --dry-run", 2),
     ("agent upgrade -f missing.yaml", 3),
-    ("logs cp-1 kubelet -f missing.yaml", 3),
+    ("logs cp-1 kubelet --context none", 2),
     ("destroy -f missing.yaml", 3),
     ("operator issue reader --role viewer --out reader.json", 0),
     ("certs status", 0),
@@ -61,7 +61,7 @@ const LINES: &[(&str, i32)] = &[
     ("backup drill --dry-run", 4),
     ("backup fetch ../fetched", 1),
     ("backup key", 0),
-    ("restore --dry-run", 4),
+    ("restore --dry-run", 0),
     ("etcd status", 0),
     ("etcd defrag --dry-run", 4),
     ("audit verify", 0),
@@ -127,8 +127,8 @@ fn every_command_prints_only_its_format() {
         for (line, expected) in LINES {
             let (code, values) = results(&site, line, format);
             let error = values.last().unwrap().pointer("/error/exit_code");
-            // These two report a result with their exit code.
-            let is_error = *expected != 0 && !["verify", "doctor"].contains(line);
+            // The differences that `verify` finds are its result.
+            let is_error = *expected != 0 && *line != "verify";
             if code != Some(*expected) || error != is_error.then(|| Value::from(*expected)).as_ref()
             {
                 wrong.push(format!("{line} -o {format}: {code:?}, {error:?}"));
