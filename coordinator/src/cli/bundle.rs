@@ -22,7 +22,7 @@ pub(super) enum BundleCommand {
     ///
     /// Run it on a machine with access to the internet, and with the architecture of the nodes. It
     /// uses apt or dnf, skopeo and gpg, and also writes bundle.json beside the specification.
-    Create(CreateArgs),
+    Create(Box<CreateArgs>),
     /// Serve a bundle to nodes over HTTP, until Ctrl-C
     Serve(ServeArgs),
 }

@@ -65,7 +65,8 @@ fn print_usage(error: &clap::Error) -> Exit {
     if !error.use_stderr() {
         return Exit::Success;
     }
-    let output = requested_output(std::env::var_os(OUTPUT_VARIABLE), std::env::args_os());
+    let output =
+        requested_output(std::env::var(OUTPUT_VARIABLE).ok().as_deref(), std::env::args_os());
     if output.is_structured() {
         output.print_value(&usage_error(error).value());
     }
@@ -79,15 +80,15 @@ fn usage_error(error: &clap::Error) -> CliError {
 }
 
 /// Finds the format in a command line that cannot be parsed.
-fn requested_output(variable: Option<OsString>, words: impl Iterator<Item = OsString>) -> Output {
+fn requested_output(variable: Option<&str>, words: impl Iterator<Item = OsString>) -> Output {
     let words = Vec::from_iter(words.map(|word| word.to_string_lossy().into_owned()));
-    let values = words.iter().enumerate().filter_map(|(index, word)| {
+    let mut values = words.iter().enumerate().filter_map(|(index, word)| {
         match word.strip_prefix("--output").or_else(|| word.strip_prefix("-o"))? {
             "" => words.get(index + 1).map(String::as_str),
             attached => Some(attached.trim_start_matches('=')),
         }
     });
-    let value = values.last().or_else(|| variable.as_deref()?.to_str());
+    let value = values.next_back().or(variable);
     value.and_then(|value| Output::from_str(value, false).ok()).unwrap_or_default()
 }
 
@@ -97,8 +98,7 @@ mod tests {
 
     #[test]
     fn format_is_found_in_a_wrong_command_line() {
-        let of =
-            |line: &str| requested_output(Some("yaml".into()), line.split(' ').map(Into::into));
+        let of = |line: &str| requested_output(Some("yaml"), line.split(' ').map(Into::into));
         for line in ["x -o json --y", "x -ojson", "-o=json", "--output json", "--output=json y"] {
             assert_eq!(of(line), Output::Json, "{line}");
         }

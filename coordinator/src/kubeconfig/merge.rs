@@ -121,10 +121,10 @@ fn parse(text: &str) -> Result<Value, String> {
         return Err("its kind is not Config".to_owned());
     }
     let is_wrong = |list: &&str| file.get(list).is_some_and(|it| !it.is_array() && !it.is_null());
-    LISTS
-        .into_iter()
-        .find(is_wrong)
-        .map_or(Ok(file.clone()), |it| Err(format!("{it} is not a list")))
+    match LISTS.into_iter().find(is_wrong) {
+        Some(list) => Err(format!("{list} is not a list")),
+        None => Ok(file),
+    }
 }
 
 const LISTS: [&str; 3] = ["clusters", "users", "contexts"];

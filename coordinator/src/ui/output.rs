@@ -56,9 +56,9 @@ impl Output {
     /// Prints lines of JSON, as YAML documents if that is the format.
     pub fn print_json(self, lines: &str) {
         if self == Self::Yaml {
-            print(&lines.lines().map(yaml).collect::<String>())
+            print(&lines.lines().map(yaml).collect::<String>());
         } else {
-            print(lines)
+            print(lines);
         }
     }
 
