@@ -102,8 +102,10 @@ impl Access {
 }
 
 fn yaml(file: &Value) -> String {
+    // Scripts expect a certificate on the line of its key, where kubectl writes it.
+    let options = serde_saphyr::ser_options! { prefer_block_scalars: false };
     // JSON is valid YAML.
-    serde_saphyr::to_string(file).unwrap_or_else(|_| format!("{file:#}\n"))
+    serde_saphyr::to_string_with_options(file, options).unwrap_or_else(|_| format!("{file:#}\n"))
 }
 
 fn encoded(data: impl AsRef<[u8]>) -> String {

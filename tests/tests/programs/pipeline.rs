@@ -52,10 +52,12 @@ fn credentials_of_90_days_work_until_denied() {
 fn kubeconfig_is_merged_into_that_of_the_user() {
     let (site, host, _agent) = one_node();
     let admin = "clusters: [{cluster: {server: 'https://a', certificate-authority-data: YQ==}}]\n\
-                 users: [{user: {client-certificate-data: Yg==, client-key-data: Yw==}}]\n";
-    host.state().put("/etc/kubernetes/admin.conf", admin);
+                 users: [{user: {client-certificate-data: Yg==, client-key-data: KEY}}]\n";
+    let key = "a2V5".repeat(50);
+    host.state().put("/etc/kubernetes/admin.conf", &admin.replace("KEY", &key));
     assert_eq!(site.report("kubeconfig --merge")["context"], "local");
-    assert!(fs::read_to_string(site.path("home/.kube/config")).unwrap().contains("Yw=="));
+    let merged = fs::read_to_string(site.path("home/.kube/config")).unwrap();
+    assert!(merged.contains(&format!("client-key-data: {key}\n")), "{merged}");
     assert_eq!(site.report("kubeconfig --merge")["changed"], false);
 }
 
