@@ -16,6 +16,7 @@ gpg gpg
 jq jq
 nft nftables
 socat socat
+ssh openssh-client
 gcc gcc'
 
 missing_packages() {

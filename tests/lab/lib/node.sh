@@ -29,6 +29,7 @@ node_prepare() {
         echo "$name" >"$folder/upper/etc/hostname"
         echo '127.0.0.1 localhost' >"$folder/upper/etc/hosts"
         node_sources "$name" "$folder/upper"
+        ssh_prepare "$name" "$folder/upper"
     fi
     mountpoint -q "$folder/root" || mount -t overlay "quorate-lab-$name" \
         -o "lowerdir=$lower,upperdir=$folder/upper,workdir=$folder/work" "$folder/root"

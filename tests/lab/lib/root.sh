@@ -2,7 +2,7 @@
 # The base root file system of all nodes, and the Debian packages that nodes install later.
 
 # The packages of a small server before it is prepared for Kubernetes.
-ROOT_PACKAGES=systemd,systemd-sysv,dbus,iproute2,kmod,procps,ca-certificates,curl,iputils-ping
+ROOT_PACKAGES=systemd,systemd-sysv,dbus,iproute2,kmod,procps,ca-certificates,curl,iputils-ping,openssh-server,sudo
 # Packages that quorate or the baseline install with apt. The lab's repository contains them with
 # their dependencies.
 NODE_PACKAGES=(containerd runc conntrack socat ethtool iptables nftables haproxy keepalived nginx restic libnginx-mod-stream jq
@@ -34,6 +34,7 @@ root_settle() {
     # CoreDNS forwards to the servers in this file, and crashes repeatedly if there are none.
     echo 'nameserver 10.77.0.1' >"$root/etc/resolv.conf"
     : >"$root/etc/machine-id"
+    rm -f "$root"/etc/ssh/ssh_host_*
     # These units have no task in a container, and would make `is-system-running` report "degraded".
     for unit in console-getty.service getty.target systemd-resolved.service systemd-networkd-wait-online.service \
         systemd-timesyncd.service apt-daily.timer apt-daily-upgrade.timer dpkg-db-backup.timer e2scrub_all.timer \

@@ -31,8 +31,8 @@ dnf_root() {
     for plugins in plugins libdnf5-plugins; do
         install -D -m 644 /dev/stdin "$root/etc/dnf/$plugins/local.conf" <<<$'[main]\nname = local\nenabled = false'
     done
-    # Only the agent is reachable.
-    printf '<zone><port port="7443" protocol="tcp"/></zone>\n' >"$root/etc/firewalld/zones/public.xml"
+    # Only SSH and the agent are reachable.
+    printf '<zone><service name="ssh"/><port port="7443" protocol="tcp"/></zone>\n' >"$root/etc/firewalld/zones/public.xml"
 }
 
 # rpm_pack OUT KEY-FOLDER NAME VERSION-RELEASE FIELDS DEB...: packs the files of Debian packages as
