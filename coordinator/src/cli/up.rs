@@ -1,17 +1,55 @@
-//! `quorate up`.
+//! `quorate up`: from machines with SSH to a cluster in the user's kubeconfig.
 
-use super::{CliError, ClusterArgs, Exit};
+use super::confirm::Consent;
+use super::install::{LoginArgs, prepare};
+use super::procedure::print_plan;
+use super::terminal::{Terminal, caller};
+use super::{CliError, ClusterArgs, Exit, kubeconfig};
+use crate::plan::Plan;
+use crate::procedure::Procedure;
+use crate::ui::plan_text::Detail;
+use crate::workflow::install::InstallRequest;
+use crate::workflow::up;
 
 /// Install the agents over SSH, and create or update the cluster
+///
+/// It creates the site if there is none, installs and enrols an agent on each node that has none,
+/// shows the plan, asks, applies it, and merges the kubeconfig into yours. Run it again after an
+/// interruption, or an edit of the specification.
 #[derive(Debug, clap::Args)]
 pub(super) struct UpArgs {
+    #[command(flatten)]
+    consent: Consent,
+    /// Leave your kubeconfig as it is
+    #[arg(long)]
+    no_kubeconfig: bool,
+    #[command(flatten)]
+    login: LoginArgs,
     #[command(flatten)]
     cluster: ClusterArgs,
 }
 
 impl UpArgs {
     pub(super) async fn run(&self) -> Result<Exit, CliError> {
-        self.cluster.open()?;
-        Err(CliError::message(Exit::Usage, "this command is not available yet"))
+        let request = InstallRequest { tolerates_lost_nodes: true, ..self.login.request()? };
+        let (cluster, session, installation) = prepare(&self.cluster, &request).await?;
+        let consent = self.consent;
+        let confirm = async |plan: &Plan| {
+            // The run prints its plan too.
+            if consent.yes {
+                return Ok(());
+            }
+            print_plan(&cluster, &session, &Procedure::BringUp, plan, &[], Detail::Grouped);
+            let question = format!("Apply this plan to cluster {}?", session.loaded.spec.name);
+            // On a thread of its own, so that Ctrl-C ends the question.
+            let answer = tokio::task::spawn_blocking(move || consent.ask(&question)).await;
+            answer.map_err(|error| CliError::new(Exit::Bug, &error))?
+        };
+        let terminal = Terminal::new(cluster.output);
+        let exit = Exit::of(&up::run(installation, &session, caller(&terminal), confirm).await?);
+        if exit == Exit::Success && !self.no_kubeconfig {
+            kubeconfig::merge(&session, cluster.output).await?;
+        }
+        Ok(exit)
     }
 }
