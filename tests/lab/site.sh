@@ -15,14 +15,14 @@ LAB_COMMAND=$CHECKOUT/tests/lab/lab
 . "$CHECKOUT/tests/lab/lib/nodes.sh"
 
 make_site() {
-    [[ -d $SITE ]] || "$BIN/quorate" init --state "$SITE"
+    [[ -e $SITE/site.id ]] || "$BIN/quorate" init --state "$SITE"
 }
 
 # Prints those of these nodes whose agent has no identity yet.
 strangers() {
     local name
     for name; do
-        "$LAB_COMMAND" exec "$name" -- test -e /var/lib/quorate-agent/identity || printf '%s\n' "$name"
+        "$LAB_COMMAND" exec "$name" -- test -e /var/lib/quorate-agent/identity/chain.pem || printf '%s\n' "$name"
     done
 }
 

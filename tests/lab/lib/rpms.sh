@@ -160,3 +160,14 @@ make_rpms() {
         artefact "dnf-$minor" rpm_kubernetes "$(cached key)" "${debs[@]}"
     done
 }
+
+# register_base NODE: tells rpm of the agent's dependencies, which the node has from Debian.
+register_base() {
+    "$("$LAB/../../packaging/build" nfpm)" package --config /dev/stdin --target "$(node_folder "$1")/root/root/base.rpm" >/dev/null <<'YAML'
+name: lab-base
+arch: amd64
+version: 1.0.0
+provides: [libc.so.6(GLIBC_2.34)(64bit), libgcc_s.so.1()(64bit), kmod, systemd, util-linux, /bin/sh]
+YAML
+    in_node "$1" rpm --install --nosignature --nodigest base.rpm
+}

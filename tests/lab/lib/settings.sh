@@ -61,4 +61,6 @@ etcd-6 10.77.0.36 spare
 rpm-1 10.77.0.41 spare
 lb-13 10.77.0.51 spare
 cp-13 10.77.0.52 spare
-worker-13 10.77.0.53 spare'
+worker-13 10.77.0.53 spare
+admin 10.77.0.61 spare
+jump 10.77.0.62 spare'

@@ -9,20 +9,19 @@ use quorate_tests::lab::{NEXT_PATCH, edit, text};
 use serde_json::Value;
 
 use crate::cluster::{Cluster, external_etcd, lab};
-use crate::server::Server;
 
 const README: &str = include_str!("../../../README.md");
 /// The README's addresses and sources, and those of the lab.
-const IN_THE_LAB: [(&str, &str); 3] = [
+const IN_THE_LAB: [(&str, &str); 4] = [
+    // The story `ssh` has the virtual address: the lab has no HAProxy for a control plane with dnf.
+    ("--virtual-ip", "--load-balancers"),
     ("192.0.2.", "10.77.0."),
     ("https://download.docker.com/linux/centos/", "http://10.77.0.1:8080/rpm/docker-ce/"),
-    ("quorate serve &", "quorate serve --listen 10.77.0.1:7444 &"),
+    ("quorate up\n", "quorate up --yes\n"),
 ];
-/// The lab's nodes have no SSH server.
 const PROGRAMS: &str = r#"
 PATH=$QUORATE_BIN:$PATH
 kubectl() { "$("$LAB" bin kubectl)" "$@"; }
-ssh() { "$LAB" exec "$("$LAB" list | awk -v at="${1#root@}" '$2 == at { print $1 }')" -- sh -c "$2"; }
 "#;
 const STACKED: [&str; 6] = ["lb-1", "cp-1", "cp-2", "cp-3", "worker-1", "worker-2"];
 
@@ -31,7 +30,7 @@ const STACKED: [&str; 6] = ["lb-1", "cp-1", "cp-2", "cp-3", "worker-1", "worker-
 fn stacked_etcd() {
     let lab = lab();
     lab.start_unenrolled(&STACKED, &["cp-2"]);
-    Reader::new(Cluster { lab }).follow(&STACKED, &["cp-2"]);
+    Reader::new(Cluster { lab }).follow(&["cp-2"]);
 }
 
 #[test]
@@ -45,16 +44,13 @@ fn external_etcd_on_three_nodes() {
     let added = block("Etcd on nodes of its own");
     let (members, _release) = added.split_once("  etcd:").unwrap();
     reader.edit(&[("  nodes:\n", &format!("  {etcd}\n{members}"))]);
-    reader.follow(&nodes, &["cp-2", "etcd-2"]);
+    reader.follow(&["cp-2", "etcd-2"]);
 }
 
 /// A shell on the admin machine, in a folder with the README's cluster.yaml.
 struct Reader {
     cluster: Cluster,
     folder: PathBuf,
-    /// The `export` commands so far.
-    exported: String,
-    background: Vec<Server>,
 }
 
 impl Reader {
@@ -65,50 +61,46 @@ impl Reader {
         fs::copy(lab.lab(&["images-list"]).trim(), folder.join("images.yaml")).unwrap();
         let sample = lab.lab(&["sample"]);
         let of_containers = sample.get(sample.find("  images:").unwrap()..).unwrap();
-        let spec = folder.join("cluster.yaml");
-        fs::write(&spec, block("1. Describe the cluster") + of_containers).unwrap();
-        edit(&spec, &[("upstream: true", lab.lab(&["upstream"]).trim())]);
-        Self { cluster, folder, exported: String::new(), background: Vec::new() }
+        let (spec, upstream) = (folder.join("cluster.yaml"), lab.lab(&["upstream"]));
+        let reader = Self { cluster, folder };
+        reader.section("1. Describe the cluster");
+        fs::write(&spec, fs::read_to_string(&spec).unwrap() + of_containers).unwrap();
+        reader.edit(&[("upstream: true", upstream.trim())]);
+        reader
     }
 
     fn edit(&self, edits: &[(&str, &str)]) {
         edit(&self.folder.join("cluster.yaml"), edits);
     }
 
-    fn follow(mut self, nodes: &[&str], with_dnf: &[&str]) {
-        self.section("2. Create the certificate authorities");
-        for node in nodes {
-            let address = self.cluster.lab.address(node);
-            for command in commands("3. Enrol every node") {
-                self.run(&command.replace("cp-1", node).replace("10.77.0.11", &address));
-            }
-        }
+    fn follow(self, with_dnf: &[&str]) {
         self.add_repositories(with_dnf);
-        self.section("4. Create the cluster");
-        assert_eq!(self.section("5. Use it").matches(" Ready ").count(), 5);
+        self.section("2. Create the cluster");
+        self.section("3. Use it");
+        assert_eq!(self.run("kubectl get nodes").matches(" Ready ").count(), 5);
         let runtimes = self.run("kubectl get nodes --output=wide");
         for version in ["1.6.", "2.2.1", "2.4."] {
             assert!(runtimes.contains(&format!("containerd://{version}")), "{runtimes}");
         }
 
-        self.section("6. Back it up");
+        self.section("4. Back it up");
         self.backups_are_verified();
-        self.section("7. Upgrade it");
+        self.section("5. Upgrade it");
         assert_eq!(self.run("kubectl get nodes").matches(NEXT_PATCH).count(), 5);
 
         self.run("kubectl create configmap kept");
-        self.section("6. Back it up");
+        self.section("4. Back it up");
         self.backups_are_verified();
         self.run("kubectl delete configmap kept && kubectl create configmap later");
-        self.section("8. Restore it");
+        self.section("6. Restore it");
         let found = self.run("kubectl get configmaps --output=name");
         assert!(found.contains("/kept") && !found.contains("/later"), "{found}");
         self.run("quorate verify");
     }
 
-    /// `plan` names the missing repositories, and the README has the commands that add them.
-    fn add_repositories(&mut self, nodes: &[&str]) {
-        let blocked = self.run("quorate plan; test $? = 4");
+    /// `up` names the missing repositories, and the README has the commands that add them.
+    fn add_repositories(&self, nodes: &[&str]) {
+        let blocked = self.run("quorate up --yes; test $? = 4");
         assert!(blocked.contains("containerd") && blocked.contains("restic"), "{blocked}");
         for node in nodes {
             assert!(self.cluster.in_node(node, "dnf --version").contains("dnf5"));
@@ -126,19 +118,12 @@ impl Reader {
         assert_eq!(list.get("unverified"), Some(&Value::Array(Vec::new())));
     }
 
-    fn section(&mut self, title: &str) -> String {
+    fn section(&self, title: &str) -> String {
         commands(title).iter().map(|command| self.run(command)).collect()
     }
 
-    fn run(&mut self, command: &str) -> String {
+    fn run(&self, command: &str) -> String {
         println!("# {command}");
-        if let Some(command) = command.strip_suffix(" &") {
-            self.background.push(Server::start(self.shell(&format!("exec {command}"))));
-            return String::new();
-        }
-        if command.starts_with("export ") {
-            self.exported = format!("{}{command}\n", self.exported);
-        }
         let output = self.shell(command).output().unwrap();
         print!("{}", text(&output));
         assert!(output.status.success(), "{command}");
@@ -148,8 +133,10 @@ impl Reader {
     fn shell(&self, command: &str) -> Command {
         let lab = &self.cluster.lab;
         let mut shell = Command::new("bash");
-        shell.args(["-o", "pipefail", "-c", &format!("{PROGRAMS}{}{command}", self.exported)]);
+        shell.args(["-o", "pipefail", "-c", &format!("{PROGRAMS}{command}")]);
         shell.env("LAB", lab.command("lab").get_program()).env("QUORATE_STATE", &lab.site);
+        shell.env("QUORATE_SSH_CONFIG", lab.site.with_file_name("ssh/config"));
+        shell.env("KUBECONFIG", self.folder.join("kubeconfig"));
         shell.current_dir(&self.folder);
         shell
     }
@@ -163,9 +150,9 @@ fn block(title: &str) -> String {
 }
 
 fn commands(title: &str) -> Vec<String> {
-    let lines = block(title).replace("|\n", "|");
-    let commands =
-        Vec::from_iter(lines.lines().filter_map(|it| it.strip_prefix("# ")).map(str::to_owned));
+    let lines = block(title).replace("\\\n", "");
+    let command = |line: &str| Some(line.strip_prefix(['#', '$'])?.trim().to_owned());
+    let commands = Vec::from_iter(lines.lines().filter_map(command));
     assert!(!commands.is_empty(), "{title} has no commands");
     commands
 }
