@@ -1,6 +1,7 @@
 //! `quorate apply`: creates the cluster, or updates it to match its specification.
 
 use std::path::PathBuf;
+use std::sync::OnceLock;
 
 use tokio::time::Instant;
 
@@ -73,23 +74,24 @@ impl ApplyArgs {
 
     async fn apply(&self, session: &Session, seen: Seen) -> Result<Exit, CliError> {
         let terminal = Terminal { output: self.cluster.output, timings: self.timings };
-        let guard = Guard { terminal, session, seen };
+        let guard = Guard { terminal, session, seen: seen.into() };
         Ok(Exit::of(&workflow::run_procedure(Procedure::BringUp, session, caller(&guard)).await?))
     }
 }
 
 /// The plan to which a person has agreed.
-enum Seen {
+pub(super) enum Seen {
     Saved(SavedPlan),
     /// Operations that were running during the question may have finished steps since.
     Confirmed(SavedPlan),
 }
 
 /// Shows a run, and lets it start only with the plan that was seen.
-struct Guard<'a> {
-    terminal: Terminal,
-    session: &'a Session,
-    seen: Seen,
+pub(super) struct Guard<'a> {
+    pub(super) terminal: Terminal,
+    pub(super) session: &'a Session,
+    /// Empty while no person was asked.
+    pub(super) seen: OnceLock<Seen>,
 }
 
 impl Observer for Guard<'_> {
@@ -98,7 +100,7 @@ impl Observer for Guard<'_> {
     }
 
     fn notify(&self, notice: Notice<'_>) {
-        let was_shown = matches!(&self.seen, Seen::Confirmed(plan) if plan.has_steps());
+        let was_shown = matches!(self.seen.get(), Some(Seen::Confirmed(plan)) if plan.has_steps());
         if !(was_shown && matches!(notice, Notice::Planned(..))) {
             self.terminal.notify(notice);
         }
@@ -106,9 +108,10 @@ impl Observer for Guard<'_> {
 
     fn approve(&self, plan: &Plan) -> Result<(), Problem> {
         let now = SavedPlan::of(self.session, plan);
-        match &self.seen {
-            Seen::Saved(then) => then.check_equal(&now),
-            Seen::Confirmed(then) => then.check_covers(&now),
+        match self.seen.get() {
+            Some(Seen::Saved(then)) => then.check_equal(&now),
+            Some(Seen::Confirmed(then)) => then.check_covers(&now),
+            None => Ok(()),
         }
     }
 }

@@ -123,7 +123,6 @@ impl<const CREDENTIALS: bool> Target<CREDENTIALS> {
 
     /// Returns these arguments with a context that the command has just added. From now on hints
     /// name it.
-    #[allow(dead_code, clippy::allow_attributes, reason = "for `quorate up`")]
     pub(super) fn with_context(&self, context: Context) -> Self {
         let selection = Selection::with(Some(context), self.chosen.clone());
         ui::hints::select(selection.flags(), Cli::command);

@@ -14,7 +14,7 @@ use super::{CliError, ClusterArgs, Exit, warn};
 use crate::agent_package::{AgentPackages, PackageError};
 use crate::context::Contexts;
 use crate::site::{ROOT_KEYS, Site, SiteError, TokenTerms};
-use crate::spec::{ClusterSpec, Role};
+use crate::spec::{ClusterSpec, Loaded};
 use crate::ssh::Access;
 use crate::store::Approval;
 use crate::ui;
@@ -178,7 +178,7 @@ fn create_site(cluster: &ClusterArgs) -> Result<(), CliError> {
 async fn examine(
     cluster: &ClusterArgs,
     request: &InstallRequest,
-) -> Result<(ClusterArgs, crate::spec::Loaded, Installation), CliError> {
+) -> Result<(ClusterArgs, Loaded, Installation), CliError> {
     let loaded = cluster.load()?;
     warn(&loaded);
     let cluster = with_own_state(cluster, &loaded.spec)?;
@@ -237,10 +237,7 @@ impl CloudInitArgs {
         let cluster = with_own_state(&self.cluster, &spec)?;
         create_site(&cluster)?;
         let role = node.main_role();
-        let approval = self.approve.unwrap_or(match role {
-            Role::ControlPlane | Role::Etcd => Approval::Code,
-            Role::Worker | Role::LoadBalancer => Approval::Auto,
-        });
+        let approval = self.approve.unwrap_or_else(|| Approval::usual_for(role));
         let terms = TokenTerms { role, approval, ttl: self.ttl };
         let token = cluster.site()?.issue_token(&node.name, &terms, SystemTime::now())?;
         let data = user_data(node, &token.text, source).map_err(|error| unusable(&error))?;

@@ -86,7 +86,6 @@ impl KubeconfigArgs {
 }
 
 /// Merges the admin kubeconfig into the file of kubectl, and prints a line about it for people.
-#[allow(dead_code, clippy::allow_attributes, reason = "for `quorate up`")]
 pub(super) async fn merge(session: &Session, output: Output) -> Result<Merged, CliError> {
     let (path, access) = (kubeconfig::default_file()?, Access::of(&fetch(session).await?)?);
     let merged = kubeconfig::merge(&path, &access, &session.loaded.spec.name, None).await?;

@@ -130,10 +130,7 @@ impl TokenArgs {
                 Role::ControlPlane
             }
         };
-        let approval = self.approve.unwrap_or(match role {
-            Role::ControlPlane | Role::Etcd => Approval::Code,
-            Role::Worker | Role::LoadBalancer => Approval::Auto,
-        });
+        let approval = self.approve.unwrap_or_else(|| Approval::usual_for(role));
         Ok(TokenTerms { role, approval, ttl: self.ttl })
     }
 

@@ -1,15 +1,16 @@
 //! `quorate up`: from machines with SSH to a cluster in the user's kubeconfig.
 
+use std::sync::OnceLock;
+
+use super::apply::{Guard, Seen};
 use super::confirm::Consent;
 use super::install::{LoginArgs, prepare};
-use super::procedure::print_plan;
 use super::terminal::{Terminal, caller};
 use super::{CliError, ClusterArgs, Exit, kubeconfig};
 use crate::plan::Plan;
-use crate::procedure::Procedure;
-use crate::ui::plan_text::Detail;
+use crate::ui::plan_text;
 use crate::workflow::install::InstallRequest;
-use crate::workflow::up;
+use crate::workflow::{SavedPlan, up};
 
 /// Install the agents over SSH, and create or update the cluster
 ///
@@ -33,20 +34,22 @@ impl UpArgs {
     pub(super) async fn run(&self) -> Result<Exit, CliError> {
         let request = InstallRequest { tolerates_lost_nodes: true, ..self.login.request()? };
         let (cluster, session, installation) = prepare(&self.cluster, &request).await?;
-        let consent = self.consent;
+        let (consent, spec) = (self.consent, &session.loaded.spec);
+        let terminal = Terminal::new(cluster.output);
+        let guard = Guard { terminal, session: &session, seen: OnceLock::new() };
         let confirm = async |plan: &Plan| {
-            // The run prints its plan too.
-            if consent.yes {
+            guard.seen.get_or_init(|| Seen::Confirmed(SavedPlan::of(&session, plan)));
+            if plan.steps.is_empty() {
                 return Ok(());
             }
-            print_plan(&cluster, &session, &Procedure::BringUp, plan, &[], Detail::Grouped);
-            let question = format!("Apply this plan to cluster {}?", session.loaded.spec.name);
+            cluster.output.print_text(&plan_text::proposal(spec, plan));
+            let question = format!("Apply this plan to cluster {}?", spec.name);
             // On a thread of its own, so that Ctrl-C ends the question.
             let answer = tokio::task::spawn_blocking(move || consent.ask(&question)).await;
             answer.map_err(|error| CliError::new(Exit::Bug, &error))?
         };
-        let terminal = Terminal::new(cluster.output);
-        let exit = Exit::of(&up::run(installation, &session, caller(&terminal), confirm).await?);
+        let confirm = (!consent.yes).then_some(confirm);
+        let exit = Exit::of(&up::run(installation, &session, caller(&guard), confirm).await?);
         if exit == Exit::Success && !self.no_kubeconfig {
             kubeconfig::merge(&session, cluster.output).await?;
         }

@@ -48,6 +48,16 @@ pub enum Approval {
     Auto,
 }
 
+impl Approval {
+    /// Returns the default: a person approves nodes that get the keys or the data of the cluster.
+    pub(crate) fn usual_for(role: Role) -> Self {
+        match role {
+            Role::ControlPlane | Role::Etcd => Self::Code,
+            Role::Worker | Role::LoadBalancer => Self::Auto,
+        }
+    }
+}
+
 /// The machine that claimed a token, as it describes itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Claimant {
