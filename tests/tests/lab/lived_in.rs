@@ -119,7 +119,8 @@ fn workers_reboot_within_the_budget(cluster: &Cluster) {
     let events = cluster.lab.booting(&WORKERS, || run(cluster, command, 0));
     assert!(events.contains("held by PodDisruptionBudget db"));
     cluster.await_tenants();
-    let replicas = || cluster.typed("-n shop get pods -l app=db --output=jsonpath={..uid}");
+    let replicas =
+        || cluster.typed("-n shop get pods -l app=db --output=jsonpath={.items[*].metadata.uid}");
     let former = replicas();
     run(cluster, "node drain worker-1 --pod-selector=app!=db", 0);
     assert_eq!(replicas(), former);
