@@ -90,13 +90,24 @@ fn text<'a>(value: &'a Value, pointer: &str) -> &'a str {
 }
 
 fn fields(cluster: &Cluster) -> BTreeMap<String, Option<Value>> {
-    let list: Value = serde_json::from_str(&cluster.typed(OBJECTS)).unwrap();
+    let mut list: Value = serde_json::from_str(&cluster.typed(OBJECTS)).unwrap();
+    drop_nulls(&mut list);
     let objects = list.get("items").and_then(Value::as_array).unwrap().iter();
     let fields = objects.flat_map(|object| {
         let name = [text(object, "/kind"), text(object, "/metadata/name")].join(" ");
         FIELDS.map(|field| (format!("{field} of {name}"), object.pointer(field).cloned()))
     });
     fields.collect()
+}
+
+/// Before 1.34 an API server prints `creationTimestamp: null` in the template of a workload.
+fn drop_nulls(value: &mut Value) {
+    if let Some(object) = value.as_object_mut() {
+        object.retain(|_, value| !value.is_null());
+        object.values_mut().for_each(drop_nulls);
+    } else if let Some(list) = value.as_array_mut() {
+        list.iter_mut().for_each(drop_nulls);
+    }
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
