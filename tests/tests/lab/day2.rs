@@ -7,6 +7,7 @@ use quorate_tests::lab::{FIRST, NEXT_MINOR, Watch, text};
 
 use crate::certs::days_left;
 use crate::cluster::{CONTROL_PLANES, Cluster};
+use crate::observer::observe;
 
 /// While one of the nodes unpacks images, all of them share two slow cores and one disk.
 const WRITE_GAP: Duration = Duration::from_secs(10);
@@ -25,7 +26,9 @@ fn certificates_and_minor_version_change() {
     change("certs renew");
     assert!(days_left(&cluster) >= 364);
     cluster.edit(&[(FIRST, NEXT_MINOR)]);
-    change("upgrade");
+    let upgrade = observe(&cluster, || cluster.roll(&watch, "upgrade --output json", WRITE_GAP));
+    assert!(upgrade.status.success(), "{}", text(&upgrade));
+    cluster.is_as_specified();
     cluster.has_edits();
     cluster.backup_before("upgrade");
 
