@@ -245,7 +245,7 @@ impl CloudInitArgs {
         if token.replaces {
             ui::print_error(&format!("warning: a machine with this user-data replaces {name}\n"));
         }
-        cluster.output.print_result(&json!({"node": name, "user_data": data}), || data.to_owned());
+        cluster.output.print_data(&json!({"node": name, "user_data": data}), data.trim_end());
         let minutes = self.ttl.as_secs() / 60;
         ui::print_error(&format!(
             "next: boot {name} with it, and run `quorate up` within {minutes} min\n"
