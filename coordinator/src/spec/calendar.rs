@@ -1,7 +1,7 @@
 //! Recognises the form of a calendar event of systemd.time(7). Nodes check the rest with
 //! `systemd-analyze calendar`.
 
-const SHORTHANDS: [&str; 12] = [
+const SHORTHANDS: [&str; 13] = [
     "minutely",
     "hourly",
     "daily",
@@ -14,6 +14,8 @@ const SHORTHANDS: [&str; 12] = [
     "bi-annually",
     "yearly",
     "annually",
+    // systemd accepts its former spelling too.
+    "anually",
 ];
 const DAYS: [&str; 7] =
     ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];

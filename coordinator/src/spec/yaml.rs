@@ -114,10 +114,17 @@ fn explained(error: &Error) -> (String, Option<&'static str>) {
         return ("this alias has no anchor".to_owned(), Some(hint));
     }
     let message = error.to_string();
+    if message.starts_with("recursive reference") {
+        return (
+            "this alias is inside of its own anchor".to_owned(),
+            Some("write the value itself"),
+        );
+    }
     let breach = if let Error::Budget { breach, .. } = error { Some(breach) } else { None };
-    if let Some(BudgetBreach::Depth { .. }) = breach {
+    if let Some(BudgetBreach::Depth { depth }) = breach {
+        let most = depth.saturating_sub(1);
         let hint = "check the indentation, and that each bracket is closed";
-        return (format!("mappings and lists are nested deeper than {DEPTH} levels"), Some(hint));
+        return (format!("mappings and lists are nested deeper than {most} levels"), Some(hint));
     }
     if let Some(BudgetBreach::ScalarBytes { .. }) = breach {
         return (format!("with its aliases, the file has more than {TEXT_MIB} MiB"), Some(SHORTEN));
@@ -139,7 +146,11 @@ fn cause_in(line: &str) -> Option<&'static str> {
         let word = word.trim_start_matches(['{', '[']);
         !word.starts_with(['"', '\'']) && word.contains(['[', '{'])
     };
-    if line.contains("${") || line.contains("{{") {
+    if line.contains('\t') {
+        Some("indent with spaces, not with tabs")
+    } else if line.starts_with("```") {
+        Some("remove this line, which belongs to Markdown")
+    } else if line.contains("${") || line.contains("{{") {
         Some(VARIABLES)
     } else if line.split_whitespace().any(has_bracket) {
         Some("put a value with brackets in quotes, as in name: \"cp-[1-3]\"")
