@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use quorate_proto::goal::{
-    ApiServerFiles, CaRotation, CaStage, Cluster, Entry, ExternalEtcd, ExtraArgs, KubeNode,
-    Lifetime, Material, Peer, SIGNING_CA, encryption_path,
+    ApiServerFiles, Arguments, CaRotation, CaStage, Cluster, Entry, ExternalEtcd, ExtraArgs,
+    KubeNode, Lifetime, Material, Peer, SIGNING_CA, encryption_path,
 };
 use quorate_proto::{Facts, Goal, NodeName, StepId};
 
@@ -17,6 +17,8 @@ use crate::spec::{self, ClusterSpec, NodeSpec, Role};
 #[derive(Debug)]
 pub(crate) struct StepsBuilder {
     cluster: Cluster,
+    /// The flags that the kubelet of each node has beside those of the cluster.
+    kubelet_args: BTreeMap<NodeName, Arguments>,
     steps: Vec<Step>,
     /// Steps with the lowest priority.
     last: Vec<Step>,
@@ -31,6 +33,11 @@ impl StepsBuilder {
         let zone = |node: &NodeSpec| Some((node.name.clone(), node.zone()?.to_owned()));
         Self {
             cluster: cluster(spec, state),
+            kubelet_args: spec
+                .nodes
+                .iter()
+                .map(|it| (it.name.clone(), it.pool.kubelet_extra_args.clone()))
+                .collect(),
             steps: Vec::new(),
             last: Vec::new(),
             warnings: Vec::new(),
@@ -62,9 +69,18 @@ impl StepsBuilder {
             taints: if entry == Entry::Worker { node.labels.taints.clone() } else { Vec::new() },
             cluster: Cluster {
                 ca_rotation: self.ca_rotation(entry).cloned(),
-                ..self.cluster.clone()
+                ..self.cluster_of(&node.name)
             },
         }
+    }
+
+    /// Returns the settings of the cluster, with the kubelet's flags of one node.
+    fn cluster_of(&self, node: &NodeName) -> Cluster {
+        let mut cluster = self.cluster.clone();
+        if let Some(own) = self.kubelet_args.get(node) {
+            cluster.extra_args.kubelet.set_all(own);
+        }
+        cluster
     }
 
     /// Returns what a node needs to know of a replacement of the certificate authority. After it,
@@ -110,10 +126,10 @@ impl StepsBuilder {
 
     /// Returns whether the kubelet of a joined node has checkpointed other settings than the
     /// specified ones. `skew` blocks the change for an agent that does not report them.
-    pub(crate) fn changes_managers(&self, facts: &Facts) -> bool {
+    pub(crate) fn changes_managers(&self, node: &NodeName, facts: &Facts) -> bool {
         let used = facts.kubernetes.in_force.kubelet_managers.as_ref();
         facts.kubernetes.kubelet_conf
-            && used.is_some_and(|it| *it != self.cluster.kubelet_managers())
+            && used.is_some_and(|it| *it != self.cluster_of(node).kubelet_managers())
     }
 
     /// Returns the steps so far that use join material.

@@ -125,7 +125,9 @@ fn renew_kubelets(
             Some(facts) if !nodes.is_ready(&node.name) || is_locked_out(facts) => {
                 "the kubelet does not work, which `quorate apply` repairs"
             }
-            Some(facts) if running != Some(spec.version) || builder.changes_managers(facts) => {
+            Some(facts)
+                if running != Some(spec.version) || builder.changes_managers(&node.name, facts) =>
+            {
                 "cluster.yaml has another version or manager policy for it"
             }
             Some(_) if is_plane && is_degraded => "a control plane or a member of etcd is down",

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::cluster::ClusterSpec;
 use super::kubeadm::{EXTRA_ARGS, ExtraArgs, KUBE_PROXY_PATH, KUBELET_PATH};
+use super::pool::Pool;
 use super::report::Report;
 
 /// Reports the first text of each part that agents reject.
@@ -53,6 +54,13 @@ fn parts(spec: &ClusterSpec, has_bundle: bool) -> Vec<(&'static str, Value)> {
     labels.dedup();
     let arguments = [api_server, controller_manager, scheduler, etcd, kubelet];
     let mut parts = Vec::from_iter(arguments.map(|it| (EXTRA_ARGS, json!({"extra_args": it}))));
+    let mut pools = Vec::from_iter(spec.nodes.iter().map(|node| &node.pool));
+    pools.dedup();
+    parts.extend(pools.into_iter().map(|Pool { kubelet_extra_args, kernel_modules, sysctls }| {
+        let resolv_conf = kubelet_extra_args.get("resolv-conf").filter(|path| !path.is_empty());
+        let settings = json!({"extra_args": kubelet_extra_args, "values": sysctls});
+        ("spec.nodes", json!([settings, kernel_modules, resolv_conf]))
+    }));
     parts.extend([
         (KUBELET_PATH, json!({"kubelet": kubeadm.kubelet_configuration})),
         (KUBE_PROXY_PATH, json!({"kube_proxy": kubeadm.kube_proxy_configuration})),

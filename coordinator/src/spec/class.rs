@@ -77,6 +77,17 @@ pub const FIELDS: &[Field] = &[
     field("spec.nodes[].taints", Free, "the Node objects get them; NoExecute evicts pods"),
     field("spec.nodes[].zone", Free, "a label of the Node objects"),
     field("spec.nodes[].region", Free, "a label of the Node objects"),
+    field("spec.nodes[].kubeletExtraArgs", Rolling, "the kubelets of these nodes restart"),
+    field(
+        "spec.nodes[].kernelModules",
+        Free,
+        "they are loaded; a removed one stays until a reboot",
+    ),
+    field(
+        "spec.nodes[].sysctls",
+        Free,
+        "they are set; a removed one keeps its value until a reboot",
+    ),
     field("spec.ssh", Free, "only quorate uses it"),
     field("spec.kubeadm.kubeletConfiguration", Rolling, "every kubelet restarts"),
     field("spec.kubeadm.kubeProxy", Free, "a missing kube-proxy is installed; none is deleted"),

@@ -14,9 +14,11 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::architecture::Architectures;
+use super::components::Settings;
 use super::kubeadm::Kubeadm;
 use super::labels::ZONE;
-use super::reference::Section;
+use super::pool::Pool;
+use super::reference::{Section, boolean};
 use super::ssh::SshSpec;
 
 /// The specification of a cluster.
@@ -128,6 +130,7 @@ pub struct NodeSpec {
     pub labels: NodeLabels,
     /// Its own settings for SSH, and those of the cluster for the others.
     pub ssh: SshSpec,
+    pub pool: Pool,
 }
 
 /// The role of a node. Only control-plane and load-balancer can be combined.
@@ -211,6 +214,17 @@ impl NodeSpec {
     /// Whether it is a node of Kubernetes, and not only a load balancer or a member of etcd.
     pub fn has_kubelet(&self) -> bool {
         matches!(self.main_role(), Role::ControlPlane | Role::Worker)
+    }
+
+    /// Returns a field of its kubelet's configuration as text, or the flag that overrides it.
+    pub(crate) fn of_kubelet(&self, kubeadm: &Kubeadm, field: &str) -> Option<String> {
+        let settings = Settings::of_node(kubeadm, "", &self.pool.kubelet_extra_args);
+        settings.get(field).map(|setting| setting.text)
+    }
+
+    /// Returns whether such a field is this boolean.
+    pub(crate) fn kubelet_has(&self, kubeadm: &Kubeadm, field: &str, value: bool) -> bool {
+        self.of_kubelet(kubeadm, field).is_some_and(|text| boolean(&text) == Some(value))
     }
 
     /// Returns its availability zone.

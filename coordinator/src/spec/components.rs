@@ -34,14 +34,23 @@ const CLOUD_PROVIDER: (&str, Rule) = ("cloud-provider", Rule::OneOf(&["external"
 
 pub(super) fn check(spec: &file::Spec, version: Version, report: &mut Report) {
     let kubelet = Settings::of_kubelet(&spec.kubeadm);
-    kubelet::check(&kubelet, version, report);
-    needs::kubelet(&kubelet, spec, report);
-    safety::kubelet(&kubelet, report);
+    check_kubelet(&kubelet, spec, version, report);
     kube_proxy::check(spec, version, report);
     control_plane::check(spec, version, report);
     let api_server = Settings::of_flags("apiServer", &spec.kubeadm.extra_args.api_server);
     needs::api_server(&api_server, &kubelet, report);
     safety::control_plane(&spec.kubeadm, report);
+}
+
+pub(super) fn check_kubelet(
+    settings: &Settings<'_>,
+    spec: &file::Spec,
+    version: Version,
+    report: &mut Report,
+) {
+    kubelet::check(settings, version, report);
+    needs::kubelet(settings, spec, report);
+    safety::kubelet(settings, report);
 }
 
 /// The settings of a component.
@@ -50,6 +59,8 @@ pub(super) struct Settings<'a> {
     fields: Option<(&'static str, &'a Map<String, Value>)>,
     /// Its flags, with its name in `extraArgs`.
     flags: Option<(&'static str, &'a Arguments)>,
+    /// The flags of one node, which win, with their path.
+    own: Option<(&'a str, &'a Arguments)>,
 }
 
 /// A field or a flag.
@@ -71,27 +82,36 @@ enum Rule {
 impl<'a> Settings<'a> {
     pub(super) fn of_kubelet(kubeadm: &'a Kubeadm) -> Self {
         let fields = Some((KUBELET_PATH, &kubeadm.kubelet_configuration));
-        Self { fields, flags: Some(("kubelet", &kubeadm.extra_args.kubelet)) }
+        Self { fields, flags: Some(("kubelet", &kubeadm.extra_args.kubelet)), own: None }
+    }
+
+    pub(super) fn of_node(kubeadm: &'a Kubeadm, path: &'a str, flags: &'a Arguments) -> Self {
+        Self { own: Some((path, flags)), ..Self::of_kubelet(kubeadm) }
     }
 
     pub(super) fn of_kube_proxy(kubeadm: &'a Kubeadm) -> Self {
-        Self { fields: Some((KUBE_PROXY_PATH, &kubeadm.kube_proxy_configuration)), flags: None }
+        Self {
+            fields: Some((KUBE_PROXY_PATH, &kubeadm.kube_proxy_configuration)),
+            flags: None,
+            own: None,
+        }
     }
 
     pub(super) fn of_flags(component: &'static str, flags: &'a Arguments) -> Self {
-        Self { fields: None, flags: Some((component, flags)) }
+        Self { fields: None, flags: Some((component, flags)), own: None }
     }
 
     /// Returns a field such as `logging.format`, or the flag with the same letters, which wins.
     pub(super) fn get(&self, name: &str) -> Option<Setting> {
         let letters = |name: &str| name.replace(['-', '.'], "").to_lowercase();
-        let flag = self.flags.and_then(|(component, flags)| {
+        let find = |path: &str, flags: &Arguments| {
             let (flag, text) =
                 flags.iter().filter(|(it, _)| letters(it) == letters(name)).last()?;
-            Some(Setting {
-                path: format!("{EXTRA_ARGS}.{component}.{flag}"),
-                text: text.to_owned(),
-            })
+            Some(Setting { path: format!("{path}.{flag}"), text: text.to_owned() })
+        };
+        let flag = self.own.and_then(|(path, flags)| find(path, flags)).or_else(|| {
+            self.flags
+                .and_then(|(component, flags)| find(&format!("{EXTRA_ARGS}.{component}"), flags))
         });
         flag.or_else(|| {
             let ((path, fields), mut names) = (self.fields?, name.split('.'));
@@ -109,7 +129,8 @@ impl<'a> Settings<'a> {
 
     /// Returns the items of a setting. Those of a repeated flag add up.
     fn list(&self, name: &str) -> Vec<String> {
-        let repeated = self.flags.iter().flat_map(|(_, flags)| flags.values(name));
+        let repeated = self.flags.iter().filter(|_| self.own.is_none());
+        let repeated = repeated.flat_map(|(_, flags)| flags.values(name));
         let text = Vec::from_iter(repeated).join(",");
         let text = if text.is_empty() { self.text(name) } else { text };
         items(&text).map(str::to_owned).collect()

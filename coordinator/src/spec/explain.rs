@@ -126,6 +126,9 @@ fn described(root: &Value, schema: &Value, name: &str, path: &str) -> Explanatio
             found.fields = settings;
         }
     }
+    if path == "spec.nodes[].kubeletExtraArgs" {
+        found.fields = of_kubernetes("kubelet", "", path);
+    }
     found
 }
 

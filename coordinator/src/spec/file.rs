@@ -10,6 +10,7 @@ pub(super) mod packages;
 
 use std::collections::BTreeMap;
 
+use quorate_proto::goal::Arguments;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -19,7 +20,7 @@ use self::packages::{Containerd, Packages};
 use super::bundle::Bundle;
 use super::cluster::Role;
 use super::doctor::Doctor;
-use super::kubeadm::Kubeadm;
+use super::kubeadm::{Kubeadm, WrittenArguments};
 use super::proxy::Proxy;
 use super::registries::Registry;
 use super::ssh::Ssh;
@@ -299,6 +300,10 @@ pub(super) enum Firewall {
 /// A machine, or a range of machines such as `worker-[1-50]`.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[schemars(extend("x-hints" = {
+    "kubeletConfiguration": "it is the same on all nodes; write flags instead: kubeletExtraArgs: {max-pods: 50}",
+    "extraArgs": "write kubeletExtraArgs",
+}))]
 pub(super) struct Node {
     /// Host name, Kubernetes node name and etcd member name. A range such as worker-[1-50] or
     /// worker-[01-50] defines several nodes.
@@ -333,6 +338,17 @@ pub(super) struct Node {
     pub(super) zone: Option<String>,
     /// The region: the label topology.kubernetes.io/region.
     pub(super) region: Option<String>,
+    /// Flags of its kubelet, without dashes. They override spec.kubeadm.extraArgs.kubelet and
+    /// kubeletConfiguration.
+    #[serde(default)]
+    #[schemars(with = "WrittenArguments")]
+    pub(super) kubelet_extra_args: Arguments,
+    /// Further kernel modules, which are loaded now and at each boot.
+    #[serde(default)]
+    pub(super) kernel_modules: Vec<String>,
+    /// Further kernel parameters, such as vm.max_map_count, which are set now and at each boot.
+    #[serde(default)]
+    pub(super) sysctls: BTreeMap<String, String>,
 }
 
 impl Node {

@@ -11,8 +11,9 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
+use super::components::Settings;
 use super::endpoint::normalised;
-use super::reference::{Section, boolean, check_gate};
+use super::reference::{Section, check_gate};
 use super::report::Report;
 use super::version::is_dns_name;
 use super::{components, file, images, normal};
@@ -56,12 +57,7 @@ pub struct Kubeadm {
 impl Kubeadm {
     /// Returns a field of the kubelet's configuration as text, or the flag that overrides it.
     pub fn of_kubelet(&self, field: &str) -> Option<String> {
-        components::Settings::of_kubelet(self).get(field).map(|setting| setting.text)
-    }
-
-    /// Returns whether a switch in the kubelet's configuration, or its flag, is true.
-    pub(crate) fn is_on(&self, field: &str) -> bool {
-        self.of_kubelet(field).is_some_and(|text| boolean(&text) == Some(true))
+        Settings::of_kubelet(self).get(field).map(|setting| setting.text)
     }
 
     /// Returns the scheduler of IPVS, if kube-proxy runs in this mode.
@@ -98,7 +94,7 @@ pub struct ExtraArgs {
 #[derive(JsonSchema)]
 #[serde(untagged)]
 #[expect(dead_code, reason = "only its schema is used")]
-enum WrittenArguments {
+pub(super) enum WrittenArguments {
     Map(BTreeMap<String, String>),
     List(Vec<WrittenArgument>),
 }
@@ -106,7 +102,7 @@ enum WrittenArguments {
 #[derive(JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[expect(dead_code, reason = "only its schema is used")]
-struct WrittenArgument {
+pub(super) struct WrittenArgument {
     /// The flag, without dashes.
     name: String,
     /// One of its values.
@@ -193,6 +189,19 @@ pub(super) fn kubeadm(spec: &file::Spec, version: Option<Version>, report: &mut 
         fields(KUBE_PROXY_PATH, &file.kube_proxy_configuration, kube_proxy, &KUBE_PROXY, report);
         extra_args(&file.extra_args, version, report);
         components::check(spec, version, report);
+        for (at, node) in spec.nodes.iter().flatten().enumerate() {
+            let (path, own) =
+                (format!("spec.nodes[{at}].kubeletExtraArgs"), &node.kubelet_extra_args);
+            if *own != Arguments::default() {
+                flags(&path, ("kubelet", own, &KUBELET_ARGS), version, report);
+                components::check_kubelet(
+                    &Settings::of_node(file, &path, own),
+                    spec,
+                    version,
+                    report,
+                );
+            }
+        }
     }
     for (index, san) in file.cert_sans.iter().enumerate() {
         let name = san.strip_prefix("*.").unwrap_or(san);
@@ -330,36 +339,44 @@ fn extra_args(file: &ExtraArgs, version: Version, report: &mut Report) {
         ("etcd", &file.etcd, &ETCD),
         ("kubelet", &file.kubelet, &KUBELET_ARGS),
     ];
-    for (component, arguments, owned) in components {
-        for (argument, value) in arguments.iter() {
-            let path = format!("{EXTRA_ARGS}.{component}.{argument}");
-            if argument.is_empty() || argument.starts_with('-') || argument.contains(['=', ' ']) {
-                let message = format!("{argument:?} is not an argument name");
-                report.error(&path, message, "write NAME: VALUE, without dashes before the name");
-            } else if let Some((_, hint)) = owned.iter().find(|(name, _)| *name == argument)
-                && !is_as_of_kubeadm(argument, &value.into())
-            {
-                report.error(&path, format!("{argument} cannot be set here"), *hint);
-            } else if component == "kubelet" && value.contains(is_split) {
-                let message = format!("{value:?} would not reach the kubelet as one argument");
-                let hint = "remove spaces, quotes and backslashes, or use kubeletConfiguration";
-                report.error(&path, message, hint);
-            } else if argument == "feature-gates" && component != "etcd" {
-                for gate in value.split(',').filter(|gate| !gate.is_empty()) {
-                    gate_with_value(&path, gate, version, report);
-                }
-            } else if component != "etcd" {
-                // The flags of etcd depend on its own version.
-                Section { name: component, version }.check_flag(&path, argument, value, report);
-            }
-        }
-        // kubeadm has no list in v1.30, and changes its order in v1.31.
-        if let Some(name) =
-            arguments.repeated().filter(|_| component == "etcd" || version.minor < 32)
+    for component in components {
+        flags(&format!("{EXTRA_ARGS}.{}", component.0), component, version, report);
+    }
+}
+
+/// Checks the flags at a path, which are those of the component with this name in `extraArgs`.
+fn flags(
+    path: &str,
+    (component, arguments, owned): (&'static str, &Arguments, &[Owned]),
+    version: Version,
+    report: &mut Report,
+) {
+    for (argument, value) in arguments.iter() {
+        let path = format!("{path}.{argument}");
+        if argument.is_empty() || argument.starts_with('-') || argument.contains(['=', ' ']) {
+            let message = format!("{argument:?} is not an argument name");
+            report.error(&path, message, "write NAME: VALUE, without dashes before the name");
+        } else if let Some((_, hint)) = owned.iter().find(|(name, _)| *name == argument)
+            && !is_as_of_kubeadm(argument, &value.into())
         {
-            let hint = "only the components of Kubernetes v1.32 and newer accept several values";
-            report.error(&format!("{EXTRA_ARGS}.{component}"), format!("{name} is repeated"), hint);
+            report.error(&path, format!("{argument} cannot be set here"), *hint);
+        } else if component == "kubelet" && value.contains(is_split) {
+            let message = format!("{value:?} would not reach the kubelet as one argument");
+            let hint = "remove spaces, quotes and backslashes, or use kubeletConfiguration";
+            report.error(&path, message, hint);
+        } else if argument == "feature-gates" && component != "etcd" {
+            for gate in value.split(',').filter(|gate| !gate.is_empty()) {
+                gate_with_value(&path, gate, version, report);
+            }
+        } else if component != "etcd" {
+            // The flags of etcd depend on its own version.
+            Section { name: component, version }.check_flag(&path, argument, value, report);
         }
+    }
+    // kubeadm has no list in v1.30, and changes its order in v1.31.
+    if let Some(name) = arguments.repeated().filter(|_| component == "etcd" || version.minor < 32) {
+        let hint = "only the components of Kubernetes v1.32 and newer accept several values";
+        report.error(path, format!("{name} is repeated"), hint);
     }
 }
 

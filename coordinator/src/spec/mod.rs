@@ -29,6 +29,7 @@ mod nodes;
 mod normal;
 mod packages;
 mod plugin;
+mod pool;
 mod ports;
 mod problem;
 mod proxy;
@@ -57,6 +58,8 @@ pub use cluster::{
 use companion::ReadError;
 pub(crate) use explain::{Explanation, explain};
 pub use kubeadm::{ExtraArgs, Kubeadm};
+pub(crate) use pool::KERNEL_DEFAULTS;
+pub use pool::Pool;
 pub use problem::{Problem, Problems, Severity};
 pub(crate) use problem::{first_few, plural};
 use quorate_proto::{Sha256, Version};

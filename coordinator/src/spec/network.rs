@@ -48,7 +48,14 @@ pub(super) fn network(
         let node_prefix = node_prefix(net, extra_args);
         pod_size(net, node_prefix, kubelets, report);
         size_for_kubeadm(net, node_prefix, extra_args, report);
-        pods_of_node(net, node_prefix, kubeadm, report);
+        let path = format!("{KUBELET_PATH}.maxPods");
+        pods_of_node(net, node_prefix, (kubeadm.of_kubelet("maxPods").as_deref(), &path), report);
+        for (node, path) in nodes {
+            if let Some(pods) = node.pool.kubelet_extra_args.get("max-pods") {
+                let path = format!("{path}.kubeletExtraArgs.max-pods");
+                pods_of_node(net, node_prefix, (Some(pods), &path), report);
+            }
+        }
     }
     for (path, subnets) in [(POD, &pod), (SERVICE, &service)] {
         let Some(subnets) = subnets else { continue };
@@ -171,8 +178,13 @@ fn size_for_kubeadm(net: IpNet, node_prefix: u8, arguments: &ExtraArgs, report: 
 }
 
 /// Warns if a node has fewer addresses than it may have pods.
-fn pods_of_node(net: IpNet, node_prefix: u8, kubeadm: &Kubeadm, report: &mut Report) {
-    let pods = kubeadm.of_kubelet("maxPods").and_then(|pods| pods.parse().ok()).unwrap_or(110);
+fn pods_of_node(
+    net: IpNet,
+    node_prefix: u8,
+    (pods, path): (Option<&str>, &str),
+    report: &mut Report,
+) {
+    let pods = pods.and_then(|pods| pods.parse().ok()).unwrap_or(110);
     let bits = net.max_prefix_len().saturating_sub(node_prefix).min(32);
     // Network, gateway and broadcast take one each.
     let addresses = (1_u64 << bits).saturating_sub(3);
@@ -181,7 +193,7 @@ fn pods_of_node(net: IpNet, node_prefix: u8, kubeadm: &Kubeadm, report: &mut Rep
             "each node has a /{node_prefix} with {addresses} addresses for pods, but maxPods is {pods}"
         );
         let hint = format!("lower maxPods, or {NODE_MASK} of the controller manager");
-        report.warn(&format!("{KUBELET_PATH}.maxPods"), message, hint);
+        report.warn(path, message, hint);
     }
 }
 

@@ -10,7 +10,7 @@ use quorate_proto::{AGENT_PORT, NodeName};
 use super::cluster::{NodeSpec, Role};
 use super::report::Report;
 use super::ssh::{self, SshSpec};
-use super::{file, labels, ranges};
+use super::{file, labels, pool, ranges};
 
 /// Expands ranges, and returns the nodes with the paths of their entries. Invalid entries are
 /// reported and skipped.
@@ -39,6 +39,7 @@ pub(super) fn nodes(
         let roles = roles(entry, &path, report);
         let labels = labels::labels(entry, &path, report);
         let ssh = ssh::ssh(&entry.ssh, ssh, &format!("{path}.ssh"), folder, report);
+        let pool = pool::pool(entry, &path, report);
         let expanded = expand(entry, &path, report).unwrap_or_default();
         let mut agents =
             agent_addresses(entry, expanded.len(), &path, report).into_iter().flatten();
@@ -55,6 +56,7 @@ pub(super) fn nodes(
                 roles,
                 labels,
                 ssh: ssh.clone(),
+                pool: pool.clone(),
             };
             nodes.push((node, path.clone()));
         }

@@ -1,5 +1,6 @@
 //! Collects the results of checks: problems, and defaults.
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::ops::Range;
 use std::sync::Arc;
@@ -107,6 +108,9 @@ impl Report {
     /// Returns the result, or all problems if it is missing or there is an error.
     pub(super) fn finish<T>(&mut self, result: Option<T>) -> Result<T, Problems> {
         let mut problems = std::mem::take(&mut self.problems);
+        // The settings of the cluster are checked again with those of each pool.
+        let mut seen = BTreeSet::new();
+        problems.retain(|it| seen.insert((it.path.clone(), it.line, it.message.clone())));
         problem::sort(&mut problems, &self.source);
         match result {
             Some(result) if problems.iter().all(|it| it.severity != Severity::Error) => {

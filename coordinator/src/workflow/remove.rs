@@ -136,6 +136,7 @@ pub(super) async fn find_machine(
             roles: BTreeSet::from([Role::Worker]),
             labels: NodeLabels::default(),
             ssh: Default::default(),
+            pool: Default::default(),
         });
         let session = cluster.with(loaded)?;
         // The machine may have addresses that lead to another one from here.

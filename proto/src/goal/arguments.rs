@@ -50,6 +50,13 @@ impl Arguments {
         self.0.insert(at, Argument { name: name.to_owned(), value: value.to_owned() });
     }
 
+    /// Replaces the values of each argument that `other` has with those of `other`.
+    pub fn set_all(&mut self, other: &Self) {
+        self.retain(|name, _| other.get(name).is_none());
+        self.0.extend(other.0.iter().cloned());
+        self.0.sort_by(|one, other| one.name.cmp(&other.name));
+    }
+
     /// Removes the values for which a test of name and value fails.
     pub fn retain(&mut self, is_kept: impl Fn(&str, &str) -> bool) {
         self.0.retain(|argument| is_kept(&argument.name, &argument.value));

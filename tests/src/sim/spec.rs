@@ -108,6 +108,7 @@ fn node(node: &str, host: u16, role: Role) -> NodeSpec {
         roles: BTreeSet::from([role]),
         labels: NodeLabels::default(),
         ssh: Default::default(),
+        pool: Default::default(),
     }
 }
 

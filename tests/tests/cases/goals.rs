@@ -37,7 +37,8 @@ spec:
   nodes:
   - {name: 'cp-[1-2]', address: 10.0.0.11, roles: [control-plane, load-balancer]}
   - {name: etcd-1, address: 10.0.0.31, roles: [etcd]}
-  - {name: «w», address: 10.0.0.21, roles: [worker], zone: «a», labels: {«b»: «c»}, annotations: {«d»: «e»}, taints: [«f=g:NoSchedule»]}
+  - {name: «w», address: 10.0.0.21, roles: [worker], zone: «a», labels: {«b»: «c»}, annotations: {«d»: «e»}, taints: [«f=g:NoSchedule»],
+     kubeletExtraArgs: {resolv-conf: «/etc/dns»}, kernelModules: [«rbd»], sysctls: {«vm.swappiness»: «10»}}
 ";
 const MISTAKES: [&str; 16] =
     [" ", "\n", "\t", "\r", "\"", "'", "$", ";", "|", "<", "\\", "-", "/../", "ü", "\u{202e}", "%"];
@@ -96,5 +97,38 @@ fn protected_kernel_defaults_are_set() {
             if let Goal::Host(HostGoal::Sysctls(goal)) = goal { Some(goal.values) } else { None }
         });
         assert_eq!(values.unwrap().get("kernel.panic").map(String::as_str), wanted);
+    }
+}
+
+#[test]
+fn only_its_pool_gets_a_setting() {
+    let text = "\
+apiVersion: quorate.dev/v1alpha1
+kind: Cluster
+metadata: {name: lab}
+spec:
+  kubernetes: {version: v1.35.4}
+  endpoint: {host: cp-1}
+  network: {plugin: none}
+  kubeadm: {extraArgs: {kubelet: {max-pods: 90, v: 2}}}
+  nodes:
+  - {name: cp-1, address: 10.0.0.11, roles: [control-plane]}
+  - name: disk-1
+    address: 10.0.0.21
+    roles: [worker]
+    kubeletExtraArgs: {max-pods: 50, fail-swap-on: false}
+    kernelModules: [nvme_tcp]
+    sysctls: {vm.max_map_count: 262144}
+";
+    let spec = spec::parse(text, "cluster.yaml", root()).unwrap().spec;
+    // Backups have the whole file.
+    let steps = bare(ClusterSpec { text: String::new(), ..spec }).steps;
+    for (node, is_in_pool) in [("cp-1", false), ("disk-1", true)] {
+        let own = steps.iter().filter(|step| step.id.node.as_str() == node).map(|step| &step.goal);
+        let goals = serde_json::json!(Vec::from_iter(own)).to_string();
+        let has = ["nvme_tcp", r#""vm.max_map_count":"262144""#, r#""max-pods":"50","v":"2""#];
+        assert_eq!(has.map(|text| goals.contains(text)), [is_in_pool; 3], "{node}");
+        let lacks = ["swap-off", r#""max-pods":"90""#];
+        assert_eq!(lacks.map(|text| goals.contains(text)), [!is_in_pool; 2], "{node}");
     }
 }

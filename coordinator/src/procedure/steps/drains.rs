@@ -55,7 +55,10 @@ impl<'a> ClusterSteps<'a> {
     /// Returns whether the kubelet of a node changes in a way that its pods do not survive.
     pub(super) fn restarts_kubelet_drained(&self, node: &NodeName) -> bool {
         self.older_kubelets.contains(node)
-            || self.observed.facts(node).is_some_and(|facts| self.builder.changes_managers(facts))
+            || self
+                .observed
+                .facts(node)
+                .is_some_and(|facts| self.builder.changes_managers(node, facts))
     }
 
     /// Returns the steps after which no API server has an older minor version.

@@ -14,7 +14,7 @@ use quorate_proto::{Goal, StepId};
 use super::balancers::{load_balancer, selinux};
 use super::packages;
 use crate::plan::{ConcurrencyGroup, Observed, StepsBuilder, hooks};
-use crate::spec::{ClusterSpec, NodeSpec, Plugin, Role};
+use crate::spec::{ClusterSpec, KERNEL_DEFAULTS, NodeSpec, Plugin, Role};
 
 /// Programs that the preflight checks of kubeadm require and its packages do not always install.
 const TOOLS: [&str; 4] = ["conntrack", "ethtool", "iptables", "socat"];
@@ -23,17 +23,6 @@ const SYSCTLS: [&str; 3] = [
     "net.bridge.bridge-nf-call-ip6tables",
     "net.bridge.bridge-nf-call-iptables",
     "net.ipv4.ip_forward",
-];
-
-/// The values without which a kubelet with `protectKernelDefaults` exits (`setupKernelTunables` in
-/// pkg/kubelet/cm). Otherwise it sets them itself.
-const KERNEL_DEFAULTS: [(&str, &str); 6] = [
-    ("kernel.keys.root_maxbytes", "25000000"),
-    ("kernel.keys.root_maxkeys", "1000000"),
-    ("kernel.panic", "10"),
-    ("kernel.panic_on_oops", "1"),
-    ("vm.overcommit_memory", "1"),
-    ("vm.panic_on_oom", "0"),
 ];
 
 /// The steps that prepare a node.
@@ -112,7 +101,7 @@ pub(crate) fn prepare(
 }
 
 fn inspection(spec: &ClusterSpec, node: &NodeSpec) -> Goal {
-    let resolv_conf = spec.kubeadm.of_kubelet("resolvConf");
+    let resolv_conf = node.of_kubelet(&spec.kubeadm, "resolvConf");
     let driver = if spec.containerd.systemd_cgroup { "systemd" } else { "cgroupfs" };
     let fixed_flags = [
         ("cgroup-driver", driver.to_owned()),
@@ -185,10 +174,11 @@ fn hosts(
 }
 
 fn kernel(builder: &mut StepsBuilder, spec: &ClusterSpec, node: &NodeSpec) -> Vec<StepId> {
-    let needs_no_swap = spec.kubeadm.of_kubelet("failSwapOn").as_deref() != Some("false");
+    let needs_no_swap = !node.kubelet_has(&spec.kubeadm, "failSwapOn", false);
     let swap = || builder.add(&node.name, Goal::Host(HostGoal::SwapOff), &[]);
     let swap = needs_no_swap.then(swap);
     let mut modules: BTreeSet<String> = ["overlay", "br_netfilter"].map(str::to_owned).into();
+    modules.extend(node.pool.kernel_modules.iter().cloned());
     modules.extend(spec.has_vxlan().then(|| "vxlan".to_owned()));
     if let Some(scheduler) = spec.kubeadm.ipvs_scheduler() {
         modules.extend(["ip_vs".to_owned(), format!("ip_vs_{scheduler}"), "nf_conntrack".into()]);
@@ -202,10 +192,11 @@ fn kernel(builder: &mut StepsBuilder, spec: &ClusterSpec, node: &NodeSpec) -> Ve
     let has_ipv6 = node.addresses().any(|address| address.is_ipv6());
     let ipv6 = has_ipv6.then_some("net.ipv6.conf.all.forwarding");
     let names = SYSCTLS.into_iter().chain(ipv6);
-    let is_protected = spec.kubeadm.is_on("protectKernelDefaults");
+    let is_protected = node.kubelet_has(&spec.kubeadm, "protectKernelDefaults", true);
     let defaults = KERNEL_DEFAULTS.into_iter().filter(|_| is_protected);
     let values = names.map(|name| (name, "1")).chain(defaults);
-    let values = values.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+    let values = values.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    let values = values.chain(node.pool.sysctls.clone()).collect();
     // net.bridge.* exists once br_netfilter is loaded.
     let sysctls = Goal::Host(HostGoal::Sysctls(Sysctls { values }));
     let sysctls = builder.add(&node.name, sysctls, std::slice::from_ref(&modules));

@@ -61,6 +61,24 @@ fn invalid_setting_of_a_component_is_an_error() {
 }
 
 #[test]
+#[rustfmt::skip]
+fn invalid_setting_of_a_pool_is_an_error() {
+    let worker = |fields: &str| swapped("[worker]", &format!("[worker], {fields}"));
+    assert_snapshot!(messages(Severity::Error, &[
+        (worker("kubeletExtraArgs: {max-pod: 5}"), "spec.nodes[2].kubeletExtraArgs.max-pod"),
+        (worker("kubeletExtraArgs: {node-ip: 10.0.0.1}"), "spec.nodes[2].kubeletExtraArgs.node-ip"),
+        (worker("kubeletExtraArgs: {port: 10251}"), "spec.nodes[2].kubeletExtraArgs.port"),
+        (worker("kubeletExtraArgs: {cpu-manager-policy: static}"), "spec.nodes[2].kubeletExtraArgs.cpu-manager-policy"),
+        (worker("kubeletExtraArgs: {v: 2}") + "  kubeadm: {kubeletConfiguration: {maxPods: -1}}\n", "spec.kubeadm.kubeletConfiguration.maxPods"),
+        (worker("kubeletConfiguration: {maxPods: 5}"), "spec.nodes[2].kubeletConfiguration"),
+        (worker("kernelModules: ['rbd single_major=Y']"), "spec.nodes[2].kernelModules[0]"),
+        (worker("sysctls: {swappiness: 1}"), "spec.nodes[2].sysctls.swappiness"),
+        (worker("sysctls: {net/ipv4/ip_forward: 0}"), "spec.nodes[2].sysctls.net/ipv4/ip_forward"),
+        (swapped("[load-balancer]", "[load-balancer], kernelModules: [a]"), "spec.nodes[0].roles"),
+    ]));
+}
+
+#[test]
 fn usual_settings_of_components_are_valid() {
     let text = with(
         "  kubeadm:

@@ -1,0 +1,91 @@
+//! Checks the settings that only some nodes have: flags of the kubelet, kernel modules and sysctls.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_proto::goal::Arguments;
+
+use super::cluster::Role;
+use super::file;
+use super::report::Report;
+
+/// The values that a kubelet sets at its start or, with `protectKernelDefaults`, requires
+/// (`setupKernelTunables` in pkg/kubelet/cm).
+pub(crate) const KERNEL_DEFAULTS: [(&str, &str); 6] = [
+    ("kernel.keys.root_maxbytes", "25000000"),
+    ("kernel.keys.root_maxkeys", "1000000"),
+    ("kernel.panic", "10"),
+    ("kernel.panic_on_oops", "1"),
+    ("vm.overcommit_memory", "1"),
+    ("vm.panic_on_oom", "0"),
+];
+/// The values without which packets do not reach pods.
+const FORWARDING: [(&str, &str); 4] = [
+    ("net.bridge.bridge-nf-call-ip6tables", "1"),
+    ("net.bridge.bridge-nf-call-iptables", "1"),
+    ("net.ipv4.conf.all.forwarding", "1"),
+    ("net.ipv4.ip_forward", "1"),
+];
+/// Flags of the kubelet on which ports, certificates or containerd of all nodes depend.
+const COMMON_FLAGS: [&str; 7] = [
+    "cgroup-driver",
+    "healthz-port",
+    "port",
+    "read-only-port",
+    "rotate-server-certificates",
+    "tls-cert-file",
+    "tls-private-key-file",
+];
+
+/// The settings of a node or a range, in addition to those of the cluster.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Pool {
+    /// They replace the flags of the same names in `spec.kubeadm.extraArgs.kubelet`.
+    pub kubelet_extra_args: Arguments,
+    pub kernel_modules: BTreeSet<String>,
+    pub sysctls: BTreeMap<String, String>,
+}
+
+/// Returns the settings of an entry. `kubeadm` checks the values of its flags.
+pub(super) fn pool(entry: &file::Node, path: &str, report: &mut Report) -> Pool {
+    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "_-".contains(letter);
+    let is_name =
+        |name: &str| !name.is_empty() && !name.starts_with('-') && name.chars().all(is_plain);
+    for (at, name) in entry.kernel_modules.iter().enumerate().filter(|(_, name)| !is_name(name)) {
+        let hint = "write the name as for modprobe, such as nvme_tcp, without parameters";
+        let path = format!("{path}.kernelModules[{at}]");
+        report.error(&path, format!("{name:?} is not the name of a module"), hint);
+    }
+    let has_ipv6 = entry.address.as_ref().is_some_and(|address| address.contains(':'));
+    let ipv6 = has_ipv6.then_some(&("net.ipv6.conf.all.forwarding", "1"));
+    for (name, value) in &entry.sysctls {
+        let path = format!("{path}.sysctls.{name}");
+        let mut needed = KERNEL_DEFAULTS.iter().chain(&FORWARDING).chain(ipv6);
+        if !name.contains(['.', '/']) || !name.split(['.', '/']).all(is_name) {
+            let hint = "write it as for sysctl, such as vm.max_map_count";
+            report.error(&path, format!("{name:?} is not the name of a kernel parameter"), hint);
+        } else if value.trim().is_empty() {
+            report.error(&path, format!("{name} is empty"), "write its value, or remove it");
+        } else if let Some((_, other)) =
+            needed.find(|it| it.0 == name.replace('/', ".") && it.1 != value)
+        {
+            report.error(&path, format!("Kubernetes needs {name} = {other}"), "remove it");
+        }
+    }
+    for flag in COMMON_FLAGS.iter().filter(|flag| entry.kubelet_extra_args.get(flag).is_some()) {
+        let path = format!("{path}.kubeletExtraArgs.{flag}");
+        let hint = "move it to spec.kubeadm.extraArgs.kubelet";
+        report.error(&path, format!("{flag} has to be the same on all nodes"), hint);
+    }
+    let pool = Pool {
+        kubelet_extra_args: entry.kubelet_extra_args.clone(),
+        kernel_modules: entry.kernel_modules.iter().cloned().collect(),
+        sysctls: entry.sysctls.clone(),
+    };
+    let in_kubernetes = entry.has(Role::ControlPlane) || entry.has(Role::Worker);
+    if pool != Pool::default() && !in_kubernetes && entry.roles.is_some() {
+        let message =
+            "only control planes and workers have kubeletExtraArgs, kernelModules and sysctls";
+        report.error(&format!("{path}.roles"), message, "remove them");
+    }
+    pool
+}
