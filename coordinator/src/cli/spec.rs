@@ -2,6 +2,7 @@
 
 mod check;
 mod explain;
+mod import;
 mod new;
 
 use clap::{Args, Subcommand};
@@ -14,6 +15,7 @@ use crate::ui::{self, Output};
 #[derive(Debug, Subcommand)]
 pub(super) enum SpecCommand {
     New(Box<new::NewArgs>),
+    Import(Box<import::ImportArgs>),
     Check(check::CheckArgs),
     Explain(explain::ExplainArgs),
     Schema(SchemaArgs),
@@ -30,6 +32,7 @@ impl SpecCommand {
     pub(super) fn run(&self) -> Result<Exit, CliError> {
         match self {
             Self::New(args) => args.run(),
+            Self::Import(args) => args.run(),
             Self::Check(args) => Ok(args.run()),
             Self::Explain(args) => args.run(),
             Self::Schema(SchemaArgs { output: OutputArgs { output } }) => {

@@ -99,6 +99,18 @@ pub fn obstacle(settings: &ClusterSettings) -> Option<&'static str> {
 
 /// Returns a specification that describes the cluster as it is.
 pub fn adopted(existing: &Existing) -> Adopted {
+    let (file, inexpressible) = file(existing);
+    // It serialises to plain YAML.
+    Adopted { text: yaml::text(&file).unwrap_or_default(), inexpressible }
+}
+
+/// Returns the same specification as a value, and the settings that it cannot express.
+pub(super) fn document(existing: &Existing) -> (Value, Vec<String>) {
+    let (file, inexpressible) = file(existing);
+    (json!(file), inexpressible)
+}
+
+fn file(existing: &Existing) -> (File, Vec<String>) {
     let Existing { settings, endpoint, api_port, nodes } = existing;
     let mut stored = differing(&settings.kubeadm, &default_of("ClusterConfiguration"));
     let mut take = |path: &str| stored.pointer_mut(path).map(Value::take).unwrap_or_default();
@@ -185,8 +197,7 @@ pub fn adopted(existing: &Existing) -> Adopted {
             nodes: nodes.collect(),
         },
     };
-    // It serialises to plain YAML.
-    Adopted { text: yaml::text(&file).unwrap_or_default(), inexpressible }
+    (file, inexpressible)
 }
 
 /// Returns the settings of a component that are no defaults, and those that quorate owns.
@@ -215,7 +226,7 @@ pub(super) fn default_of(kind: &str) -> Value {
 }
 
 /// Returns the settings that are neither empty nor equal to the default; null if there are none.
-fn differing(found: &Value, default: &Value) -> Value {
+pub(super) fn differing(found: &Value, default: &Value) -> Value {
     let is_empty = match found {
         Value::Null => true,
         Value::String(text) => text.is_empty(),
@@ -233,7 +244,7 @@ fn differing(found: &Value, default: &Value) -> Value {
 }
 
 /// Adds the path of each setting in a document.
-fn paths(prefix: &str, found: &Value, all: &mut Vec<String>) {
+pub(super) fn paths(prefix: &str, found: &Value, all: &mut Vec<String>) {
     match found {
         Value::Object(fields) => {
             for (name, value) in fields {
@@ -248,7 +259,7 @@ fn paths(prefix: &str, found: &Value, all: &mut Vec<String>) {
 }
 
 /// Returns arguments by name. v1beta4 of kubeadm stores a list, v1beta3 a map.
-fn by_name(arguments: &Value) -> Map<String, Value> {
+pub(super) fn by_name(arguments: &Value) -> Map<String, Value> {
     let Value::Array(list) = arguments else {
         return arguments.as_object().cloned().unwrap_or_default();
     };

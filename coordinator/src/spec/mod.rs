@@ -21,6 +21,7 @@ mod etcd;
 mod explain;
 mod file;
 mod images;
+mod import;
 mod kubeadm;
 mod labels;
 mod manifest;
@@ -57,6 +58,7 @@ pub use cluster::{
 };
 use companion::ReadError;
 pub(crate) use explain::{Explanation, explain};
+pub(crate) use import::{Import, Imported};
 pub use kubeadm::{ExtraArgs, Kubeadm};
 pub(crate) use pool::KERNEL_DEFAULTS;
 pub use pool::Pool;

@@ -1,0 +1,77 @@
+//! `quorate spec import`: prints a specification for the files of kubeadm or Kubespray.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use quorate_proto::Version;
+
+use crate::cli::args::OutputArgs;
+use crate::cli::{CliError, Exit};
+use crate::spec::{Import, Imported, Machines, Problem, Role};
+use crate::ui;
+
+/// Print a cluster.yaml for a configuration of kubeadm, or an inventory of Kubespray
+///
+/// Standard error lists the settings that were not carried over, and what the file still needs. No
+/// node is called: for a running cluster, use `quorate adopt`. ADDRESSES is a list as for
+/// `quorate spec new`.
+#[derive(Debug, Args)]
+pub(in crate::cli) struct ImportArgs {
+    /// Files for `kubeadm --config`, or an inventory in INI or YAML, or its folder
+    #[arg(value_name = "FILE", required = true)]
+    files: Vec<PathBuf>,
+    /// Add these machines as control planes
+    #[arg(long, value_name = "ADDRESSES", value_delimiter = ',')]
+    control_planes: Vec<Machines>,
+    /// Add these machines as workers
+    #[arg(long, value_name = "ADDRESSES", value_delimiter = ',')]
+    workers: Vec<Machines>,
+    /// Add these machines as load balancers
+    #[arg(long, value_name = "ADDRESSES", value_delimiter = ',')]
+    load_balancers: Vec<Machines>,
+    /// Use this endpoint instead of that in the files
+    #[arg(long, value_name = "HOST[:PORT]")]
+    endpoint: Option<String>,
+    /// Use this version instead of that in the files
+    #[arg(long, value_name = "VERSION")]
+    kubernetes_version: Option<Version>,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+impl ImportArgs {
+    pub(super) fn run(&self) -> Result<Exit, CliError> {
+        let import = Import {
+            files: self.files.clone(),
+            endpoint: self.endpoint.clone(),
+            version: self.kubernetes_version,
+            machines: vec![
+                (Role::ControlPlane, self.control_planes.clone()),
+                (Role::LoadBalancer, self.load_balancers.clone()),
+                (Role::Worker, self.workers.clone()),
+            ],
+        };
+        let imported = import.run().map_err(|error| CliError::new(Exit::Spec, &error))?;
+        if self.output.output.is_structured() {
+            self.output.output.print_value(&imported);
+        } else {
+            ui::print(&imported.text);
+            ui::print_error(&remarks(&imported));
+        }
+        Ok(Exit::Success)
+    }
+}
+
+fn remarks(imported: &Imported) -> String {
+    let problem = |Problem { path, message, hint, .. }: &Problem| {
+        format!("{path}: {message}\n    hint: {hint}")
+    };
+    let problems = Vec::from_iter(imported.problems.iter().map(problem));
+    let lists = [
+        ("not carried over", &imported.not_carried_over),
+        ("assumed", &imported.assumed),
+        (if imported.valid { "warnings" } else { "to correct in the file" }, &problems),
+    ];
+    let lists = lists.into_iter().filter(|(_, items)| !items.is_empty());
+    lists.map(|(title, items)| format!("{title}:\n  - {}\n", items.join("\n  - "))).collect()
+}

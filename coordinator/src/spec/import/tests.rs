@@ -1,0 +1,156 @@
+//! Tests with files as the guides of kubeadm and Kubespray have them.
+
+use std::fs;
+
+use insta::assert_snapshot;
+
+use super::*;
+use crate::spec::{ClusterSpec, parse};
+
+const STACKED: &str = "\
+apiVersion: kubeadm.k8s.io/v1beta3
+kind: ClusterConfiguration
+kubernetesVersion: v1.30.0
+controlPlaneEndpoint: \"LOAD_BALANCER_DNS:6443\"
+networking:
+  podSubnet: \"10.244.0.0/16\"
+---
+apiVersion: kubeadm.k8s.io/v1beta3
+kind: InitConfiguration
+nodeRegistration:
+  criSocket: unix:///var/run/containerd/containerd.sock
+";
+const INI: &str = "\
+[all]
+node1 ansible_host=192.0.2.1 ip=10.3.0.1 etcd_member_name=etcd1 # the first
+node2 ansible_host=10.3.0.2 node_labels=\"{'disk': 'ssd'}\" kubelet_max_pods=20
+bastion ansible_host=192.0.2.9 ansible_user=gate
+[all:vars]
+ansible_user = ubuntu
+[kube_control_plane]
+node1
+[etcd:children]
+kube_control_plane
+[kube_node]
+node[1:2]
+";
+const YAML: &str = "\
+all:
+  vars: {ansible_user: ubuntu}
+  hosts:
+    node1: {ansible_host: 192.0.2.1, ip: 10.3.0.1, access_ip: 10.3.0.1}
+    node2: {ansible_host: 10.3.0.2, node_labels: {disk: ssd}, kubelet_max_pods: 20}
+    bastion: {ansible_host: 192.0.2.9, ansible_user: gate}
+  children:
+    kube_control_plane: {hosts: {node1: }}
+    etcd: {children: {kube_control_plane: }}
+    kube_node: {hosts: {node1: , node2: }}
+";
+
+/// Imports the first of these files.
+fn imported(files: &[(&str, &str)], import: Import) -> Result<Imported, ImportError> {
+    let folder = tempfile::tempdir().unwrap();
+    for (name, text) in files {
+        let path = folder.path().join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, text).unwrap();
+    }
+    Import { files: vec![folder.path().join(files[0].0)], ..import }.run()
+}
+
+fn with_machines() -> Import {
+    Import {
+        endpoint: Some("api.example".to_owned()),
+        machines: vec![(Role::ControlPlane, vec!["192.168.1.11-13".parse().unwrap()])],
+        ..Import::default()
+    }
+}
+
+fn spec(imported: &Imported) -> ClusterSpec {
+    let loaded = parse(&imported.text, "cluster.yaml", Path::new(""));
+    loaded.unwrap_or_else(|problems| panic!("{}{}", imported.text, problems.render(false))).spec
+}
+
+fn paths(imported: &Imported) -> Vec<&str> {
+    let errors = imported.problems.iter().filter(|it| it.severity == crate::spec::Severity::Error);
+    errors.map(|problem| problem.path.as_str()).collect()
+}
+
+#[test]
+fn placeholder_and_machines_are_left_to_do() {
+    let bare = imported(&[("a", STACKED)], Import::default()).unwrap();
+    assert_eq!((bare.valid, paths(&bare)), (false, vec!["spec.endpoint.host", "spec.nodes"]));
+    let whole = imported(&[("a", STACKED)], with_machines()).unwrap();
+    assert_eq!((whole.valid, whole.not_carried_over.len()), (true, 0));
+    assert_snapshot!(whole.text);
+}
+
+#[test]
+fn members_of_external_etcd_become_nodes() {
+    let etcd = "etcd:\n  external:\n    endpoints: ['https://192.168.1.21:2379']\n    caFile: /a\nnetworking:";
+    let found = imported(&[("a", &STACKED.replace("networking:", etcd))], with_machines()).unwrap();
+    assert_eq!(paths(&found), ["spec.etcd.external.archive.sha256"]);
+    assert_eq!(found.not_carried_over, ["etcd.external.caFile"]);
+    assert!(
+        found.text.contains("{name: etcd-1, address: \"192.168.1.21\", roles: [etcd]}"),
+        "{}",
+        found.text
+    );
+}
+
+#[test]
+fn each_setting_is_carried_over_or_listed() {
+    let text = "\
+kind: InitConfiguration
+bootstrapTokens: [{token: abcdef.0123456789abcdef}]
+localAPIEndpoint: {advertiseAddress: 192.168.1.11, bindPort: 7000}
+nodeRegistration: {name: first, taints: [], kubeletExtraArgs: [{name: max-pods, value: '30'}]}
+skipPhases: [addon/kube-proxy, addon/coredns]
+patches: {directory: /a}
+---
+kind: ClusterConfiguration
+kubernetesVersion: 1.34.1
+apiServer: {extraArgs: [{name: event-ttl, value: 2h}], extraVolumes: [{name: a}]}
+dns: {imageTag: v1}
+---
+kind: KubeletConfiguration
+maxPods: 50
+---
+kind: ResetConfiguration
+";
+    let found = imported(&[("a", text)], with_machines()).unwrap();
+    let lost = "InitConfiguration.bootstrapTokens InitConfiguration.patches.directory \
+                InitConfiguration.skipPhases ResetConfiguration apiServer.extraVolumes dns.imageTag";
+    assert_eq!(found.not_carried_over.join(" "), lost);
+    assert_eq!(spec(&found).nodes.len(), 3);
+    assert_snapshot!(found.text);
+}
+
+#[test]
+fn inventory_means_the_same_in_ini_and_yaml() {
+    let variables = "kube_version: 1.34.1\nkube_network_plugin: flannel\ncluster_name: a.example\n\
+                     dns_domain: '{{ cluster_name }}'\nkube_image_repo: '{{ a }}/b'\nkubelet_max_pods: 50\n\
+                     http_proxy: http://me:hunter2@proxy\n";
+    let [ini, yaml] = [INI, YAML].map(|text| {
+        let files = [("hosts", text), ("group_vars/k8s_cluster/k8s-cluster.yml", variables)];
+        imported(&files, Import::default()).unwrap()
+    });
+    assert_eq!(ini, yaml);
+    assert_eq!(
+        ini.not_carried_over,
+        ["http_proxy", "kube_image_repo", "kubelet_max_pods of node2"]
+    );
+    assert!(spec(&ini).node_local().is_some());
+    assert_snapshot!(ini.text);
+}
+
+#[test]
+fn other_file_is_rejected_with_its_line() {
+    for (text, end) in [("[all]\na b='c\n", "a:2"), ("a: [\nb: c: d\n", "a:2"), ("a: b\n", "/a")] {
+        let error = imported(&[("a", text)], Import::default()).unwrap_err();
+        assert!(
+            matches!(&error, ImportError::Invalid { place, .. } if place.ends_with(end)),
+            "{error}"
+        );
+    }
+}
