@@ -59,7 +59,7 @@ fi
 
 # keepalived would claim the virtual IP address again at the next boot.
 while read -r service file; do
-  if grep -qs quorate "$file"; then
+  if head -n 1 "$file" 2>/dev/null | grep -q '^# Written by quorate'; then
     stop "$service"
     rm "$file"
   fi
