@@ -78,7 +78,9 @@ impl InstallRequest {
                     tasks.push(Task { node: node.clone(), route, way: Way::Ssh(shell, needs) });
                 }
                 Err(found) => {
-                    let is_tolerated = self.tolerates_lost_nodes && record.is_enrolled();
+                    let is_tolerated = self.tolerates_lost_nodes
+                        && record.is_enrolled()
+                        && !found.iter().any(Obstacle::is_other_machine);
                     let list = if is_tolerated { &mut warnings } else { &mut obstacles };
                     list.extend(found.iter().map(|it| (node.name.clone(), it.to_string())));
                 }

@@ -71,8 +71,8 @@ pub(super) enum Obstacle {
     )]
     RetiredKey,
     #[error(
-        "another machine is enrolled with this name\nhint: check the address; if this one replaces \
-         it or was reinstalled, run `quorate node install {0} --reinstalled`"
+        "another machine is enrolled with this name\nhint: check the address, and give another \
+         cluster its own site with --state; if this machine replaces that one, run `quorate node install {0} --reinstalled`"
     )]
     OtherMachine(NodeName),
     #[error("another program listens on port {0}\nhint: stop it, or set `agentPort` of the node")]
@@ -84,6 +84,13 @@ pub(super) enum Obstacle {
 }
 
 const RESET: &str = "run `quorate-agent reset --identity && systemctl stop quorate-agent` there";
+
+impl Obstacle {
+    /// Returns whether the specification may be that of another cluster than the site's.
+    pub(super) fn is_other_machine(&self) -> bool {
+        matches!(self, Self::OtherMachine(_) | Self::OtherSite(_) | Self::OtherNode(_))
+    }
+}
 
 impl Record {
     pub(super) fn is_enrolled(&self) -> bool {
@@ -243,6 +250,7 @@ mod tests {
         let (other, (_, record)) = (BARE.replace("=one", "=two"), enrolled("cp-1"));
         let refused = needs(&other, &record, false).unwrap_err();
         assert!(matches!(refused[..], [Obstacle::OtherMachine(_)]));
+        assert!(refused[0].is_other_machine());
         assert!(needs(&other, &record, true).unwrap().enrolment);
     }
 
