@@ -6,6 +6,7 @@ use quorate_proto::{NodeName, Role};
 use serde_json::json;
 
 use super::args::duration;
+use super::install::SshArgs;
 use super::procedure::{judge, run};
 use super::{CliError, ClusterArgs, Exit};
 use crate::workflow::Selection;
@@ -46,6 +47,8 @@ pub(super) struct UpgradeArgs {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
+    ssh: SshArgs,
+    #[command(flatten)]
     cluster: ClusterArgs,
 }
 
@@ -66,6 +69,7 @@ impl UpgradeArgs {
             packages: self.agent_package.clone(),
             parallel: self.parallel.into(),
             trial_s: self.timeout,
+            access: self.ssh.access(self.parallel.into())?,
         };
         if !self.dry_run {
             return run(cluster, &session, &request, false).await;

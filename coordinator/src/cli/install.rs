@@ -80,15 +80,22 @@ struct PackageArgs {
 pub(super) struct LoginArgs {
     #[command(flatten)]
     packages: PackageArgs,
-    /// Trust and record the host keys that known_hosts lacks; a changed key is still refused
+    #[command(flatten)]
+    ssh: SshArgs,
+    /// Work on this many machines at the same time
+    #[arg(long, value_name = "NUMBER", default_value = "8")]
+    parallel: NonZeroUsize,
+}
+
+/// The answers to the questions of ssh and sudo.
+#[derive(Debug, clap::Args)]
+pub(super) struct SshArgs {
+    /// Trust and record the SSH host keys that known_hosts lacks; a changed key is still refused
     #[arg(long)]
     accept_new_host_keys: bool,
     /// Read the password for sudo from the first line of this file, instead of asking for it
     #[arg(long, value_name = "FILE")]
     sudo_password_file: Option<PathBuf>,
-    /// Work on this many machines at the same time
-    #[arg(long, value_name = "NUMBER", default_value = "8")]
-    parallel: NonZeroUsize,
 }
 
 fn unusable(error: &PackageError) -> CliError {
@@ -103,6 +110,13 @@ impl PackageArgs {
 
 impl LoginArgs {
     pub(super) fn request(&self) -> Result<InstallRequest, CliError> {
+        let access = self.ssh.access(self.parallel.get())?;
+        Ok(InstallRequest { packages: self.packages.find()?, access, ..Default::default() })
+    }
+}
+
+impl SshArgs {
+    pub(super) fn access(&self, parallel: usize) -> Result<Access, CliError> {
         let read = |path: &PathBuf| {
             let text = std::fs::read_to_string(path).map(Secret::new).map_err(|error| {
                 CliError::message(Exit::Usage, format!("cannot read {}", path.display()))
@@ -112,13 +126,12 @@ impl LoginArgs {
             Ok::<_, CliError>(Secret::new(text.expose().lines().take(1).collect()))
         };
         let has_person = std::io::stdin().is_terminal() && std::io::stderr().is_terminal();
-        let access = Access {
+        Ok(Access {
             accept_new_host_keys: self.accept_new_host_keys,
             sudo_password: self.sudo_password_file.as_ref().map(read).transpose()?,
             ask: has_person.then_some(ask_for_password),
-            parallel: self.parallel.get(),
-        };
-        Ok(InstallRequest { packages: self.packages.find()?, access, ..Default::default() })
+            parallel,
+        })
     }
 }
 

@@ -22,12 +22,13 @@ use crate::plan::absence;
 use crate::procedure::{AgentUpgrade, Procedure};
 use crate::run::Outcome;
 use crate::spec::first_few;
+use crate::ssh::Access;
 
 /// How many nodes are asked for their package at a time.
 const QUERIES: usize = 64;
 
 /// A request to install packages of the agent.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct AgentUpgradeRequest {
     pub nodes: Selection,
     /// Without any, those that came with quorate.
@@ -36,6 +37,9 @@ pub struct AgentUpgradeRequest {
     pub parallel: usize,
     /// After how many seconds a node returns to its former agent, unless the new one has answered.
     pub trial_s: u16,
+    /// For agents that are upgraded over SSH. It may have a password, and is not stored.
+    #[serde(skip)]
+    pub access: Access,
 }
 
 /// What an [`AgentUpgradeRequest`] would do.
@@ -73,7 +77,7 @@ impl Workflow for AgentUpgradeRequest {
     }
 
     fn continues(&self, former: &Self) -> bool {
-        self == former
+        (&self.nodes, &self.packages) == (&former.nodes, &former.packages)
     }
 
     /// An unreachable node blocks the request: the same package may have made it unreachable.
@@ -160,7 +164,8 @@ impl Workflow for AgentUpgradeRequest {
             if flow.caller.has_interrupted() {
                 return Ok(flow.interrupted());
             }
-            upgrade_over_ssh(&session.loaded.spec, group, &packages, observer).await?;
+            upgrade_over_ssh(&session.loaded.spec, group, &packages, &self.access, observer)
+                .await?;
             for node in group {
                 let version = self.new_version(session, node).await?;
                 flow.notify(Notice::Result(&format!("{node}: agent {version} answers")));

@@ -34,7 +34,16 @@ fn upgrade() -> (Bench, AgentUpgradeRequest) {
     }
     let packages = vec![bench.path("agent.rpm")];
     fs::write(&packages[0], package("0.3.0-1")).unwrap();
-    (bench, AgentUpgradeRequest { nodes: Selection::All, packages, parallel: 2, trial_s: 90 })
+    (
+        bench,
+        AgentUpgradeRequest {
+            nodes: Selection::All,
+            packages,
+            parallel: 2,
+            trial_s: 90,
+            access: Default::default(),
+        },
+    )
 }
 
 #[tokio::test(start_paused = true)]

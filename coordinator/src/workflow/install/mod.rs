@@ -162,9 +162,9 @@ pub async fn upgrade_over_ssh(
     spec: &ClusterSpec,
     nodes: &[NodeName],
     packages: &AgentPackages,
+    access: &Access,
     observer: &dyn Observer,
 ) -> Result<(), WorkflowError> {
-    let access = Access::default();
     let nodes = Vec::from_iter(spec.nodes.iter().filter(|node| nodes.contains(&node.name)));
     let (mut work, mut obstacles) = (Vec::new(), Vec::new());
     for (node, shell) in nodes.iter().zip(access.connect(&nodes).await) {
