@@ -1,6 +1,8 @@
 //! Every procedure of day 2 on a cluster with tenants, under an observer. `ONLY=upgrade,restore`
 //! plays some of them, on the running cluster if `KEEP=1` has kept one.
 
+use std::process::Output;
+
 use quorate_tests::lab::{FIRST, NEXT_MINOR, text};
 
 use crate::cluster::{Cluster, WORKERS, is_selected, lab};
@@ -36,15 +38,19 @@ fn tenants_are_not_harmed_by_any_procedure() {
 
 /// Runs a command under the observer, and returns its output.
 fn run(cluster: &Cluster, command: &str, exit_code: i32) -> String {
+    let output = observed(cluster, command);
+    assert_eq!(output.status.code(), Some(exit_code), "quorate {command}");
+    text(&output)
+}
+
+fn observed(cluster: &Cluster, command: &str) -> Output {
     let args = Vec::from_iter(command.split(' ').chain(["--output", "json"]));
-    let output = observe(cluster, || {
+    observe(cluster, || {
         let output = cluster.quorate(&args);
-        assert_eq!(output.status.code(), Some(exit_code), "quorate {command}");
         // The certificate authority may have changed.
         cluster.lab.write_kubeconfig(&cluster.spec());
         output
-    });
-    text(&output)
+    })
 }
 
 /// The other worker's self-signed certificate ends tomorrow.
@@ -79,7 +85,16 @@ fn secrets_are_encrypted_in_a_tight_etcd(cluster: &Cluster) {
     let quota =
         "  encryption: {}\n  kubeadm:\n    extraArgs: {etcd: {quota-backend-bytes: '70000000'}}\n";
     cluster.edit(&[("  kubeadm:\n", quota)]);
-    assert!(run(cluster, "apply", 0).contains("compacting etcd"));
+    let first = observed(cluster, "apply");
+    assert!(text(&first).contains("compacting etcd"));
+    // Whether etcd reuses the pages that it has freed depends on their order. If it does not, the
+    // step has to stop before the quota, and its hint has to lead to the end.
+    if !first.status.success() {
+        assert!(text(&first).contains("Run `quorate etcd defrag`"));
+        assert!(cluster.must(&["etcd", "status"]).contains("alarms: none"));
+        run(cluster, "etcd defrag", 0);
+        run(cluster, "apply", 0);
+    }
     let stored = cluster.in_node(
         "cp-2",
         "cd /etc/kubernetes/pki/etcd && /proc/$(pidof etcd)/root/usr/local/bin/etcdctl --cacert=ca.crt \
