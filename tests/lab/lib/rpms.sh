@@ -169,5 +169,5 @@ arch: amd64
 version: 1.0.0
 provides: [libc.so.6(GLIBC_2.34)(64bit), libgcc_s.so.1()(64bit), kmod, systemd, util-linux, /bin/sh]
 YAML
-    in_node "$1" rpm --install --nosignature --nodigest base.rpm
+    in_node "$1" rpm --install --nosignature --nodigest /root/base.rpm
 }
