@@ -25,12 +25,12 @@ impl Capability {
         Self::new("containerd-version", "0.2.0", "spec.containerd.version");
     pub const FREE_TEXT: Self = Self::new(
         "free-text",
-        "0.3.0",
+        "0.2.0",
         "an annotation of several lines, or a space in spec.backup.repository",
     );
     pub const COMPONENT_FILES: Self = Self::new(
         "component-files",
-        "0.3.0",
+        "0.2.0",
         "spec.kubeadm.files for the scheduler or the controller manager",
     );
     pub const ETCD_SPACE: Self = Self::new("etcd-space", "0.2.0", "`quorate etcd defrag`");
