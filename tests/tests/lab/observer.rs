@@ -27,7 +27,7 @@ const FIELDS: [&str; 7] = [
 /// their API server, and a kubelet of another minor version replaces all static pods.
 const RESTARTED_BY: [(&str, &str); 10] = [
     ("containerd", "containerd containerd-version"),
-    ("kubelet", "kubelet-started kubelet-certificate node-registered"),
+    ("kubelet", "kubelet-started kubelet-certificate node-registered etcd-stopped"),
     ("etcd", "etcd-member etcd-stopped kubelet-started"),
     ("kube-apiserver", "static-pods etcd-member etcd-stopped kubelet-started"),
     ("kube-controller-manager", "static-pods etcd-member etcd-stopped kubelet-started kubeconfigs"),

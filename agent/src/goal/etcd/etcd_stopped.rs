@@ -28,7 +28,9 @@ pub(super) async fn check(host: &dyn Host, restore: &Restore) -> Result<Finding>
         None => "in use",
     };
     let drift = Drift::new("etcd and the API server", found, "stopped");
-    Ok(Finding::Drifted(vec![drift]))
+    let restarts_kubelet = ServiceState::of(host, KUBELET).await?.active_or_starting();
+    let kubelet = restarts_kubelet.then(|| Drift::new("service kubelet", "active", "restarted"));
+    Ok(Finding::from_drifts([drift].into_iter().chain(kubelet)))
 }
 
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, restore: &Restore) -> Result<()> {

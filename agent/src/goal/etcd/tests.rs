@@ -130,6 +130,17 @@ async fn control_plane_resumes_with_what_last_served() {
 }
 
 #[tokio::test]
+async fn stop_announces_the_restart_of_the_kubelet() {
+    let host = control_plane("/etc/kubernetes/manifests");
+    for active in [false, true] {
+        host.state().systemd.services.entry("kubelet".to_owned()).or_default().active = active;
+        let found = super::etcd_stopped::check(&host, &restore()).await.unwrap();
+        let quorate_proto::Finding::Drifted(drifts) = found else { panic!("{found:?}") };
+        assert_eq!(drifts.iter().any(|it| it.what == "service kubelet"), active);
+    }
+}
+
+#[tokio::test]
 async fn member_with_moved_data_does_not_resume() {
     let host = control_plane("/etc/kubernetes/manifests");
     for (path, resumes) in [("/var/lib/etcd", true), ("/srv/etcd", false)] {
