@@ -223,6 +223,16 @@ fn node_in_maintenance_is_not_repaired() {
 }
 
 #[test]
+fn cordoned_node_is_marked() {
+    let mut site = Site::half_way();
+    let node = NodeFacts { unschedulable: true, ..known("cp-1", true, "v1.35.4") };
+    site.facts("cp-1").nodes = Some(vec![node, known("cp-2", true, "v1.35.4")]);
+    let text = status_text::text(&site.status(), false);
+    let marked = text.lines().filter(|line| line.contains("SchedulingDisabled"));
+    assert_eq!(Vec::from_iter(marked.filter_map(|line| line.split(' ').next())), ["cp-1"]);
+}
+
+#[test]
 fn running_versions_are_shown() {
     let mut site = Site::half_way();
     for node in ["cp-1", "cp-2"] {

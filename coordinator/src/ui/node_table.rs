@@ -1,5 +1,7 @@
 //! The nodes of `quorate status` as a table.
 
+use std::collections::BTreeSet;
+
 use quorate_proto::plain;
 
 use super::lists::ranges;
@@ -18,7 +20,10 @@ type Row = [String; 5];
 /// Returns the table. `wide` adds the columns about the machines.
 pub(super) fn text(status: &Status, wide: bool) -> String {
     let head = ["NAME", "STATUS", "ROLES", "ETCD", "VERSION"].map(str::to_owned);
-    let rows = status.nodes.iter().map(|node| row(status, node));
+    let listed = status.nodes.iter().filter_map(|node| node.facts.as_ref()?.nodes.as_ref());
+    let cordoned = listed.flatten().filter(|node| node.unschedulable);
+    let cordoned = BTreeSet::from_iter(cordoned.map(|node| node.name.as_str()));
+    let rows = status.nodes.iter().map(|it| row(status, it, cordoned.contains(it.node.as_str())));
     let others = status
         .unspecified
         .iter()
@@ -61,15 +66,21 @@ fn merged(rows: &[Row]) -> Vec<Row> {
     groups.into_iter().map(row).collect()
 }
 
-fn row(status: &Status, node: &NodeStatus) -> Row {
+fn row(status: &Status, node: &NodeStatus, is_cordoned: bool) -> Row {
     let absent = if node.unreachable.is_some() { UNKNOWN } else { NONE };
     let roles = Vec::from_iter(node.roles.iter().map(|role| role.as_str()));
     let version = node.kubelet_version.map_or_else(|| absent.to_owned(), |it| it.to_string());
-    [node.node.to_string(), state(node), roles.join(","), member(status, node).to_owned(), version]
+    [
+        node.node.to_string(),
+        state(node, is_cordoned),
+        roles.join(","),
+        member(status, node).to_owned(),
+        version,
+    ]
 }
 
 /// Returns the state in one word, and further conditions after commas, as kubectl does.
-fn state(node: &NodeStatus) -> String {
+fn state(node: &NodeStatus, is_cordoned: bool) -> String {
     let stage = match node.stage {
         Stage::Unreachable
             if node.unreachable.as_deref().map(Absence::of) == Some(Absence::Rejected) =>
@@ -99,6 +110,7 @@ fn state(node: &NodeStatus) -> String {
     let conditions = [
         (node.under_way.is_some(), ",Busy"),
         (node.in_maintenance, ",Maintenance"),
+        (is_cordoned && !node.in_maintenance, ",SchedulingDisabled"),
         (node.drift().is_some(), ",Drifted"),
         (node.facts.as_ref().is_some_and(|it| it.machine.reboot_required), ",RebootRequired"),
     ];
