@@ -47,7 +47,14 @@ impl ApplyArgs {
             Some(saved) if self.dry_run => {
                 let plan = session.assess(&Procedure::BringUp).await?.plan;
                 saved.check_equal(&SavedPlan::of(&session, &plan))?;
-                print_plan(cluster, &session, &Procedure::BringUp, &plan, &[], Detail::Grouped);
+                if cluster.output.is_structured() {
+                    print_plan(cluster, &session, &Procedure::BringUp, &plan, &[], Detail::Grouped);
+                } else {
+                    cluster.output.print_text(&format!(
+                        "{}the saved plan is up to date\nnext: run the same command without --dry-run\n",
+                        plan_text::proposal(&session.loaded.spec, &plan)
+                    ));
+                }
                 Ok(Exit::Success)
             }
             None if self.dry_run => {
