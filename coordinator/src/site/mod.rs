@@ -127,9 +127,7 @@ pub enum SiteError {
         "the lifetime of a token is 1 minute to 24 hours, not {0:?}\nhint: choose another --ttl"
     )]
     Ttl(Duration),
-    #[error(
-        "the lifetime of credentials is 1 minute to 90 days, not {0:?}\nhint: choose another --for"
-    )]
+    #[error("the lifetime of credentials is 1 minute to 90 days\nhint: choose another --ttl")]
     OperatorLifetime(Duration),
     #[error("{path} does not exist\nhint: select the file that `quorate operator issue` wrote")]
     NoCredentials { path: PathBuf },
