@@ -30,7 +30,16 @@ pub(crate) struct Cluster {
     pub(crate) lab: Lab,
 }
 
+/// A part of a story, with the name by which `ONLY` selects it.
+pub(crate) type Part = (&'static str, fn(&Cluster));
+
 impl Cluster {
+    /// Returns the cluster that an earlier run has kept, if `ONLY` continues a story.
+    pub(crate) fn kept() -> Option<Self> {
+        let kept = Self { lab: lab() };
+        (std::env::var_os("ONLY").is_some() && kept.spec().exists()).then_some(kept)
+    }
+
     /// Returns the running cluster if it matches the unedited sample, or brings one up.
     pub(crate) fn ready() -> Self {
         let cluster = Self { lab: lab() };

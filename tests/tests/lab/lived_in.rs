@@ -5,10 +5,8 @@ use std::process::Output;
 
 use quorate_tests::lab::{FIRST, NEXT_MINOR, text};
 
-use crate::cluster::{Cluster, WORKERS, is_selected, lab};
+use crate::cluster::{Cluster, Part, WORKERS, is_selected};
 use crate::observer::observe;
-
-type Part = (&'static str, fn(&Cluster));
 
 const PARTS: [Part; 7] = [
     ("registration", deleted_node_returns),
@@ -25,9 +23,7 @@ const KUBELET_PKI: &str = "/var/lib/kubelet/pki";
 #[test]
 #[ignore = "needs the lab"]
 fn tenants_are_not_harmed_by_any_procedure() {
-    let kept = Cluster { lab: lab() };
-    let continues = std::env::var_os("ONLY").is_some() && kept.spec().exists();
-    let cluster = if continues { kept } else { Cluster::lived_in() };
+    let cluster = Cluster::kept().unwrap_or_else(Cluster::lived_in);
     for (name, play) in PARTS.into_iter().filter(|(name, _)| is_selected(name)) {
         println!("== {name}");
         play(&cluster);

@@ -1,5 +1,5 @@
 //! A procedure stops halfway, then etcd loses its quorum. The printed hints lead to a verified
-//! cluster.
+//! cluster. `ONLY=upgrade,join` plays some parts, on the running cluster if `KEEP=1` has kept one.
 
 use std::fs;
 use std::time::Duration;
@@ -9,10 +9,16 @@ use quorate_proto::Event;
 use quorate_proto::goal::Kind;
 use quorate_tests::lab::{FIRST, NEXT_MINOR, Run, text};
 
-use crate::cluster::{CONTROL_PLANES, Cluster, until};
+use crate::cluster::{CONTROL_PLANES, Cluster, Part, is_selected, until};
 use crate::runbook::Runbook;
 use crate::runbooks::FULL_ETCD;
 
+const PARTS: [Part; 4] = [
+    ("full", full_etcd_is_backed_up_and_repaired),
+    ("edit", data_are_lost_during_an_edit),
+    ("upgrade", machines_are_lost_after_a_failed_upgrade),
+    ("join", joining_control_plane_is_lost),
+];
 const QUOTA: &str = "  kubeadm:\n    extraArgs: {etcd: {quota-backend-bytes: 33554432}}\n";
 /// Kubernetes notices a lost node after 50 s.
 const LIMIT: Duration = Duration::from_mins(3);
@@ -21,12 +27,12 @@ const LIMIT: Duration = Duration::from_mins(3);
 #[ignore = "needs the lab"]
 fn hints_lead_out_of_two_troubles() {
     let nodes = ["lb-1", "cp-1", "cp-2", "cp-3", "worker-1"];
-    let cluster = Cluster::of(&nodes, &["worker-2"], &[("  kubeadm:\n", QUOTA)]);
-    full_etcd_is_backed_up_and_repaired(&cluster);
-    data_are_lost_during_an_edit(&cluster);
-    machines_are_lost_after_a_failed_upgrade(&cluster);
-    joining_control_plane_is_lost(&cluster);
-    cluster.lab.lab(&["down"]);
+    let cluster = Cluster::kept()
+        .unwrap_or_else(|| Cluster::of(&nodes, &["worker-2"], &[("  kubeadm:\n", QUOTA)]));
+    for (name, play) in PARTS.into_iter().filter(|(name, _)| is_selected(name)) {
+        println!("== {name}");
+        play(&cluster);
+    }
 }
 
 fn full_etcd_is_backed_up_and_repaired(cluster: &Cluster) {
