@@ -17,8 +17,7 @@ pub(crate) async fn read_servers(host: &dyn Host) -> Result<BTreeMap<String, Ser
 /// Returns the status of each API server at HAProxy, such as `UP`; nothing if it does not run.
 pub(crate) async fn backends(host: &dyn Host) -> BTreeMap<String, String> {
     let servers = read_servers(host).await.unwrap_or_default().into_iter();
-    // The last row has the sums.
-    servers.filter(|(name, _)| name != "BACKEND").map(|(name, it)| (name, it.status)).collect()
+    servers.map(|(name, it)| (name, it.status)).collect()
 }
 
 /// An API server as HAProxy reports it.
@@ -59,7 +58,9 @@ fn servers(table: &str) -> BTreeMap<String, Server> {
             sessions: number("scur").unwrap_or_default(),
             unchanged_s: number("lastchg").unwrap_or_default(),
         };
-        (field("# pxname")? == BACKEND).then_some((field("svname")?.to_owned(), server))
+        let name = field("svname")?;
+        // The last row has the sums, and is UP while any server is.
+        (field("# pxname")? == BACKEND && name != "BACKEND").then(|| (name.to_owned(), server))
     };
     lines.filter_map(server).collect()
 }

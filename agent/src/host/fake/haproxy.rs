@@ -72,7 +72,8 @@ pub(super) fn answer(state: &mut State, path: &str, line: &str) -> Result<String
         let row = format!("kubernetes-backend,{name},{sessions},{status},{unchanged_s},\n");
         table.push_str(&row);
     }
-    Ok(table)
+    let status = if table.contains(",UP,") { "UP" } else { "DOWN" };
+    Ok(format!("{table}kubernetes-backend,BACKEND,0,{status},0,\n"))
 }
 
 fn set_state(state: &mut State, name: &str, wanted: &str) -> Result<String, HostError> {
