@@ -128,6 +128,7 @@ pub const FIELDS: &[Field] = &[
     field("spec.bundle", Free, "applies to later downloads"),
     field("spec.joins", Free, "applies to later joins"),
     field("spec.updates", Free, "applies to later changes"),
+    field("spec.maintenance", Free, "the service uses it from the next `apply` on"),
     field("spec.timeSync", Free, "an NTP client starts"),
     field("spec.firewall", Free, "rules are added"),
     field("spec.doctor", Free, "only `quorate doctor` reads it"),

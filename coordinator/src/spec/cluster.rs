@@ -17,6 +17,7 @@ use super::architecture::Architectures;
 use super::components::Settings;
 use super::kubeadm::Kubeadm;
 use super::labels::ZONE;
+use super::maintenance::RebootWindow;
 use super::pool::Pool;
 use super::reference::{Section, boolean};
 use super::ssh::SshSpec;
@@ -57,6 +58,8 @@ pub struct ClusterSpec {
     pub worker_joins: usize,
     /// How many workers a change may interrupt simultaneously.
     pub max_unavailable: usize,
+    /// `None` if the service reboots no node.
+    pub reboot_window: Option<Box<RebootWindow>>,
     /// Whether quorate installs an NTP client on each node.
     pub time_sync: bool,
     /// Whether quorate opens an active firewall for the cluster.

@@ -21,6 +21,7 @@ use super::bundle::Bundle;
 use super::cluster::Role;
 use super::doctor::Doctor;
 use super::kubeadm::{Kubeadm, WrittenArguments};
+use super::maintenance::Maintenance;
 use super::proxy::Proxy;
 use super::registries::Registry;
 use super::ssh::Ssh;
@@ -106,6 +107,8 @@ pub(super) struct Spec {
     pub(super) joins: Joins,
     #[serde(default)]
     pub(super) updates: Updates,
+    #[serde(default)]
+    pub(super) maintenance: Maintenance,
     /// How nodes synchronise their clocks. Default: ntp, an NTP client on each node; with none,
     /// quorate configures nothing.
     pub(super) time_sync: Option<TimeSync>,

@@ -24,6 +24,7 @@ mod images;
 mod import;
 mod kubeadm;
 mod labels;
+mod maintenance;
 mod manifest;
 mod network;
 mod nodes;
@@ -60,6 +61,7 @@ use companion::ReadError;
 pub(crate) use explain::{Explanation, explain};
 pub(crate) use import::{Import, Imported};
 pub use kubeadm::{ExtraArgs, Kubeadm};
+pub use maintenance::RebootWindow;
 pub(crate) use pool::KERNEL_DEFAULTS;
 pub use pool::Pool;
 pub use problem::{Problem, Problems, Severity};
@@ -205,6 +207,7 @@ fn cluster(
     let worker_joins = report.or("spec.joins.workers", file.joins.workers, 50);
     let all: Vec<&NodeSpec> = nodes.iter().map(|(node, _)| node).collect();
     let max_unavailable = updates::max_unavailable(&file.updates, &all, report);
+    let reboot_window = maintenance::reboot_window(&file.maintenance, report);
     let silenced = doctor::silenced(&file.doctor, report);
     if file.time_sync.is_none() {
         report.default("spec.timeSync", "ntp");
@@ -239,6 +242,7 @@ fn cluster(
         time_sync: !matches!(file.time_sync, Some(file::TimeSync::None)),
         firewall: !matches!(file.firewall, Some(file::Firewall::Leave)),
         silenced,
+        reboot_window,
     };
     match &file.bundle {
         Some(bundle) => bundle::with(bundle, spec, folder, report),

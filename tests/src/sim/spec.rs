@@ -72,6 +72,7 @@ pub fn sample(planes: u8, workers: u16) -> ClusterSpec {
         text: String::new(),
         worker_joins: 2,
         max_unavailable: 1,
+        reboot_window: None,
         time_sync: false,
         firewall: false,
     }
