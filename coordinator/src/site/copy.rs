@@ -5,7 +5,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
 use super::folder::{failed, lock, write_private};
-use super::{SITE, Site, SiteError};
+use super::{FETCHED, SITE, Site, SiteError};
 use crate::store::Store;
 
 impl Site {
@@ -23,7 +23,8 @@ impl Site {
     }
 }
 
-/// Copies a folder, except for the store, locks, the marker of the site, and the copy itself.
+/// Copies a folder, except for the store, locks, the marker of the site, fetched backups, and the
+/// copy itself.
 fn copy_folder(from: &Path, to: &Path, whole: &Path) -> Result<(), SiteError> {
     DirBuilder::new().mode(0o700).create(to).map_err(failed("create", to))?;
     let whole = whole.canonicalize().map_err(failed("access", whole))?;
@@ -31,7 +32,8 @@ fn copy_folder(from: &Path, to: &Path, whole: &Path) -> Result<(), SiteError> {
         let entry = entry.map_err(failed("list", from))?;
         let (name, path) = (entry.file_name().to_string_lossy().into_owned(), entry.path());
         let is_copy = path.canonicalize().is_ok_and(|path| path == whole);
-        if is_copy || name == SITE || name.ends_with("lock") || Store::has_file(&name) {
+        let is_apart = name == SITE || name == FETCHED;
+        if is_copy || is_apart || name.ends_with("lock") || Store::has_file(&name) {
             continue;
         }
         let copy = to.join(name);

@@ -51,14 +51,14 @@ pub async fn serve_enrolment(
     report: impl Fn(&EnrolEvent),
 ) -> Result<(), SiteError> {
     let until_enrolled = !awaited.is_empty();
-    let config = || {
+    let config = |site: &Site| {
         let credentials = site.service_credentials(clock())?;
         enrol_server_config(&credentials).map_err(SiteError::Trust)
     };
-    let current = Arc::new(ArcSwap::from_pointee(config()?));
+    let current = Arc::new(ArcSwap::from_pointee(config(&site)?));
     let (sender, mut events) = mpsc::unbounded_channel();
-    let service = EnrolService::new(Arc::clone(&site), Arc::clone(&clock), sender)?;
-    let service = EnrolServer::new(service).max_decoding_message_size(MAX_MESSAGE);
+    let claims = EnrolService::new(Arc::clone(&site), Arc::clone(&clock), sender)?;
+    let service = EnrolServer::new(claims.clone()).max_decoding_message_size(MAX_MESSAGE);
     let (end, ended) = oneshot::channel::<()>();
     let mut server =
         tokio::spawn(BOUNDS.server().add_service(service).serve_with_incoming_shutdown(
@@ -82,7 +82,12 @@ pub async fn serve_enrolment(
     while !(until_enrolled && awaited.is_empty()) {
         tokio::select! {
             () = &mut stop => break,
-            _ = renew.tick() => current.store(Arc::new(config()?)),
+            _ = renew.tick() => {
+                // The process may outlive the authorities with which it started.
+                let site = site.reopened()?;
+                current.store(Arc::new(config(&site)?));
+                claims.replace_site(Arc::new(site));
+            }
             Some(event) = events.recv() => match &event {
                 EnrolEvent::Waiting { node, .. } => {
                     if reported.insert(node.clone()) {

@@ -6,15 +6,22 @@ use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
+use nix::libc::O_NOFOLLOW;
 use quorate_proto::{Secret, stored};
 use serde::de::IgnoredAny;
 
 use super::SiteError;
+use crate::store::owner;
 
 /// Creates the folder, or checks that only its owner can access it.
 pub(crate) fn make_private(folder: &Path) -> Result<(), SiteError> {
+    let is_new = !folder.exists();
     let made = DirBuilder::new().recursive(true).mode(0o700).create(folder);
     made.map_err(failed("create", folder))?;
+    if is_new {
+        let new = OpenOptions::new().read(true).custom_flags(O_NOFOLLOW).open(folder);
+        new.and_then(|new| owner::inherit(&new, folder)).map_err(failed("create", folder))?;
+    }
     let mode = folder.metadata().map_err(failed("access", folder))?.mode();
     if mode & 0o077 == 0 { Ok(()) } else { Err(SiteError::Exposed { path: folder.to_owned() }) }
 }
@@ -35,9 +42,7 @@ pub(super) fn check_version(folder: &Path) -> Result<(), SiteError> {
 /// Takes the lock for changes of trust, and returns it.
 pub(super) fn lock(folder: &Path) -> Result<File, SiteError> {
     let path = folder.join("trust.lock");
-    let mut options = OpenOptions::new();
-    options.write(true).create(true).truncate(false).mode(0o600);
-    let file = options.open(&path).map_err(failed("open", &path))?;
+    let file = owner::open_lock(&path).map_err(failed("open", &path))?;
     file.lock().map_err(failed("lock", &path))?;
     Ok(file)
 }
@@ -59,7 +64,8 @@ pub(crate) fn replace_private(path: &Path, content: impl AsRef<[u8]>) -> io::Res
         Ok(()) | Err(_) => {}
     }
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&new)?;
-    let written = file.write_all(content.as_ref()).and_then(|()| file.sync_all());
+    let written = owner::inherit(&file, path).and_then(|()| file.write_all(content.as_ref()));
+    let written = written.and_then(|()| file.sync_all());
     // A part of the file would keep a full disk full.
     written.and_then(|()| rename(&new, path)).inspect_err(|_| drop(remove_file(&new)))?;
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
@@ -67,7 +73,7 @@ pub(crate) fn replace_private(path: &Path, content: impl AsRef<[u8]>) -> io::Res
 }
 
 /// Removes an existing file.
-pub(super) fn remove(path: &Path) -> Result<(), SiteError> {
+pub(crate) fn remove(path: &Path) -> Result<(), SiteError> {
     remove_file(path).map_err(failed("remove", path))
 }
 

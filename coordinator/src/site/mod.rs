@@ -1,6 +1,7 @@
 //! A site: the state folder with its certificate authorities and its store. Read access to the
 //! folder gives full control over every node of the site.
 
+mod agent_trust;
 mod attempts;
 mod backup;
 mod claim;
@@ -27,6 +28,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+pub use agent_trust::AgentTrust;
 use arc_swap::ArcSwap;
 pub use enrolment::{EnrolEvent, serve_enrolment};
 pub(crate) use folder::replace_private;
@@ -53,12 +55,13 @@ use crate::compat::site::complete_root_keys;
 use crate::fleet::{Channels, GrpcFleet, KnownKeys, TrustCalls};
 use crate::random::NoRandom;
 use crate::spec::{ClusterSpec, Role as NodeRole};
+use crate::store::owner::SITE;
 use crate::store::{Approval, Store, StoreError, TokenRecord, TokenState};
 use folder::{make_private, read, write_private};
 use keys::{keep, keep_root_keys, load_root_keys};
 
-/// The marker of a complete state folder: written last, read first.
-const SITE: &str = "site.id";
+/// The folder in a state folder to which the service fetches backups by default.
+pub(crate) const FETCHED: &str = "fetched-backups";
 
 /// The lifetime of tokens: they must outlast the way to the node, and a machine may take long to
 /// boot from the network.
@@ -240,6 +243,21 @@ impl Site {
         self.roots = keys.issue(now).map_err(SiteError::Trust)?;
         keep(&self.folder, &self.roots)?;
         root_keys.map_or(Ok(()), |moved| complete_root_keys(self, moved))
+    }
+
+    /// Reads the site again, since another process may have reissued its authorities.
+    pub(crate) fn reopened(&self) -> Result<Self, SiteError> {
+        Self::open(&self.folder)
+    }
+
+    /// Returns the name and the end of each authority, in seconds since 1970.
+    pub fn authority_ends(&self) -> Result<[(&'static str, i64); 4], SiteError> {
+        self.roots.ends().map_err(SiteError::Trust)
+    }
+
+    /// Returns whether the keys of the root CAs are present. They may still be unusable.
+    pub(crate) fn has_root_keys(&self, root_keys: Option<&Path>) -> bool {
+        keys::root_keys_folder(&self.folder, root_keys).join(keys::OPERATORS_ROOT_KEY).exists()
     }
 
     /// Returns the keys of the nodes, as recorded in the store.

@@ -11,8 +11,8 @@ use futures_util::future::join_all;
 use quorate_proto::NodeName;
 use quorate_trust::{Denied, Identity, KeyDigest, Leaf, NodeKeys, SigningRequest, TrustError, Who};
 
-use super::{Site, SiteError};
-use crate::fleet::{FleetError, Statuses, TrustCalls};
+use super::{AgentTrust, Site, SiteError};
+use crate::fleet::{FleetError, Statuses};
 use crate::store::{StoredCertificate, seconds};
 
 /// Which certificates are renewed.
@@ -103,7 +103,7 @@ pub(crate) fn due(
 /// Renews nodes in parallel, and returns the results by node.
 pub async fn renew_all(
     site: &Site,
-    calls: &TrustCalls,
+    calls: &dyn AgentTrust,
     nodes: BTreeSet<NodeName>,
     mode: RenewalMode,
     now: SystemTime,
@@ -118,7 +118,7 @@ pub async fn renew_all(
 /// Renews one node, and verifies that it uses the new certificate.
 pub async fn renew(
     site: &Site,
-    calls: &TrustCalls,
+    calls: &dyn AgentTrust,
     node: &NodeName,
     mode: RenewalMode,
     now: SystemTime,
@@ -126,7 +126,7 @@ pub async fn renew(
     let other = other_keys(site, node, mode)?;
     let other = other.map(|keys| calls.shown(node, &keys)).transpose();
     let other = other.map_err(SiteError::Trust)?;
-    let calls = other.as_ref().unwrap_or(calls);
+    let calls = other.as_deref().unwrap_or(calls);
     let begun = begun(site, calls, node).await?;
     let shown = calls.status(node).await?.certificate;
     let leaf = Leaf::read(&shown.clone().into()).map_err(RenewError::Unread)?;
@@ -185,7 +185,7 @@ pub(super) fn past(leaf: &Leaf, thirds: i64, now: SystemTime) -> bool {
 }
 
 /// Whether a renewal is incomplete. One whose final answer was lost is completed here.
-async fn begun(site: &Site, calls: &TrustCalls, node: &NodeName) -> Result<bool, RenewError> {
+async fn begun(site: &Site, calls: &dyn AgentTrust, node: &NodeName) -> Result<bool, RenewError> {
     let keys = site.keys_of(node)?.unwrap_or_default();
     let [newest, _, ..] = keys.as_slice() else { return Ok(false) };
     let newest_alone = calls.shown(node, &NodeKeys::only(*newest)).map_err(SiteError::Trust)?;

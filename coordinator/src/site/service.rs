@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
+use arc_swap::ArcSwap;
 use quorate_proto::{hex, in_one_line};
 use quorate_trust::enrol::enrol_server::Enrol;
 use quorate_trust::enrol::{ClaimReply, ClaimRequest};
@@ -37,7 +38,7 @@ pub type Clock = Arc<dyn Fn() -> SystemTime + Send + Sync>;
 pub struct EnrolService(Arc<Inner>);
 
 struct Inner {
-    site: Arc<Site>,
+    site: ArcSwap<Site>,
     /// Claims are handled one at a time; each takes milliseconds, mostly for the disk.
     state: Mutex<State>,
     /// Claims above the limit must not fill the log.
@@ -60,7 +61,12 @@ impl EnrolService {
     ) -> Result<Self, SiteError> {
         let state = Mutex::new(State { store: site.store()?, attempts: Attempts::default() });
         let warnings = Warnings::default();
-        Ok(Self(Arc::new(Inner { site, state, warnings, clock, events })))
+        Ok(Self(Arc::new(Inner { site: ArcSwap::new(site), state, warnings, clock, events })))
+    }
+
+    /// Signs with the authorities of this site from now on.
+    pub(super) fn replace_site(&self, site: Arc<Site>) {
+        self.0.site.store(site);
     }
 
     fn claim(
@@ -75,7 +81,8 @@ impl EnrolService {
         if !attempts.admit(source, now) {
             return Err(Refusal::TooMany);
         }
-        let (event, reply) = match answer(store, &self.0.site, claim, source, binding, now)? {
+        let (event, reply) = match answer(store, &self.0.site.load(), claim, source, binding, now)?
+        {
             Answer::Granted(node, granted) => {
                 tracing::info!(%node, %source, "enrolled");
                 (EnrolEvent::Enrolled(node), granted.into())
@@ -122,6 +129,8 @@ impl Enrol for EnrolService {
 
 impl fmt::Debug for EnrolService {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("EnrolService").field("site", &self.0.site.id()).finish_non_exhaustive()
+        f.debug_struct("EnrolService")
+            .field("site", &self.0.site.load().id())
+            .finish_non_exhaustive()
     }
 }

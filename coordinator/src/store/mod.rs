@@ -9,6 +9,7 @@ mod audit;
 mod migrations;
 mod nodes;
 mod operators;
+pub(crate) mod owner;
 mod runs;
 mod tokens;
 
@@ -97,7 +98,7 @@ impl Store {
         let path = folder.join(FILE);
         let open = |path: &Path| -> Result<Connection, Box<dyn std::error::Error + Send + Sync>> {
             // SQLite gives its own files the mode of this one.
-            OpenOptions::new().create(true).append(true).mode(0o600).open(path)?;
+            owner::touch(path)?;
             let connection = Connection::open(path)?;
             connection.busy_timeout(BUSY)?;
             connection.pragma_update(None, "journal_mode", "WAL")?;

@@ -1,6 +1,6 @@
 //! Allows one run at a time in a state folder. Runs of other folders are ordered by their terms.
 
-use std::fs::{File, OpenOptions, TryLockError};
+use std::fs::{File, TryLockError};
 use std::io::{self, Read as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use quorate_proto::RunId;
 use serde::{Deserialize, Serialize};
+
+use crate::store::owner::open_lock;
 
 /// Attempts to take the lock, and the pause after each.
 const LOOKS: u32 = 20;
@@ -51,9 +53,7 @@ impl RunLock {
     pub fn take(folder: &Path, holder: &LockHolder) -> Result<Self, LockError> {
         let path = folder.join("apply.lock");
         let io = |source| LockError::Io { path: path.clone(), source };
-        let mut options = OpenOptions::new();
-        options.read(true).write(true).create(true).truncate(false);
-        let mut file = options.open(&path).map_err(io)?;
+        let mut file = open_lock(&path).map_err(io)?;
         if !try_exclusive(&file).map_err(io)? {
             return Err(LockError::Held(named(&mut file).map_err(io)?));
         }
