@@ -2,19 +2,23 @@
 
 use std::time::Duration;
 
-use quorate_proto::{RunId, StepId};
+use quorate_proto::{RunId, StepId, in_one_line};
 use serde::Serialize;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tracing::{Instrument as _, info_span};
 use uuid::Uuid;
 
-use super::{Journal, Notice, Observer, Session, Workflow, WorkflowError, journal};
-use crate::procedure::Procedure;
-use crate::run::driver::{LockError, LockHolder, Request, RunLock, apply, now_ms, watch_for_drift};
+use super::applied::Change;
+use super::precedence::{ServiceTurn, take_lock};
+use super::{Journal, Notice, Observer, Session, Workflow, WorkflowError, journal, own_run};
+use crate::procedure::{Procedure, Title};
+use crate::run::driver::{
+    LockError, LockHolder, Record, Request, RunLock, apply_titled, now_ms, watch_for_drift,
+};
 use crate::run::{Outcome, RunState, View};
 use crate::site::folder;
-use crate::store::StoredEvent;
+use crate::store::{Store, StoredEvent};
 
 /// The pause between attempts to take back a lent lock.
 const RETAKE: Duration = Duration::from_secs(1);
@@ -70,21 +74,43 @@ pub struct Flow<'a, P> {
 }
 
 impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
-    pub(super) fn new(session: &'a Session, caller: Caller<'a>) -> Result<Self, WorkflowError> {
+    pub(super) async fn new(
+        session: &'a Session,
+        caller: Caller<'a>,
+    ) -> Result<Self, WorkflowError> {
         // On a machine with credentials only, this creates the folder.
         session.paths.history()?;
         let holder = new_holder();
-        let lock = Some(RunLock::take(&session.paths.state, &holder)?);
-        let progress = P::default();
-        Ok(Self { session, caller, progress, journal: None, lock, holder, has_run: false })
+        let lock = take_lock(&session.paths.state, &holder, &caller).await?;
+        Ok(Self::holding(lock, holder, session, caller))
     }
 
-    pub(super) fn of_request<W: Workflow<Progress = P>>(
+    /// Takes the lock for the service, which waits for no other run.
+    pub(crate) fn of_service(
+        session: &'a Session,
+        caller: Caller<'a>,
+        _: &'a ServiceTurn,
+    ) -> Result<Self, WorkflowError> {
+        let holder = new_holder();
+        Ok(Self::holding(RunLock::take(&session.paths.state, &holder)?, holder, session, caller))
+    }
+
+    fn holding(
+        lock: RunLock,
+        holder: LockHolder,
+        session: &'a Session,
+        caller: Caller<'a>,
+    ) -> Self {
+        let (progress, lock) = (P::default(), Some(lock));
+        Self { session, caller, progress, journal: None, lock, holder, has_run: false }
+    }
+
+    pub(super) async fn of_request<W: Workflow<Progress = P>>(
         request: &W,
         session: &'a Session,
         caller: Caller<'a>,
     ) -> Result<Self, WorkflowError> {
-        let flow = Self::new(session, caller)?;
+        let flow = Self::new(session, caller).await?;
         let requests = session.paths.state.join(journal::FOLDER);
         folder::make_private(&requests)?;
         let of_kind = requests.join(W::KIND);
@@ -122,6 +148,43 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
         procedure: Procedure,
         view: impl FnOnce() -> Box<dyn View> + Send,
     ) -> Result<Outcome, WorkflowError> {
+        let title = procedure.title(&session.loaded.spec.name);
+        Box::pin(self.start(session, procedure, title, view)).await
+    }
+
+    /// Runs a procedure with other texts than its own.
+    pub(crate) async fn run_titled(
+        &mut self,
+        procedure: Procedure,
+        title: Title,
+    ) -> Result<Outcome, WorkflowError> {
+        let observer = self.caller.observer;
+        self.start(self.session, procedure, title, || observer.view()).await
+    }
+
+    /// Starts a run that sends no operation, and returns the record for its events.
+    pub(crate) fn begin_own<'s>(
+        &mut self,
+        store: &'s mut Store,
+        title: Title,
+    ) -> Result<Record<'s>, WorkflowError> {
+        let run = self.next_run()?;
+        self.record_run()?;
+        Ok(own_run::begin(store, &self.session.loaded, run, title, self.caller.observer.view())?)
+    }
+
+    /// Returns whether a run has started.
+    pub(crate) fn has_run(&self) -> bool {
+        self.has_run
+    }
+
+    async fn start(
+        &mut self,
+        session: &Session,
+        procedure: Procedure,
+        title: Title,
+        view: impl FnOnce() -> Box<dyn View> + Send,
+    ) -> Result<Outcome, WorkflowError> {
         session.require_role(procedure.least_role())?;
         // The former runs may have taken longer than credentials are valid.
         let reopened = self.has_run.then(|| session.reopened()).transpose()?;
@@ -138,13 +201,14 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
             backup_password: session.backup_password()?,
             interrupts: self.caller.interrupts.clone(),
         };
-        Box::pin(self.carry_out(session, &request, view)).instrument(span).await
+        Box::pin(self.carry_out(session, &request, title, view)).instrument(span).await
     }
 
     async fn carry_out(
         &mut self,
         session: &Session,
         request: &Request,
+        title: Title,
         view: impl FnOnce() -> Box<dyn View> + Send,
     ) -> Result<Outcome, WorkflowError> {
         let Request { fleet, spec, procedure, .. } = request;
@@ -162,11 +226,31 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
         self.caller.observer.approve(&first.plan)?;
         self.notify(Notice::Planned(spec, &first.plan));
         self.record_run()?;
-        let outcome = apply(request, first, &mut session.paths.history()?, view()).await?;
+        let (state, has_steps) = (&session.paths.state, !first.plan.steps.is_empty());
+        // A machine with credentials only has no service.
+        let change = session.site().ok().and_then(|_| {
+            let begun = Change::begin(state, &session.loaded, procedure, has_steps);
+            begun.map_err(|error| self.warn_not_stored(&error)).ok()?
+        });
+        let outcome =
+            apply_titled(request, title, first, &mut session.paths.history()?, view()).await?;
+        if let Some(change) = change.filter(|_| outcome == Outcome::Satisfied)
+            && let Err(error) = change.complete(state, &spec.name)
+        {
+            self.warn_not_stored(&error.into());
+        }
         if outcome == Outcome::Satisfied && procedure.applies_specification() {
             self.notify(Notice::NotWatched(&watch_for_drift(fleet, spec).await));
         }
         Ok(outcome)
+    }
+
+    /// The run of a person does not depend on the service.
+    fn warn_not_stored(&self, error: &WorkflowError) {
+        self.notify(Notice::Note(&format!(
+            "warning: the specification is not stored for `quorate serve --maintain`: {}",
+            in_one_line(error)
+        )));
     }
 
     /// Returns the id and the start of the next run, and writes that id into the locks.

@@ -20,7 +20,7 @@ use crate::run::driver::now_ms;
 use crate::spec::{ClusterSpec, NodeSpec, Role};
 
 /// A boot ID that no machine has: the node has rebooted, and only has to serve again.
-const FORMER: &str = "former";
+pub(crate) const FORMER: &str = "former";
 
 /// A request to reboot nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

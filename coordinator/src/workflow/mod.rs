@@ -6,6 +6,7 @@
 //! request continues. Nothing here prints or handles signals: a [`Caller`] does.
 
 pub mod agent_upgrade;
+mod applied;
 mod auto_join;
 pub mod destroy;
 mod drill;
@@ -16,6 +17,8 @@ pub mod install;
 mod journal;
 mod maintain;
 mod notice;
+mod own_run;
+mod precedence;
 mod remove;
 mod replace;
 mod restore;
@@ -29,6 +32,7 @@ mod upgrade;
 
 use std::time::Duration;
 
+pub use applied::Applied;
 use async_trait::async_trait;
 pub use auto_join::AutoJoin;
 pub use drill::{DrillCourse, DrillRequest};
@@ -36,8 +40,10 @@ pub use error::{Problem, ProblemKind, WorkflowError};
 pub use flow::{Caller, Flow};
 pub use hand_over::{HandOverProgress, HandOverRequest};
 pub use journal::{Journal, StoredRequest};
+pub(crate) use maintain::FORMER as FORMER_BOOT;
 pub use maintain::{MaintainProgress, MaintainRequest};
 pub use notice::{Notice, Observer};
+pub(crate) use precedence::ServiceTurn;
 use quorate_trust::Role;
 pub use remove::RemoveRequest;
 pub use replace::{ReplaceCourse, ReplaceProgress, ReplaceRequest};
@@ -111,7 +117,7 @@ pub async fn run<W: Workflow>(
     caller: Caller<'_>,
 ) -> Result<Outcome, WorkflowError> {
     session.require_role(request.least_role())?;
-    let mut flow = Flow::of_request(request, session, caller.clone())?;
+    let mut flow = Flow::of_request(request, session, caller.clone()).await?;
     let whole = async {
         let judged = request.judge(session, &mut flow.progress, caller.observer);
         let Some(course) = caller.unless_interrupted(judged).await else {
@@ -133,5 +139,5 @@ pub async fn run_procedure(
     caller: Caller<'_>,
 ) -> Result<Outcome, WorkflowError> {
     session.require_role(procedure.least_role())?;
-    Flow::<()>::new(session, caller)?.run(procedure).await
+    Flow::<()>::new(session, caller).await?.run(procedure).await
 }

@@ -13,12 +13,11 @@ use tokio::time::Instant;
 use tracing::{Instrument as _, info_span};
 
 use super::flow::INTERRUPTED;
-use super::{Flow, Observer, Session, Workflow, WorkflowError};
+use super::{Flow, Observer, Session, Workflow, WorkflowError, own_run};
 use crate::procedure::Title;
-use crate::run::driver::{DriveError, Record, now_ms};
-use crate::run::{Outcome, RunEvent, RunStarted};
+use crate::run::driver::{DriveError, now_ms};
+use crate::run::{Outcome, RunEvent};
 use crate::site::{Phase, Rotated, Rotation, SiteError};
-use crate::store::StoredRun;
 
 /// A request to replace both root CAs. The site and the nodes have all its progress.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -95,27 +94,9 @@ async fn rotate(
 ) -> Result<Outcome, WorkflowError> {
     let Session { loaded, paths, .. } = flow.session;
     let mut store = paths.history()?;
-    // No node is claimed; the term only orders the run among the others.
-    let term = store.newest_term().map_err(SiteError::Store)?.saturating_add(1);
-    let started_ms = now_ms();
-    let stored = StoredRun {
-        id: run.clone(),
-        term,
-        spec_sha256: loaded.sha256.to_string(),
-        started_ms,
-        ended_ms: None,
-        outcome: None,
-    };
-    store.begin_run(&stored).map_err(DriveError::Store)?;
-    let mut record = Record::new(run.clone(), began, &mut store, flow.caller.observer.view());
-    record.push(RunEvent::Started(RunStarted {
-        run,
-        term,
-        cluster: loaded.spec.name.clone(),
-        nodes: loaded.spec.nodes.iter().map(|node| node.name.clone()).collect(),
-        title: Title::rotation(&loaded.spec.name),
-        started_ms,
-    }));
+    let (title, view) = (Title::rotation(&loaded.spec.name), flow.caller.observer.view());
+    let record = own_run::begin(&mut store, loaded, (run, began), title, view);
+    let mut record = record.map_err(DriveError::Store)?;
     let mut report = |node, text| {
         record.push(RunEvent::Note { node, text });
         record.flush().map_err(SiteError::Store)
@@ -141,6 +122,7 @@ mod tests {
 
     use super::*;
     use crate::cli::{SPEC, Terminal};
+    use crate::run::RunStarted;
     use crate::site::Site;
     use crate::spec;
     use crate::store::{Store, StoredEvent};

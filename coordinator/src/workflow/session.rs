@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use quorate_proto::{NodeName, Secret, ServedCertificate};
 use quorate_trust::{Leaf, Role, SiteId};
 
-use super::{Notice, Observer, Problem, ProblemKind, WorkflowError, roles};
+use super::{Notice, Observer, Problem, ProblemKind, WorkflowError, applied, roles};
 use crate::fleet::{Channels, Fleet, FleetError, GrpcFleet, Pushed, TrustCalls};
 use crate::plan::{Observed, fitness_warnings};
 use crate::procedure::Procedure;
@@ -73,13 +73,22 @@ impl Paths {
 impl Session {
     /// Opens the state folder, and creates the channels without connecting them.
     pub fn open(loaded: Loaded, paths: Paths) -> Result<Self, SiteError> {
+        Ok(Self::open_with_trust(loaded, paths)?.0)
+    }
+
+    /// Also returns the calls about trust, over the same channels.
+    pub(crate) fn open_with_trust(
+        loaded: Loaded,
+        paths: Paths,
+    ) -> Result<(Self, TrustCalls), SiteError> {
         let (operator, site) = paths.open()?;
         let known = site.as_deref().map(Site::known_keys).transpose()?.unwrap_or_default();
         let credentials = Arc::new(ArcSwap::from_pointee(operator.credentials.clone()));
         let channels = Channels::new(&loaded.spec, &operator.identity.site, &credentials, &known);
         let channels = channels.map_err(SiteError::Trust)?;
         let fleet = Arc::new(GrpcFleet::over(channels.clone(), paths.anchors()?));
-        Ok(Self { loaded, fleet, paths, operator, site, trust: Some(TrustCalls::over(channels)) })
+        let trust = TrustCalls::over(channels);
+        Ok((Self { loaded, fleet, paths, operator, site, trust: Some(trust.clone()) }, trust))
     }
 
     /// Opens the state folder, and calls nodes through this fleet. Its runs neither send the trust
@@ -206,7 +215,8 @@ pub(crate) fn load(
     variant: Variant,
     observer: &dyn Observer,
 ) -> Result<Loaded, Problem> {
-    spec::load_as(file, variant).map_err(|problems| {
+    let loaded = spec::load_as(file, variant).inspect(|it| applied::note_folder(file, it));
+    loaded.map_err(|problems| {
         observer.notify(Notice::InvalidSpec(&problems));
         let invalid = Problem::failed(format!("{} is invalid", file.display())).unchanged();
         Problem { kind: ProblemKind::Spec, ..invalid }

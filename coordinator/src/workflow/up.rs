@@ -16,7 +16,7 @@ pub async fn run<E: From<WorkflowError>>(
     confirm: Option<impl AsyncFnOnce(&Plan) -> Result<(), E>>,
 ) -> Result<Outcome, E> {
     session.require_role(Procedure::BringUp.least_role())?;
-    let mut flow = Flow::<()>::new(session, caller)?;
+    let mut flow = Flow::<()>::new(session, caller).await?;
     if !installation.run_in(&flow).await? {
         return Ok(INTERRUPTED);
     }

@@ -30,7 +30,7 @@ use uuid::Uuid;
 use self::calls::Calls;
 pub(crate) use self::record::Record;
 use crate::fleet::Fleet;
-use crate::procedure::Procedure;
+use crate::procedure::{Procedure, Title};
 use crate::random::NoRandom;
 pub use crate::run::machine::{Assessment, Checks, Survey};
 use crate::run::machine::{Effect, Input, Machine, Target, next_term};
@@ -76,6 +76,18 @@ pub async fn apply(
     store: &mut Store,
     view: Box<dyn View>,
 ) -> Result<Outcome, DriveError> {
+    let title = request.procedure.title(&request.spec.name);
+    apply_titled(request, title, first, store, view).await
+}
+
+/// Does the same, with other texts than those of the procedure.
+pub(crate) async fn apply_titled(
+    request: &Request,
+    title: Title,
+    first: Assessment,
+    store: &mut Store,
+    view: Box<dyn View>,
+) -> Result<Outcome, DriveError> {
     let ours = store.newest_term()?;
     let term = next_term(ours, &first.observed, &request.run);
     let started_ms = now_ms();
@@ -94,7 +106,7 @@ pub async fn apply(
         term: term.number,
         cluster: request.spec.name.clone(),
         nodes: request.spec.nodes.iter().map(|node| node.name.clone()).collect(),
-        title: request.procedure.title(&request.spec.name),
+        title,
         started_ms,
     }));
     record.flush()?;

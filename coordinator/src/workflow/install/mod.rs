@@ -92,7 +92,7 @@ impl Installation {
 
     /// Takes the lock of the state folder, and does the work; `false` after an interruption.
     pub async fn run(self, session: &Session, caller: Caller<'_>) -> Result<bool, WorkflowError> {
-        self.run_in(&Flow::new(session, caller)?).await
+        self.run_in(&Flow::new(session, caller).await?).await
     }
 
     pub(super) async fn run_in(self, flow: &Flow<'_, ()>) -> Result<bool, WorkflowError> {

@@ -1,0 +1,172 @@
+//! The text of a specification together with the files that it refers to.
+
+use std::collections::BTreeMap;
+use std::fs::{self, DirBuilder};
+use std::io;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use quorate_proto::Sha256;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use uuid::Uuid;
+
+use crate::bundle::INDEX;
+use crate::site::replace_private;
+use crate::spec::{self, ClusterSpec, Loaded};
+use crate::workflow::Problem;
+
+/// Replaces the credentials of a registry. No action of the service needs them.
+const NO_CREDENTIALS: &str = "none:none";
+
+/// The folder of each specification that this process has read, by its digest. A [`Loaded`] does
+/// not have it.
+static FOLDERS: Mutex<BTreeMap<String, PathBuf>> = Mutex::new(BTreeMap::new());
+
+/// Notes the folder to which the paths in a specification are relative.
+pub(in crate::workflow) fn note_folder(file: &Path, loaded: &Loaded) {
+    let file = std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
+    let folder = file.parent().map(PathBuf::from).unwrap_or_default();
+    FOLDERS
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner)
+        .insert(loaded.sha256.to_string(), folder);
+}
+
+/// All that is needed to read a specification again.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Source {
+    text: String,
+    /// The folder of the original. Keys for SSH stay there.
+    folder: String,
+    /// The contents in Base64, by their paths as the text has them.
+    files: BTreeMap<String, String>,
+}
+
+impl Source {
+    /// Reads the files of a specification; `None` for a stop on the way of an upgrade, which no
+    /// file describes.
+    ///
+    /// # Errors
+    /// If the result would not be the same specification.
+    pub(super) fn of(loaded: &Loaded) -> Result<Option<Self>, Problem> {
+        let folders = FOLDERS.lock().unwrap_or_else(PoisonError::into_inner);
+        let folder = folders.get(&loaded.sha256.to_string()).cloned().unwrap_or_default();
+        drop(folders);
+        let document = spec::document(&loaded.spec.text);
+        let mut paths = Vec::new();
+        collect("spec", document.get("spec").unwrap_or(&Value::Null), &mut paths);
+        let content = |(key, path): (&str, &str)| {
+            let content = match key {
+                "credentialsFile" => NO_CREDENTIALS.into(),
+                _ => fs::read(folder.join(path)).ok()?,
+            };
+            Some((path.to_owned(), BASE64_STANDARD.encode(content)))
+        };
+        let source = Self {
+            text: loaded.spec.text.clone(),
+            files: paths.into_iter().filter_map(content).collect(),
+            folder: folder.to_string_lossy().into_owned(),
+        };
+        let copy = source.load()?.spec;
+        if copy.version != loaded.spec.version {
+            return Ok(None);
+        }
+        if without_secrets(copy) != without_secrets(loaded.spec.clone()) {
+            return Err(Problem::failed(
+                "a file of the specification has changed since it was read",
+            ));
+        }
+        Ok(Some(source))
+    }
+
+    /// Reads the specification from a temporary copy of its files.
+    pub(super) fn load(&self) -> Result<Loaded, Problem> {
+        let root = std::env::temp_dir().join(format!("quorate-{}", Uuid::new_v4()));
+        // No path may lead out of the temporary folder.
+        let depth = self.files.keys().map(|path| path.matches("..").count()).max().unwrap_or(0);
+        let folder = (0..depth).fold(root.clone(), |folder, _| folder.join("below"));
+        let loaded = self.unpack(&root, &folder).map(|text| spec::parse(&text, "applied", &folder));
+        fs::remove_dir_all(&root).ok();
+        let unusable = |why: String| {
+            let problem = Problem::failed("cannot read the applied specification").because(why);
+            problem.hint("run `quorate apply`, which stores it again")
+        };
+        let loaded = loaded.map_err(|error| unusable(format!("{}: {error}", root.display())))?;
+        let mut loaded = loaded.map_err(|problems| unusable(problems.render(false)))?;
+        loaded.sha256 = Sha256::of(self.text.as_bytes());
+        loaded.spec.text.clone_from(&self.text);
+        loaded.spec.registries.credentials.clear();
+        for key in loaded.spec.nodes.iter_mut().filter_map(|node| node.ssh.identity_file.as_mut()) {
+            if let Ok(relative) = key.strip_prefix(&folder) {
+                *key = Path::new(&self.folder).join(relative);
+            }
+        }
+        Ok(loaded)
+    }
+
+    /// Writes the files below a folder, and returns a text whose absolute paths lead there too.
+    fn unpack(&self, root: &Path, folder: &Path) -> io::Result<String> {
+        let mut text = self.text.clone();
+        if !self.files.is_empty() {
+            DirBuilder::new().mode(0o700).create(root)?;
+            fs::create_dir_all(folder)?;
+        }
+        for (path, content) in &self.files {
+            let copy = folder.join(path.trim_start_matches('/'));
+            fs::create_dir_all(copy.parent().unwrap_or(folder))?;
+            replace_private(&copy, BASE64_STANDARD.decode(content).map_err(io::Error::other)?)?;
+            if path.starts_with('/') {
+                text = replace_value(&text, path, &copy.to_string_lossy());
+            }
+        }
+        Ok(text)
+    }
+}
+
+/// Adds the paths of the files that a part of the specification refers to, each with its key.
+fn collect<'a>(key: &'a str, value: &'a Value, paths: &mut Vec<(&'a str, &'a str)>) {
+    if key == "bundle" && value.is_object() {
+        paths.push((key, INDEX));
+    }
+    match value {
+        Value::String(path) if key.ends_with("File") || ["file", "files"].contains(&key) => {
+            paths.push((key, path));
+        }
+        Value::Array(items) => items.iter().for_each(|item| collect(key, item, paths)),
+        Value::Object(fields) => {
+            // These have private keys, and paths on the nodes.
+            let is_other = |name: &str| {
+                ["ssh", "nodes"].contains(&name) || (key == "kubeadm" && name != "files")
+            };
+            for (name, value) in fields.iter().filter(|(name, _)| !is_other(name)) {
+                collect(name, value, paths);
+            }
+        }
+        Value::String(_) | Value::Null | Value::Bool(_) | Value::Number(_) => {}
+    }
+}
+
+/// Replaces a value in YAML where it is not a part of a longer one.
+fn replace_value(text: &str, old: &str, new: &str) -> String {
+    let is_border = |letter: Option<char>| {
+        letter.is_none_or(|it| it.is_whitespace() || "'\"[]{},".contains(it))
+    };
+    let mut parts = text.split(old);
+    let mut replaced = parts.next().unwrap_or_default().to_owned();
+    for after in parts {
+        let is_whole = is_border(replaced.chars().next_back()) && is_border(after.chars().next());
+        replaced.extend([if is_whole { new } else { old }, after]);
+    }
+    replaced
+}
+
+fn without_secrets(mut spec: ClusterSpec) -> ClusterSpec {
+    spec.registries.credentials.clear();
+    spec.registries.hosts.iter_mut().for_each(|host| host.credentials_of_s = None);
+    spec.nodes.iter_mut().for_each(|node| node.ssh.identity_file = None);
+    spec
+}
