@@ -17,6 +17,7 @@ pub mod plan;
 pub mod procedure;
 pub mod random;
 pub mod run;
+pub mod service;
 pub mod site;
 pub mod spec;
 pub mod ssh;

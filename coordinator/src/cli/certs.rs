@@ -49,7 +49,7 @@ pub(super) struct StatusArgs {
 pub(super) struct RenewArgs {
     /// Renew only certificates that expire within 120 days
     ///
-    /// The timer quorate-renew.timer runs this command once a day.
+    /// `quorate serve --maintain` does that by itself, and so does quorate-renew.timer.
     #[arg(long)]
     expiring: bool,
     /// Show the plan without changing anything

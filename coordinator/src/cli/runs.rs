@@ -11,7 +11,7 @@ use crate::ui::{self, runs_text};
 
 /// List past runs, newest first, or show one of them
 ///
-/// The newest 100 runs are kept. Only `quorate node maintain` reads them, to continue an
+/// The purpose of a run of the service has its reason. The newest 100 runs are kept. Only `quorate node maintain` reads them, to continue an
 /// interrupted run.
 #[derive(Debug, clap::Args)]
 #[command(mut_args(|arg| arg.global(true)))]

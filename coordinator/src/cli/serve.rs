@@ -1,8 +1,9 @@
-//! `quorate serve`: runs the enrolment service. It is only reachable while this command runs.
+//! `quorate serve`: runs the enrolment service, and on request looks after the clusters.
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use futures_util::{FutureExt as _, TryFutureExt as _};
 use quorate_proto::metrics::Readings;
@@ -10,22 +11,28 @@ use quorate_proto::{ENROL_PORT, NodeName, in_one_line};
 use quorate_trust::{listen, serve_scrapes};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+use tokio::sync::watch;
 
-use super::terminal::{Terminal, caller};
+use super::terminal::Terminal;
 use super::{CliError, Exit, SiteArgs};
 use crate::metrics;
 use crate::plan::Observed;
 use crate::run::Fate;
 use crate::run::driver::{RunLock, now_ms, past_runs, survey};
-use crate::site::{Clock, EnrolEvent, Site, SiteError, serve_enrolment};
+use crate::service::{Network, Service, Settings, add_readings};
+use crate::site::{Clock, EnrolEvent, FETCHED, Site, SiteError, serve_enrolment};
 use crate::spec::Loaded;
+use crate::store::seconds;
 use crate::ui::Output;
-use crate::workflow::{AutoJoin, Paths, Session};
+use crate::workflow::{AutoJoin, Caller, Paths, Session};
 
 const ANYWHERE: SocketAddr = SocketAddr::new(IpAddr::V6(Ipv6Addr::UNSPECIFIED), ENROL_PORT);
 
-/// Accept the enrolment of nodes, until Ctrl-C
+/// Accept the enrolment of nodes and, with --maintain, look after the cluster
+///
+/// It runs until Ctrl-C or SIGTERM. The unit quorate-serve.service runs it with --maintain.
 #[derive(Debug, clap::Args)]
 pub(super) struct ServeArgs {
     /// Listen on this address
@@ -45,7 +52,51 @@ pub(super) struct ServeArgs {
     #[arg(long)]
     join: bool,
     #[command(flatten)]
+    upkeep: UpkeepArgs,
+    #[command(flatten)]
     site: SiteArgs,
+}
+
+/// The arguments of the service.
+#[derive(Debug, Default, clap::Args)]
+struct UpkeepArgs {
+    /// Renew certificates, fetch and drill backups, defragment etcd, and reboot nodes in their window
+    ///
+    /// It uses the specification of the last complete `quorate apply` with this state folder. It
+    /// never applies an edit, upgrades, or removes a node, and it yields to other commands.
+    #[arg(long, conflicts_with = "until_enrolled")]
+    maintain: bool,
+    /// Fetch backups to this folder [default: fetched-backups in the state folder]
+    #[arg(long, value_name = "DIR", requires = "maintain")]
+    backup_dir: Option<PathBuf>,
+    /// Read the keys of the root CAs from this folder, if they were moved out of the state folder
+    #[arg(long, value_name = "DIR", requires = "maintain")]
+    root_keys: Option<PathBuf>,
+    /// Decide this often what is due, from 1s to 10m
+    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = interval, requires = "maintain")]
+    interval: Duration,
+}
+
+/// Parses the interval. A longer one could miss a window for reboots.
+fn interval(text: &str) -> Result<Duration, String> {
+    let interval = super::args::duration(text).map_err(|error| error.to_string())?;
+    let is_valid = (Duration::from_secs(1)..=Duration::from_mins(10)).contains(&interval);
+    is_valid.then_some(interval).ok_or_else(|| "it has to be from 1s to 10m".to_owned())
+}
+
+/// Counts Ctrl-C and SIGTERM. From now on neither ends the process.
+fn signals() -> Result<watch::Receiver<u32>, CliError> {
+    let (count, signals) = watch::channel(0);
+    for kind in [SignalKind::interrupt(), SignalKind::terminate()] {
+        let mut signal = signal(kind).map_err(|error| CliError::new(Exit::Bug, &error))?;
+        let count = count.clone();
+        tokio::spawn(async move {
+            while signal.recv().await.is_some() {
+                count.send_modify(|count| *count += 1);
+            }
+        });
+    }
+    Ok(signals)
 }
 
 /// Listens at the address that a flag has selected.
@@ -62,13 +113,10 @@ impl ServeArgs {
         if let Some(address) = self.metrics_listen {
             self.serve_metrics(address)?;
         }
-        let stop = async {
-            if tokio::signal::ctrl_c().await.is_err() {
-                // Without signal handling the service runs until it is killed.
-                std::future::pending::<()>().await;
-            }
-        };
         let output = self.site.output;
+        let terminal = Terminal::new(if output.is_structured() { output } else { Output::Plain });
+        let caller = Caller { interrupts: signals()?, ..Caller::new(&terminal) };
+        let stop = caller.unless_interrupted(std::future::pending::<()>()).map(drop);
         let notify = |value: Value, line: &str| output.print_result(&value, || format!("{line}\n"));
         let file = self.join.then_some(self.site.file.as_path());
         // An invalid file is reported before any machine has enrolled.
@@ -81,21 +129,37 @@ impl ServeArgs {
         let (sender, enrolled) = unbounded_channel();
         let joins = async {
             let Some((file, session)) = file.zip(session.as_ref()) else { return Ok(Vec::new()) };
-            let terminal =
-                Terminal::new(if output.is_structured() { output } else { Output::Plain });
-            AutoJoin { file, session, caller: caller(&terminal) }.run(enrolled).await
+            AutoJoin { file, session, caller: caller.clone() }.run(enrolled).await
+        };
+        let upkeep = async {
+            let Some(settings) = &self.settings() else { return Ok(()) };
+            Box::pin(Service { settings, environment: &Network, caller: caller.clone() }.run())
+                .await
         };
         let served = self.serve(Arc::new(SystemTime::now), stop, notify, sender).err_into();
-        let ((), abandoned) = tokio::try_join!(served, joins)?;
-        Ok(if abandoned.is_empty() { Exit::Success } else { Exit::Failed })
+        let ((), abandoned, ()) = tokio::try_join!(served, joins, upkeep)?;
+        // A worker of months ago must not let the stop of a service fail.
+        Ok(if abandoned.is_empty() || self.upkeep.maintain { Exit::Success } else { Exit::Failed })
+    }
+
+    /// Returns the settings of the service; `None` without `--maintain`.
+    fn settings(&self) -> Option<Settings> {
+        let UpkeepArgs { maintain, backup_dir, root_keys, interval } = &self.upkeep;
+        maintain.then(|| Settings {
+            state: self.site.state.clone(),
+            root_keys: root_keys.clone(),
+            backups: backup_dir.clone().unwrap_or_else(|| self.site.state.join(FETCHED)),
+            interval: *interval,
+        })
     }
 
     fn serve_metrics(&self, address: SocketAddr) -> Result<(), CliError> {
         let spec = self.site.chosen_file().map(|_| self.site.load()).transpose()?;
         let listener = listen_at(address, "--metrics-listen")?;
         let paths = Paths { state: self.site.state.clone(), credentials: None };
+        let maintains = self.upkeep.maintain;
         let collect = move || {
-            let readings = scrape(spec.clone(), paths.clone()).inspect_err(|error| {
+            let readings = scrape(spec.clone(), paths.clone(), maintains).inspect_err(|error| {
                 tracing::warn!("cannot collect metrics: {}", error.in_one_line());
             });
             readings.map(|readings| readings.unwrap_or_default().text()).boxed()
@@ -149,7 +213,11 @@ impl ServeArgs {
 }
 
 /// Opens the state folder for each scrape, because the credentials of a session expire.
-async fn scrape(loaded: Option<Loaded>, paths: Paths) -> Result<Readings, CliError> {
+async fn scrape(
+    loaded: Option<Loaded>,
+    paths: Paths,
+    maintains: bool,
+) -> Result<Readings, CliError> {
     let mut observed = Observed::default();
     if let Some(loaded) = loaded {
         let Session { fleet, loaded, .. } = Session::open(loaded, paths.clone())?;
@@ -163,7 +231,11 @@ async fn scrape(loaded: Option<Loaded>, paths: Paths) -> Result<Readings, CliErr
     let knows_holder = holder.is_ok();
     let mut runs = past_runs(&store, holder.unwrap_or_default())?.collect::<Result<Vec<_>, _>>()?;
     runs.retain(|run| knows_holder || run.fate == Fate::Ended);
-    Ok(metrics::readings(&runs, &observed, now_ms()))
+    let mut readings = metrics::readings(&runs, &observed, now_ms());
+    if maintains {
+        add_readings(&mut readings, &paths.state, seconds(SystemTime::now()))?;
+    }
+    Ok(readings)
 }
 
 #[cfg(test)]
@@ -185,8 +257,9 @@ mod tests {
         let run =
             StoredRun { id, term: 1, spec_sha256, started_ms: 1, ended_ms: None, outcome: None };
         paths.history().unwrap().begin_run(&run).unwrap();
-        let is_aborted =
-            async || scrape(None, paths.clone()).await.unwrap().text().contains("\"aborted\"");
+        let is_aborted = async || {
+            scrape(None, paths.clone(), false).await.unwrap().text().contains("\"aborted\"")
+        };
         assert!(is_aborted().await);
 
         // Root cannot open a link to itself either.
@@ -205,6 +278,7 @@ mod tests {
             site: SiteArgs::at(state.clone()),
             metrics_listen: None,
             join: false,
+            upkeep: UpkeepArgs::default(),
         };
         let now = SystemTime::now();
         let clock: Clock = Arc::new(move || now);

@@ -9,7 +9,7 @@ pub fn list(runs: &[PastRun], older: usize, now_ms: u64) -> String {
     if runs.is_empty() {
         return "no runs yet; `quorate apply` records the first\n".to_owned();
     }
-    let head = ["RUN", "STARTED (UTC)", "TOOK", "TERM", "DONE", "FAILED", "OUTCOME"];
+    let head = ["RUN", "STARTED (UTC)", "TOOK", "TERM", "DONE", "FAILED", "OUTCOME", "PURPOSE"];
     let rows = runs.iter().map(|run| {
         [
             short(&run.stored.id).to_owned(),
@@ -19,9 +19,10 @@ pub fn list(runs: &[PastRun], older: usize, now_ms: u64) -> String {
             run.state.done.to_string(),
             run.state.failed.len().to_string(),
             outcome(run),
+            run.state.title.purpose.clone().unwrap_or_default(),
         ]
     });
-    let rows: Vec<[String; 7]> = std::iter::once(head.map(str::to_owned)).chain(rows).collect();
+    let rows: Vec<[String; 8]> = std::iter::once(head.map(str::to_owned)).chain(rows).collect();
     let table = super::table(&rows, 2..6);
     match older {
         0 => table,

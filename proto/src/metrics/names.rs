@@ -134,4 +134,18 @@ table! {
     NodeReachable "quorate_node_reachable"
         => gauge("Of `quorate serve`: 1 if the agent of a node answers")
             .by(&["node"]);
+    ServiceClusters "quorate_service_clusters"
+        => gauge("Of the service: the clusters that have an applied specification");
+    ServiceChecked "quorate_service_check_timestamp_seconds"
+        => gauge("Of the service: when it last decided what is due")
+            .by(&["cluster"]);
+    DutyFailed "quorate_duty_failed"
+        => gauge("Of the service: 1 if the last action of a duty that is still due has failed")
+            .by(&["cluster", "duty"]);
+    DutyOverdue "quorate_duty_overdue"
+        => gauge("Of the service: 1 if a duty has been due for too long")
+            .by(&["cluster", "duty"]);
+    AuthorityExpiry "quorate_authority_expiry_timestamp_seconds"
+        => gauge("Of the service: when a certificate authority of the site expires")
+            .by(&["authority"]);
 }

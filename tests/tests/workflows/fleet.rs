@@ -106,6 +106,13 @@ impl Nodes {
         self.world.advance_operation(node, &mut self.random)
     }
 
+    /// Lets the operations end for which no run waits any more.
+    pub(super) fn finish_operations(&mut self) {
+        for node in self.world.spec.nodes.clone() {
+            while self.advance(&node.name) {}
+        }
+    }
+
     /// Returns the steps of all operations whose step contains a text.
     pub(super) fn sent(&self, part: &str) -> Vec<String> {
         let steps = self

@@ -5,6 +5,7 @@ mod bench;
 mod destroy;
 mod fleet;
 mod maintain;
+mod service;
 mod stored;
 
 use quorate::procedure::{Procedure, Removal, Restoration, RestoreFrom};

@@ -1,0 +1,115 @@
+//! Collects the situation of a cluster from its nodes and its site. Changes nothing.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::slice;
+use std::time::SystemTime;
+
+use quorate_proto::goal::Kind;
+use quorate_proto::{Finding, RunId};
+
+use super::Cluster;
+use super::due::Situation;
+use super::duty::DAY_S;
+use crate::plan::{DesiredSteps, Observed};
+use crate::procedure::Procedure;
+use crate::site::due;
+use crate::store::{StoredRun, seconds};
+use crate::workflow::{Applied, Session, WorkflowError};
+
+/// What is left of an agent's 90 days when its renewal is due.
+const AGENT_S: i64 = 60 * DAY_S;
+
+pub(super) async fn situation(
+    Cluster { session, agents }: &Cluster,
+    applied: &Applied,
+    root_keys: Option<&Path>,
+    now: SystemTime,
+) -> Result<Situation, WorkflowError> {
+    let (site, now_s) = (session.site()?, seconds(now));
+    let (observed, statuses) = tokio::join!(session.observe(), agents.statuses());
+    let generation = site.bundle()?.0.generation;
+    let mut agents = due(site, &statuses, now)?;
+    let mut absent = BTreeSet::new();
+    for (node, status) in statuses {
+        match status {
+            Ok(status) if status.generation < generation => drop(agents.insert(node)),
+            Ok(_) => {}
+            Err(_) => drop(absent.insert(node)),
+        }
+    }
+    let issued = site.store()?.node_certificates()?.into_iter();
+    let ending = issued.filter(|it| it.state.is_of_use() && it.not_after - now_s < AGENT_S);
+    let absent_agents = ending.map(|it| it.node).filter(|node| absent.contains(node)).collect();
+
+    let ends = site.authority_ends()?;
+    let end_s =
+        |kind| ends.iter().filter(|(name, _)| name.ends_with(kind)).map(|(_, end_s)| *end_s).min();
+    let desired = Procedure::BringUp.desired_steps(&session.loaded.spec, &observed);
+    let (kubelets_wait, other_settings) = match &desired {
+        Ok(desired) => (
+            differs(session, desired, Kind::KubeletRequests).await,
+            other_settings(session, desired, applied).await,
+        ),
+        Err(_) => {
+            (None, Some("the applied specification does not fit: see `quorate plan`".to_owned()))
+        }
+    };
+    Ok(Situation {
+        now_s,
+        observed,
+        issuing_end_s: end_s("issuing").unwrap_or_default(),
+        root_end_s: end_s("root").unwrap_or_default(),
+        has_root_keys: site.has_root_keys(root_keys),
+        agents,
+        absent_agents,
+        kubelets_wait,
+        other_settings,
+    })
+}
+
+/// Returns the newest run on the nodes unless it is one of these, and whether it has an operation.
+pub(super) fn other_run(observed: &Observed, own: &[StoredRun]) -> Option<(RunId, bool)> {
+    let newest = observed.all_facts().map(|facts| &facts.term).max_by_key(|term| term.number)?;
+    let is_busy = observed.all_facts().any(|facts| facts.under_way.is_some());
+    let is_other = newest.number > 0 && own.iter().all(|run| run.id != newest.run);
+    is_other.then(|| (newest.run.clone(), is_busy))
+}
+
+/// Returns why the applied specification may be outdated. A run with `--credentials` on another
+/// machine stores none here, so the cluster is asked too.
+async fn other_settings(
+    session: &Session,
+    desired: &DesiredSteps,
+    applied: &Applied,
+) -> Option<String> {
+    if applied.is_outdated {
+        return Some("an edit or an upgrade is not complete: run `quorate apply`".to_owned());
+    }
+    // A removal gives the nodes the file with its pending edits.
+    let has_other_file = applied.removed.is_empty()
+        && differs(session, desired, Kind::SpecCopied).await == Some(true);
+    match differs(session, desired, Kind::ClusterConfig).await {
+        Some(false) if !has_other_file => None,
+        Some(_) => Some(
+            "the cluster has other settings than were applied with this state folder: run `quorate \
+             apply` with it"
+                .to_owned(),
+        ),
+        None => Some("the settings of the cluster are unknown".to_owned()),
+    }
+}
+
+/// Checks the steps of one kind, and returns whether one has drifted; `None` if that is unknown.
+async fn differs(session: &Session, desired: &DesiredSteps, kind: Kind) -> Option<bool> {
+    for step in desired.steps.iter().filter(|step| step.goal.kind() == kind) {
+        let findings =
+            session.fleet.check(&step.id.node, slice::from_ref(&step.goal)).await.ok()?;
+        match findings.first()? {
+            Finding::Satisfied => {}
+            Finding::Drifted(_) => return Some(true),
+            Finding::Unknown { .. } | Finding::Refused { .. } => return None,
+        }
+    }
+    Some(false)
+}

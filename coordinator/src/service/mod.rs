@@ -1,0 +1,202 @@
+//! The service: looks after the clusters of a state folder without a person.
+//!
+//! Each round loads the applied specification, collects the situation (`look`), decides what is due
+//! (`due`, `health` and `ledger`, which are pure), and carries out one action after the other
+//! (`action`), with the procedures, the lock and the arbiter of a person's commands.
+
+mod action;
+mod copies;
+mod due;
+mod duty;
+mod files;
+mod health;
+mod ledger;
+mod look;
+mod metrics;
+
+use std::convert::Infallible;
+use std::path::PathBuf;
+use std::time::{Duration, SystemTime};
+
+pub use duty::Duty;
+pub use ledger::{DueDuty, Ledger};
+pub use metrics::add_readings;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+
+use self::action::Job;
+use self::ledger::End;
+use crate::run::driver::{LockError, RunLock};
+use crate::site::{AgentTrust, Site, SiteError, history};
+use crate::spec::Loaded;
+use crate::workflow::{Applied, Caller, Flow, Notice, Paths, ServiceTurn, Session, WorkflowError};
+
+/// How long a run that has to stop waits for its operations. They continue without it.
+const GRACE: Duration = Duration::from_secs(10);
+
+/// The folders of the service, and its pace.
+#[derive(Debug, Clone)]
+pub struct Settings {
+    pub state: PathBuf,
+    /// The keys of the root CAs, if they are not in the state folder.
+    pub root_keys: Option<PathBuf>,
+    /// Gets a folder with the copies of each cluster's backups.
+    pub backups: PathBuf,
+    /// The pause between rounds.
+    pub interval: Duration,
+}
+
+/// The clock and the nodes.
+pub trait Environment: Sync {
+    /// Returns the time that decides what is due.
+    fn now(&self) -> SystemTime;
+
+    /// Opens a cluster with new credentials.
+    fn open(&self, loaded: Loaded, paths: Paths) -> Result<Cluster, SiteError>;
+}
+
+/// An open cluster.
+pub struct Cluster {
+    pub session: Session,
+    pub agents: Box<dyn AgentTrust>,
+}
+
+/// The clock of this machine, and the agents in its network.
+#[derive(Debug, Clone, Copy)]
+pub struct Network;
+
+impl Environment for Network {
+    fn now(&self) -> SystemTime {
+        SystemTime::now()
+    }
+
+    fn open(&self, loaded: Loaded, paths: Paths) -> Result<Cluster, SiteError> {
+        let (session, agents) = Session::open_with_trust(loaded, paths)?;
+        Ok(Cluster { session, agents: Box::new(agents) })
+    }
+}
+
+/// The service of one state folder. It keeps nothing in memory between its rounds.
+pub struct Service<'a> {
+    pub settings: &'a Settings,
+    pub environment: &'a dyn Environment,
+    /// An interruption stops the active run, and then the service.
+    pub caller: Caller<'a>,
+}
+
+impl Service<'_> {
+    /// Does one round after the other, until an interruption.
+    ///
+    /// # Errors
+    /// If the folder has no site, or another service. Later errors are notices.
+    pub async fn run(&self) -> Result<(), WorkflowError> {
+        let Settings { state, interval, .. } = self.settings;
+        Site::open(state)?;
+        let _lock = files::lock(state)?;
+        self.note(&match Applied::clusters(state)?.join(", ").as_str() {
+            "" => "no cluster to look after yet: run `quorate apply` with this state folder"
+                .to_owned(),
+            clusters => format!("looking after {clusters}"),
+        });
+        while !self.caller.has_interrupted() {
+            Box::pin(self.round()).await;
+            self.caller.unless_interrupted(sleep(*interval)).await;
+        }
+        Ok(())
+    }
+
+    /// Carries out all actions that are due and may start.
+    pub async fn round(&self) {
+        let report = |error: WorkflowError| self.caller.observer.notify(Notice::Error(&error));
+        let clusters = Applied::clusters(&self.settings.state).map_err(|it| report(it.into()));
+        for cluster in clusters.unwrap_or_default() {
+            while Box::pin(self.step(&cluster)).await.map_err(report) == Ok(true) {}
+        }
+    }
+
+    /// Decides what is due, and carries out the first action. Returns whether another may follow.
+    async fn step(&self, name: &str) -> Result<bool, WorkflowError> {
+        let Settings { state, root_keys, .. } = self.settings;
+        let store = history(state)?;
+        // In this order a run that starts later has a higher term.
+        let term = store.newest_term()?;
+        if RunLock::holder(state)?.is_some() {
+            return Ok(false);
+        }
+        let Some(applied) = Applied::read(state, name)? else { return Ok(false) };
+        let paths = Paths { state: state.clone(), credentials: None };
+        let (cluster, now) =
+            (self.environment.open(applied.load()?, paths)?, self.environment.now());
+        let look = Box::pin(look::situation(&cluster, &applied, root_keys.as_deref(), now));
+        let Some(situation) = self.caller.unless_interrupted(look).await.transpose()? else {
+            return Ok(false);
+        };
+
+        let (observed, now_s) = (&situation.observed, situation.now_s);
+        let former = Ledger::read(state, name)?;
+        let mut ledger = former.clone();
+        ledger.note_other_run(look::other_run(observed, &store.runs()?), now_s);
+        let next =
+            ledger.next(due::needs(&cluster.session.loaded.spec, &situation, &ledger), now_s);
+        self.report_waits(name, &former, &ledger);
+        let Some((duty, action, reason)) = next else {
+            ledger.write(state, name)?;
+            return Ok(false);
+        };
+
+        let Some(turn) = ServiceTurn::take(state)? else { return Ok(false) };
+        let (stop, interrupts) = watch::channel(0);
+        let caller = Caller { observer: self.caller.observer, interrupts, began: Instant::now() };
+        let mut flow = match Flow::of_service(&cluster.session, caller, &turn) {
+            Err(WorkflowError::Lock(LockError::Held(_))) => return Ok(false),
+            taken => taken?,
+        };
+        // A person's run since the look has outdated it.
+        if store.newest_term()? != term {
+            return Ok(false);
+        }
+        ledger.begin(duty, &action, now_s);
+        ledger.write(state, name)?;
+        let settings = self.settings;
+        let job =
+            Job { action: &action, reason: &reason, cluster: &cluster, settings, observed, now };
+        let end = tokio::select! {
+            end = Box::pin(job.run(&mut flow, &mut ledger)) => end,
+            never = self.stop_on_request(name, &turn, &stop) => match never {},
+        };
+        let may_continue = end != End::Yielded && *stop.borrow() == 0;
+        ledger.end(duty, &action, end, now_s);
+        ledger.write(state, name)?;
+        Ok(may_continue)
+    }
+
+    /// Interrupts a run when a person's command waits for the lock, or the service has to end.
+    async fn stop_on_request(
+        &self,
+        cluster: &str,
+        turn: &ServiceTurn,
+        stop: &watch::Sender<u32>,
+    ) -> Infallible {
+        if self.caller.unless_interrupted(turn.wanted()).await.is_some() {
+            self.note(&format!("cluster {cluster}: yielding to another command"));
+        }
+        stop.send_replace(1);
+        sleep(GRACE).await;
+        stop.send_replace(2);
+        std::future::pending().await
+    }
+
+    /// Reports each reason for waiting once.
+    fn report_waits(&self, cluster: &str, former: &Ledger, ledger: &Ledger) {
+        for (duty, DueDuty { reason, waits, .. }) in &ledger.duties {
+            let is_new = former.duties.get(duty).is_none_or(|it| it.waits != *waits);
+            if let Some(why) = waits.as_ref().filter(|_| is_new) {
+                self.note(&format!("cluster {cluster}: duty {duty} is due ({reason}), but {why}"));
+            }
+        }
+    }
+
+    fn note(&self, text: &str) {
+        self.caller.observer.notify(Notice::Note(text));
+    }
+}
