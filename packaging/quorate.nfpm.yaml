@@ -1,6 +1,5 @@
 # The package of the coordinator, as .deb and as .rpm. packaging/build sets the variables; paths are
-# from the checkout. It has no maintainer scripts: nothing runs until a person starts it, and the
-# site's keys must not be removed.
+# from the checkout. Its scripts enable nothing, and remove neither the site's keys nor their user.
 name: quorate
 arch: ${ARCHITECTURE}
 version: ${VERSION}
@@ -33,6 +32,12 @@ contents:
   file_info: {mode: 0644}
 - src: packaging/quorate-renew.timer
   dst: /usr/lib/systemd/system/quorate-renew.timer
+  file_info: {mode: 0644}
+- src: packaging/quorate-serve.service
+  dst: /usr/lib/systemd/system/quorate-serve.service
+  file_info: {mode: 0644}
+- src: packaging/quorate.sysusers
+  dst: /usr/lib/sysusers.d/quorate.conf
   file_info: {mode: 0644}
 - src: target/packages/made/man/*.1.gz
   dst: /usr/share/man/man1/
@@ -156,9 +161,17 @@ overrides:
     depends:
     - libc6 (>= ${GLIBC})
     - libgcc-s1
-    recommends: [openssh-client]
+    recommends: [openssh-client, tzdata]
+    scripts:
+      postinstall: packaging/scripts/coordinator-deb-postinst
+      preremove: packaging/scripts/coordinator-deb-prerm
+      postremove: packaging/scripts/coordinator-deb-postrm
   rpm:
     depends:
     - libc.so.6(GLIBC_${GLIBC})(64bit)
     - libgcc_s.so.1()(64bit)
-    recommends: [openssh-clients]
+    recommends: [openssh-clients, tzdata]
+    scripts:
+      postinstall: packaging/scripts/coordinator-rpm-post
+      preremove: packaging/scripts/coordinator-rpm-preun
+      postremove: packaging/scripts/coordinator-rpm-postun

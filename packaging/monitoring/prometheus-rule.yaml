@@ -276,7 +276,7 @@ spec:
       labels: {severity: critical}
       annotations:
         summary: "A certificate on {{ $labels.node }} expires within 7 days"
-        description: "`quorate certs renew`, or its timer, has not run, or a server still uses a former one."
+        description: "Neither the service nor `quorate certs renew` has renewed it, or a server still uses a former one."
         runbook_url: file:///usr/share/doc/quorate/runbooks/certificates-expired.md
     - alert: AgentCertificateExpiresSoon
       expr: quorate_identity_expiry_timestamp_seconds - time() < 30 * 86400
@@ -284,7 +284,7 @@ spec:
       labels: {severity: warning}
       annotations:
         summary: "The certificate of the agent on {{ $labels.node }} expires within 30 days"
-        description: "No run and no `quorate trust renew` has reached the node for two months."
+        description: "Neither the service, a run nor `quorate trust renew` has reached the node for two months."
         runbook_url: file:///usr/share/doc/quorate/MONITORING.md#alerts
     - alert: BackupStale
       expr: |
@@ -358,4 +358,46 @@ spec:
       annotations:
         summary: "Prometheus has no agents to scrape"
         description: "No other rule can fire. `quorate metrics targets` prints the file with the targets."
+        runbook_url: file:///usr/share/doc/quorate/MONITORING.md#alerts
+  - name: quorate-service
+    rules:
+    - alert: ServiceActionFailed
+      expr: quorate_duty_failed == 1
+      for: 30m
+      labels: {severity: warning}
+      annotations:
+        summary: "The duty {{ $labels.duty }} of the service has failed for {{ $labels.cluster }}"
+        description: "`quorate runs` lists the action, and `quorate runs show` prints why."
+        runbook_url: file:///usr/share/doc/quorate/MONITORING.md#alerts
+    - alert: ServiceActionOverdue
+      expr: quorate_duty_overdue == 1
+      for: 5m
+      labels: {severity: warning}
+      annotations:
+        summary: "The duty {{ $labels.duty }} of the service is overdue for {{ $labels.cluster }}"
+        description: "It waits for a healthy cluster or for a person. `journalctl -u quorate-serve` shows for what."
+        runbook_url: file:///usr/share/doc/quorate/MONITORING.md#alerts
+    - alert: ServiceStalled
+      expr: time() - quorate_service_check_timestamp_seconds > 3 * 3600 or quorate_service_clusters == 0
+      for: 15m
+      labels: {severity: warning}
+      annotations:
+        summary: "The service does not look after its cluster"
+        description: "No specification was applied with its state folder, it cannot read that, or a run has held the lock for hours."
+        runbook_url: file:///usr/share/doc/quorate/MONITORING.md#alerts
+    - alert: ServiceDown
+      expr: up{job="quorate-serve"} == 0
+      for: 15m
+      labels: {severity: warning}
+      annotations:
+        summary: "The service does not answer"
+        description: "No certificate is renewed meanwhile. `systemctl status quorate-serve` shows why."
+        runbook_url: file:///usr/share/doc/quorate/MONITORING.md#alerts
+    - alert: AuthorityExpiresSoon
+      expr: quorate_authority_expiry_timestamp_seconds - time() < 90 * 86400
+      for: 1h
+      labels: {severity: warning}
+      annotations:
+        summary: "The authority {{ $labels.authority }} of the site expires within 90 days"
+        description: "The service lacks the root keys: run `quorate trust reissue --root-keys DIR`. A root needs `quorate trust rotate`."
         runbook_url: file:///usr/share/doc/quorate/MONITORING.md#alerts

@@ -2,7 +2,7 @@
 # `for` has passed. `make rules` runs this with promtool.
 rule_files: [quorate-rules.yml]
 evaluation_interval: 1m
-group_eval_order: [quorate-records, quorate-etcd, quorate-api, quorate-nodes]
+group_eval_order: [quorate-records, quorate-etcd, quorate-api, quorate-nodes, quorate-service]
 tests:
 - name: EtcdQuorumLost
   interval: 1m
@@ -361,3 +361,51 @@ tests:
   - {eval_time: 9m, expr: 'count(ALERTS{alertname="NoTargets"})', exp_samples: []}
   - {eval_time: 14m, expr: 'count(ALERTS{alertname="NoTargets", alertstate="firing"})', exp_samples: []}
   - {eval_time: 15m, expr: 'count(ALERTS{alertname="NoTargets", alertstate="firing"})', exp_samples: [{labels: '{}', value: 1}]}
+- name: ServiceActionFailed
+  interval: 1m
+  input_series:
+  - {series: 'quorate_duty_failed{job="quorate-serve", cluster="a", duty="drill"}', values: 0x9 1x200}
+  promql_expr_test:
+  - {eval_time: 9m, expr: 'count(ALERTS{alertname="ServiceActionFailed"})', exp_samples: []}
+  - {eval_time: 39m, expr: 'count(ALERTS{alertname="ServiceActionFailed", alertstate="firing"})', exp_samples: []}
+  - {eval_time: 40m, expr: 'count(ALERTS{alertname="ServiceActionFailed", alertstate="firing"})', exp_samples: [{labels: '{}', value: 1}]}
+- name: ServiceActionOverdue
+  interval: 1m
+  input_series:
+  - {series: 'quorate_duty_overdue{job="quorate-serve", cluster="a", duty="reboot"}', values: 0x9 1x200}
+  promql_expr_test:
+  - {eval_time: 9m, expr: 'count(ALERTS{alertname="ServiceActionOverdue"})', exp_samples: []}
+  - {eval_time: 14m, expr: 'count(ALERTS{alertname="ServiceActionOverdue", alertstate="firing"})', exp_samples: []}
+  - {eval_time: 15m, expr: 'count(ALERTS{alertname="ServiceActionOverdue", alertstate="firing"})', exp_samples: [{labels: '{}', value: 1}]}
+- name: ServiceStalled
+  interval: 1m
+  input_series:
+  - {series: 'quorate_service_check_timestamp_seconds{job="quorate-serve", cluster="a"}', values: 0x9 -11000x200}
+  promql_expr_test:
+  - {eval_time: 9m, expr: 'count(ALERTS{alertname="ServiceStalled"})', exp_samples: []}
+  - {eval_time: 24m, expr: 'count(ALERTS{alertname="ServiceStalled", alertstate="firing"})', exp_samples: []}
+  - {eval_time: 25m, expr: 'count(ALERTS{alertname="ServiceStalled", alertstate="firing"})', exp_samples: [{labels: '{}', value: 1}]}
+- name: ServiceStalled without a cluster
+  interval: 1m
+  input_series:
+  - {series: 'quorate_service_clusters{job="quorate-serve"}', values: 1x9 0x200}
+  promql_expr_test:
+  - {eval_time: 9m, expr: 'count(ALERTS{alertname="ServiceStalled"})', exp_samples: []}
+  - {eval_time: 24m, expr: 'count(ALERTS{alertname="ServiceStalled", alertstate="firing"})', exp_samples: []}
+  - {eval_time: 25m, expr: 'count(ALERTS{alertname="ServiceStalled", alertstate="firing"})', exp_samples: [{labels: '{}', value: 1}]}
+- name: ServiceDown
+  interval: 1m
+  input_series:
+  - {series: 'up{job="quorate-serve"}', values: 1x9 0x200}
+  promql_expr_test:
+  - {eval_time: 9m, expr: 'count(ALERTS{alertname="ServiceDown"})', exp_samples: []}
+  - {eval_time: 24m, expr: 'count(ALERTS{alertname="ServiceDown", alertstate="firing"})', exp_samples: []}
+  - {eval_time: 25m, expr: 'count(ALERTS{alertname="ServiceDown", alertstate="firing"})', exp_samples: [{labels: '{}', value: 1}]}
+- name: AuthorityExpiresSoon
+  interval: 1m
+  input_series:
+  - {series: 'quorate_authority_expiry_timestamp_seconds{job="quorate-serve", authority="nodes-issuing"}', values: 7862400x9 7776000x200}
+  promql_expr_test:
+  - {eval_time: 9m, expr: 'count(ALERTS{alertname="AuthorityExpiresSoon"})', exp_samples: []}
+  - {eval_time: 69m, expr: 'count(ALERTS{alertname="AuthorityExpiresSoon", alertstate="firing"})', exp_samples: []}
+  - {eval_time: 70m, expr: 'count(ALERTS{alertname="AuthorityExpiresSoon", alertstate="firing"})', exp_samples: [{labels: '{}', value: 1}]}

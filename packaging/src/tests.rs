@@ -183,6 +183,18 @@ fn enrol_unit_requires_token_and_no_identity() {
 }
 
 #[test]
+fn service_has_its_user_and_valid_arguments() {
+    let unit = text("packaging/quorate-serve.service");
+    let value = |key: &str| unit.lines().find_map(|line| line.strip_prefix(key)).unwrap();
+    assert!(text("packaging/quorate.sysusers").contains(&format!("\nu {} ", value("User="))));
+    let state = format!("/var/lib/{}", value("StateDirectory="));
+    assert_eq!([value("Environment=QUORATE_STATE="), &state], [quorate::context::SYSTEM_STATE; 2]);
+    let options = value("Environment=\"OPTIONS=").trim_end_matches('"');
+    let start = value("ExecStart=").replace("$OPTIONS", options);
+    quorate::cli::Cli::command().try_get_matches_from(start.split(' ')).unwrap();
+}
+
+#[test]
 fn agent_settings_are_a_config_file() {
     let settings: Vec<_> = description("quorate-agent")
         .contents
