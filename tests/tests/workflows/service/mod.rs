@@ -25,7 +25,7 @@ use self::aging::{DAY_S, MIB};
 use self::scene::Scene;
 use crate::house::root;
 
-const EDIT: (&str, &str) = ("serverTLSBootstrap: true", "serverTLSBootstrap: true, maxPods: 50");
+const EDIT: (&str, &str) = ("kubeadm: {", "kubeadm: {certSANs: [api-0], ");
 
 /// Makes a reboot of worker-1, a defragmentation, a drill and an approval due.
 fn wear_out(scene: &Scene) {
@@ -74,7 +74,7 @@ async fn pending_edit_is_not_applied() {
     scene.after(0).await;
     assert_eq!(scene.stored(), before);
     assert_eq!(scene.cluster.did(Kind::Rebooted).len(), 1);
-    assert_eq!(scene.cluster.did(Kind::KubeletStarted), []);
+    assert_eq!(scene.cluster.did(Kind::Certificates), []);
 }
 
 #[tokio::test(start_paused = true)]
@@ -86,7 +86,8 @@ async fn incomplete_apply_suspends_renewals() {
     wear_out(&scene);
     scene.after(0).await;
     assert!(
-        scene.stored().is_outdated && !scene.stored().load().unwrap().spec.text.contains("maxPods")
+        scene.stored().is_outdated
+            && !scene.stored().load().unwrap().spec.text.contains("certSANs")
     );
     for duty in [Duty::Kubelets, Duty::Reboot] {
         assert!(scene.waits(duty).contains("not complete"));
@@ -95,7 +96,7 @@ async fn incomplete_apply_suspends_renewals() {
     scene.bench.fleet.nodes().failing.clear();
     assert_eq!(scene.person(Procedure::BringUp).await.unwrap(), Outcome::Satisfied);
     scene.after(0).await;
-    assert!(scene.stored().load().unwrap().spec.text.contains("maxPods"));
+    assert!(scene.stored().load().unwrap().spec.text.contains("certSANs"));
     assert!(scene.ledger().duties.is_empty());
 }
 

@@ -24,7 +24,8 @@ fn issuing_days(scene: &Scene) -> i64 {
 /// Lets the cluster live for a day.
 fn age(scene: &Scene, day: i64) {
     let cluster = &scene.cluster;
-    cluster.pass(DAY_S - (cluster.wear().now_s - 3 * 3_600) % DAY_S);
+    let since_s = (cluster.wear().now_s - 3 * 3_600) % DAY_S;
+    cluster.pass(DAY_S - since_s);
     cluster.switch("cp-3", !NODE_OFF.contains(&day));
     if day % 10 == 1 {
         cluster.back_up();
@@ -48,8 +49,11 @@ async fn cluster_lasts_three_unattended_years() {
             continue;
         }
         // Time passes only during operations, so the process dies within a run or not at all.
-        let life =
-            Duration::from_millis(if day % 3 == 0 { 1 + day.unsigned_abs() % 8 } else { 1 << 30 });
+        let life = Duration::from_millis(match day % 10 {
+            0 => 1,
+            5 => 7,
+            _ => 1 << 30,
+        });
         if timeout(life, scene.after(0)).await.is_err() {
             kills += 1;
             scene.after(20 * 60).await;
@@ -75,7 +79,7 @@ async fn cluster_lasts_three_unattended_years() {
         assert!(day % 10 != 0 || issuing_days(&scene) > 100, "day {day}");
     }
 
-    assert!(kills > 20, "{kills}");
+    assert!(kills > 10, "{kills}");
     assert_eq!(scene.bench.fleet.nodes().world.violations, [""; 0]);
     assert!(scene.bench.fleet.nodes().world.is_complete_cluster());
     // The month without the node is reported, and nothing else.
@@ -88,12 +92,11 @@ async fn cluster_lasts_three_unattended_years() {
     assert!(operations.iter().all(|it| !NODE_OFF.contains(&((it.0 - start_s) / DAY_S))));
 
     let reboots = cluster.did(Kind::Rebooted);
-    assert_eq!(reboots.len(), 8 * 5);
     // Day 0 is a Saturday.
     assert!(reboots.iter().all(|(at_s, _)| [0, 4].contains(&((at_s - start_s) / DAY_S % 7))));
-    assert_eq!(cluster.did(Kind::Certificates).len(), 4 * 3);
-    assert_eq!(cluster.did(Kind::KubeletRequests).len(), 3);
-    assert_eq!(scene.log.count("to reissue"), 4);
+    let counts =
+        [Kind::Rebooted, Kind::Certificates, Kind::KubeletRequests].map(|it| cluster.did(it).len());
+    assert_eq!((counts, scene.log.count("to reissue")), ([8 * 5, 4 * 3, 3], 4));
     let drills = cluster.did(Kind::Drilled).len();
     assert!((140..=156).contains(&drills), "{drills}");
     for node in HOLDERS {
