@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::Goal;
-use crate::goal::{ClusterGoal, HostGoal, Kind};
+use crate::goal::{ClusterGoal, HostGoal, Kind, RuntimeGoal};
 
 /// An ability that an agent reports in its facts. An agent rejects goals that need one it lacks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,7 +46,21 @@ impl Capability {
     pub const AGENT_UPGRADE: Self =
         Self::new("agent-upgrade", "0.2.0", "`quorate agent upgrade` without SSH");
 
+    pub const CUSTOMISATION: Self = Self::new(
+        "customisation",
+        "0.2.0",
+        "patches, extraVolumes, extraEnvs, dns or settings of certificates in spec.kubeadm, \
+         dataDir or endpoints of etcd, podSubnet: none, or kubeletConfiguration of a node",
+    );
+    pub const POOL_PACKAGES: Self = Self::new("pool-packages", "0.2.0", "spec.nodes[].packages");
+    pub const FURTHER_PODS: Self = Self::new("further-pods", "0.2.0", "spec.kubeadm.staticPods");
+    pub const HARDENING: Self = Self::new("hardening", "0.2.0", "spec.hardening");
+
     const ALL: &[Self] = &[
+        Self::CUSTOMISATION,
+        Self::POOL_PACKAGES,
+        Self::FURTHER_PODS,
+        Self::HARDENING,
         Self::PACKAGE_SEARCH,
         Self::UPSTREAM,
         Self::CONTAINERD_VERSION,
@@ -77,6 +91,16 @@ impl Capability {
             goal.packages().iter().any(|it| it.name.contains("containerd") && it.version.is_some())
         };
         match (goal.kind(), goal) {
+            (Kind::FurtherPackages, _) => Some(Self::POOL_PACKAGES),
+            (Kind::FurtherPods, _) => Some(Self::FURTHER_PODS),
+            (Kind::Hardened, _) => Some(Self::HARDENING),
+            (Kind::EtcdFolder, _) => Some(Self::CUSTOMISATION),
+            (_, Goal::Runtime(RuntimeGoal::Images(it))) if !it.release.dns.is_default() => {
+                Some(Self::CUSTOMISATION)
+            }
+            _ if goal.kube_node().is_some_and(|it| !it.cluster.custom.is_default()) => {
+                Some(Self::CUSTOMISATION)
+            }
             (Kind::PackagesAvailable, _) => Some(Self::PACKAGE_SEARCH),
             (Kind::EtcdDefragmented | Kind::EtcdDisarmed, _) => Some(Self::ETCD_SPACE),
             _ if goal.has_free_text() => Some(Self::FREE_TEXT),

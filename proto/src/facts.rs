@@ -13,6 +13,7 @@ use crate::capability::Capability;
 use crate::diagnosis::RestrictedFolder;
 use crate::digest::Sha256;
 use crate::etcd_database::EtcdDatabase;
+use crate::goal::Addition;
 use crate::goal_id::GoalId;
 use crate::id::{NodeName, OperationId, Term};
 use crate::version::Version;
@@ -101,7 +102,7 @@ pub struct KubernetesFacts {
     pub kubelet_conf: bool,
     /// The names of the static pods in /etc/kubernetes/manifests, such as `etcd`.
     pub static_pods: Vec<String>,
-    /// /var/lib/etcd/member exists.
+    /// The folder of etcd, by default /var/lib/etcd, has the data of a member.
     pub etcd_data: bool,
     /// The raft index of the last entry that the member has committed. Only while it has no leader.
     #[serde(default)]
@@ -143,9 +144,17 @@ pub struct KubernetesFacts {
     /// logs: 4 of 5 ready`. They are a warning, and decide no run.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub troubled_workloads: Vec<String>,
+    /// The records of what quorate has added to the node: see [`Addition`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub additions: Vec<String>,
 }
 
 impl KubernetesFacts {
+    /// Returns whether the node has something that quorate has to undo if it is not specified.
+    pub fn has(&self, addition: Addition) -> bool {
+        self.additions.iter().any(|name| name == addition.as_str())
+    }
+
     /// Returns whether the node has no server of a cluster, and none can start by itself.
     pub fn is_bare(&self) -> bool {
         let serves = self.kubelet_conf || self.etcd_data || self.in_force.balances;
@@ -252,6 +261,23 @@ pub struct ClusterSettings {
     pub kubelet: Value,
     /// KubeProxyConfiguration in kube-proxy; null if kube-proxy is not installed.
     pub kube_proxy: Value,
+    /// `None` from an agent of 0.1.0. A worker reports only this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<NodeSettings>,
+}
+
+/// The settings in the files of one node, which may differ from those of its cluster.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NodeSettings {
+    /// /var/lib/kubelet/config.yaml
+    pub kubelet: Value,
+    /// The arguments in kubeadm-flags.env.
+    pub kubelet_flags: BTreeMap<String, String>,
+    /// The static pods of a control plane, by the name of their file without `.yaml`.
+    pub manifests: BTreeMap<String, Value>,
+    /// Those that kubeadm writes for the stored configuration, without patches. Empty if it fails.
+    pub rendered: BTreeMap<String, Value>,
 }
 
 /// A Node object of the Kubernetes API.

@@ -51,8 +51,8 @@ pub use etcd_database::EtcdDatabase;
 pub use event::{Activity, ActivityKind, Event, Failure};
 pub use facts::{
     CaFacts, CaRotationFacts, CertificateFacts, ClusterSettings, DriftRecord, EtcdFacts,
-    EtcdMember, EtcdPki, Facts, InForce, KubernetesFacts, Machine, NodeFacts, ServedCertificate,
-    UnderWay,
+    EtcdMember, EtcdPki, Facts, InForce, KubernetesFacts, Machine, NodeFacts, NodeSettings,
+    ServedCertificate, UnderWay,
 };
 pub use finding::{Drift, Finding};
 pub use goal::Goal;

@@ -26,7 +26,7 @@ use self::temporary_etcd::{Contents, Programs};
 use crate::host::{Command, Host, HostError, Result, stored};
 use crate::kubeadm::external_etcd;
 use crate::kubeadm::{
-    ETCD_CA, ETCD_CA_KEY, ETCD_CONFIG, ETCD_DATA, KUBELET_CONFIG, KUBELET_FLAGS, manifest,
+    ETCD_CA, ETCD_CA_KEY, ETCD_CONFIG, KUBELET_CONFIG, KUBELET_FLAGS, etcd_folder, manifest,
 };
 
 /// The plan, which `quorate apply` writes.
@@ -182,7 +182,7 @@ fn reason(error: &HostError) -> String {
 
 /// Makes a backup, unless another node has just made one.
 async fn back_up(host: &dyn Host, plan: &BackupPlan, repository: &Repository<'_>) -> Result<()> {
-    let has_member = !host.list(ETCD_DATA).await?.is_empty();
+    let has_member = etcd_folder::has_data(host).await?;
     let now_s = host.clock_s().await;
     // No other node has the key.
     let has_authority = external_etcd::used_version(host).await?.is_some()

@@ -13,12 +13,11 @@ use super::repository::{Listed, Repository};
 use super::temporary_etcd::{self, Contents, Member, Programs};
 use super::{FOLDER, RESTORED, SNAPSHOT, check_space, in_work_folder, parse, suitability};
 use crate::host::{Command, Host, HostError, Result, stored};
-use crate::kubeadm::{ETCD_CA_KEY, ETCD_DATA, PKI, manifest};
+use crate::kubeadm::{ETCD_CA_KEY, PKI, etcd_folder, manifest};
 
 /// The restore that is under way.
 const RECORD: &str = "/var/lib/quorate-executor/restore.json";
-/// The folder of etcd, which may be a disk of its own.
-pub(super) const ETCD: &str = "/var/lib/etcd";
+
 const PREPARED: &str = "restored-";
 /// The file beside prepared data that describes their backup.
 const SOURCE: &str = "backup.json";
@@ -36,7 +35,7 @@ const DEADLINE: Duration = Duration::from_mins(30);
 pub async fn record(host: &dyn Host) -> Result<Option<RestoreRecord>> {
     let record: Option<RestoreRecord> = stored::read(host, RECORD).await?;
     let Some(mut record) = record else { return Ok(None) };
-    let has_data = !host.list(ETCD_DATA).await?.is_empty();
+    let has_data = etcd_folder::has_data(host).await?;
     if record.stage == RestoreStage::Restored && !has_data {
         record.stage = RestoreStage::Stopped;
     } else if record.stage == RestoreStage::Stopped && has_data && has_member(host).await? {
@@ -69,14 +68,18 @@ pub(crate) async fn remove_record(host: &dyn Host) -> Result<()> {
 }
 
 /// Returns the folder with the data and manifests from before a restore.
-pub(crate) fn former(restore: &Restore) -> String {
-    format!("{ETCD}/before-{}", restore.id)
+pub(crate) async fn former(host: &dyn Host, restore: &Restore) -> Result<String> {
+    Ok(format!("{}/before-{}", etcd_folder::path(host).await?, restore.id))
 }
 
 /// Returns the folder with the restored data, until they replace the former ones. It is on the same
 /// file system.
-pub(crate) fn prepared(restore: &Restore) -> String {
-    format!("{ETCD}/{PREPARED}{}", restore.id)
+pub(crate) async fn prepared(host: &dyn Host, restore: &Restore) -> Result<String> {
+    Ok(prepared_in(&etcd_folder::path(host).await?, restore))
+}
+
+pub(crate) fn prepared_in(folder: &str, restore: &Restore) -> String {
+    format!("{folder}/{PREPARED}{}", restore.id)
 }
 
 fn is_prepared(name: &str) -> bool {
@@ -112,15 +115,16 @@ pub async fn authority(host: &dyn Host, plan: &str) -> Result<()> {
 
 /// Returns the backup from which the prepared data come; `None` for those of a member.
 pub(crate) async fn prepared_from(host: &dyn Host, restore: &Restore) -> Result<Option<Backup>> {
-    stored::read(host, &format!("{}/{SOURCE}", prepared(restore))).await
+    stored::read(host, &format!("{}/{SOURCE}", prepared(host, restore).await?)).await
 }
 
 /// On a machine without certificates, also prepares those of the backup.
 async fn prepare(host: &dyn Host, plan: &RestorePlan) -> Result<()> {
-    let prepared = prepared(&plan.restore);
+    let etcd = &etcd_folder::path(host).await?;
+    let prepared = prepared_in(etcd, &plan.restore);
     let incomplete = &format!("{prepared}.incomplete");
-    for name in host.list(ETCD).await?.iter().filter(|name| is_prepared(name)) {
-        remove(host, &format!("{ETCD}/{name}")).await?;
+    for name in host.list(etcd).await?.iter().filter(|name| is_prepared(name)) {
+        remove(host, &format!("{etcd}/{name}")).await?;
     }
     check_space(host).await?;
     make_folder(host, FOLDER).await?;
@@ -156,7 +160,7 @@ async fn prepare(host: &dyn Host, plan: &RestorePlan) -> Result<()> {
         }
         RestoreSource::Survivor => {
             let programs = Programs::before(host, &plan.restore).await?;
-            let data = format!("{}/member", former(&plan.restore));
+            let data = format!("{}/member", former(host, &plan.restore).await?);
             temporary_etcd::serve_member(host, &programs, &data).await?;
             // The member has had these data with its quota, so their size is no reason to refuse.
             temporary_etcd::make_room(host, &programs, quota).await?;
@@ -168,7 +172,7 @@ async fn prepare(host: &dyn Host, plan: &RestorePlan) -> Result<()> {
         copy(host, &format!("{RESTORED}{PKI}"), &format!("{incomplete}/pki")).await?;
     }
     // That of an external etcd has its own user.
-    let owner = ["--recursive", "--reference", ETCD, "--", incomplete];
+    let owner = ["--recursive", "--reference", etcd, "--", incomplete];
     host.output_of(&Command::new("chown", &owner).within(DEADLINE)).await?;
     rename(host, incomplete, &prepared).await
 }

@@ -9,7 +9,7 @@ use super::temporary_etcd::version_of;
 use crate::host::{Host, Result};
 use crate::kubeadm::external_etcd;
 use crate::kubeadm::manifest::{self, StaticPod};
-use crate::kubeadm::{CA_KEY, ETCD_CONFIG, ETCD_DATA, ETCD_SERVER};
+use crate::kubeadm::{CA_KEY, ETCD_CONFIG, ETCD_SERVER, etcd_folder};
 
 /// The static pods beside etcd.
 pub(crate) const CONTROL_PLANE: [&str; 3] =
@@ -39,7 +39,8 @@ pub(crate) async fn of(host: &dyn Host, restore: Option<&Restore>) -> Result<Ser
     if host.read(&format!("{ETCD_SERVER}.crt")).await?.is_none() {
         return Ok(servers);
     }
-    let text = manifest(host, restore, "etcd").await?.filter(|text| !has_other_data(text));
+    let folder = etcd_folder::path(host).await?;
+    let text = manifest(host, restore, "etcd").await?.filter(|text| !has_other_data(text, &folder));
     let pod = text.and_then(|text| StaticPod::parse(text.as_bytes()));
     let Some(quota_bytes) = quota(host, pod.as_ref()).await? else { return Ok(servers) };
     let etcd = match pod {
@@ -57,7 +58,9 @@ pub(crate) async fn manifest(
     component: &str,
 ) -> Result<Option<String>> {
     if let Some(restore) = restore {
-        let kept = host.text(&format!("{}/{component}.yaml", restore::former(restore))).await?;
+        let kept = host
+            .text(&format!("{}/{component}.yaml", restore::former(host, restore).await?))
+            .await?;
         if kept.is_some() || has_stopped(host, restore).await? {
             return Ok(kept);
         }
@@ -79,12 +82,15 @@ pub(crate) async fn quota(host: &dyn Host, pod: Option<&StaticPod>) -> Result<Op
 
 async fn had_data(host: &dyn Host, restore: Option<&Restore>) -> Result<bool> {
     if let Some(restore) = restore {
-        let is_kept = !host.list(&format!("{}/member", restore::former(restore))).await?.is_empty();
+        let is_kept = !host
+            .list(&format!("{}/member", restore::former(host, restore).await?))
+            .await?
+            .is_empty();
         if is_kept || has_stopped(host, restore).await? {
             return Ok(is_kept);
         }
     }
-    Ok(!host.list(ETCD_DATA).await?.is_empty())
+    etcd_folder::has_data(host).await
 }
 
 async fn has_stopped(host: &dyn Host, restore: &Restore) -> Result<bool> {
@@ -93,11 +99,11 @@ async fn has_stopped(host: &dyn Host, restore: &Restore) -> Result<bool> {
 
 /// Returns whether an administrator has moved the data of etcd, so that this manifest would not use
 /// the restored ones.
-fn has_other_data(text: &str) -> bool {
+fn has_other_data(text: &str, folder: &str) -> bool {
     let pod = manifest::yaml(text.as_bytes());
     let volumes = pod.pointer("/spec/volumes").and_then(Value::as_array);
     let data = volumes.into_iter().flatten().find(|it| it.get("name") == Some(&"etcd-data".into()));
-    data.and_then(|it| it.pointer("/hostPath/path")).is_some_and(|path| path != restore::ETCD)
+    data.and_then(|it| it.pointer("/hostPath/path")).is_some_and(|path| path != folder)
         || StaticPod::parse(text.as_bytes())
-            .is_some_and(|it| it.arg("data-dir").is_some_and(|it| it != restore::ETCD))
+            .is_some_and(|it| it.arg("data-dir").is_some_and(|it| it != folder))
 }

@@ -22,8 +22,9 @@ use crate::executor::worker::{RequestError, Worker};
 use crate::goal::agent_package;
 use crate::host::HostError;
 use crate::host::redacted;
-use crate::kubeadm::ETCD_DATA;
-use crate::kubernetes::config_maps;
+use crate::kubeadm::etcd_folder;
+use crate::node::settings;
+
 use crate::node::observe::{self, Collector};
 use crate::node::{facts, logs};
 use crate::socket::caller::Caller;
@@ -74,14 +75,15 @@ impl Dispatcher {
             }
             Call::Check { goals } => one(Reply::Findings(worker.check(&goals).await)),
             Call::Settings => {
-                reply(config_maps::settings(&*host).await.map(Box::new).map(Reply::Settings))
+                reply(Box::pin(settings::of(&*host)).await.map(Box::new).map(Reply::Settings))
             }
             Call::Served => reply(facts::served(&*host).await.map(Reply::Served)),
             Call::Examine(probes) => {
                 one(Reply::Evidence(Box::new(observe::examine(&*host, &probes).await)))
             }
             Call::Fsync => {
-                reply(host.sync_times_us(ETCD_DATA).await.map(Fsync::of).map(Reply::Fsync))
+                let times = async { host.sync_times_us(&etcd_folder::member(&*host).await?).await };
+                reply(times.await.map(Fsync::of).map(Reply::Fsync))
             }
             Call::Objects => reply(observe::objects(&*host).boxed().await.map(Reply::Objects)),
             Call::Measure(measurement) => match observe::measure(host, measurement).await {

@@ -144,7 +144,7 @@ fn part<'a>(parts: &'a Parts, key: &str) -> &'a Value {
 
 /// Returns what identifies an item of a list. One without a name, such as a toleration, is its own
 /// key.
-fn key(list: &str, item: &Value) -> Option<String> {
+pub(super) fn key(list: &str, item: &Value) -> Option<String> {
     let name = item.as_object()?.get(if list == "volumeMounts" { "mountPath" } else { "name" });
     Some(name.and_then(Value::as_str).map_or_else(|| item.to_string(), str::to_owned))
 }

@@ -9,6 +9,7 @@ mod kubeadm;
 mod merge;
 mod others_serve;
 mod own_file;
+mod patched;
 mod pending_restart;
 mod replacement;
 mod runtime;

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use quorate_proto::goal::KubeNode;
-use quorate_proto::{Drift, EtcdMember, Finding};
+use quorate_proto::{Drift, EtcdFacts, EtcdMember, Finding};
 
 use super::kubeadm::api_server::readiness;
 use super::{Work, wait};
@@ -51,9 +51,16 @@ async fn not_ready(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
     let is_control_plane = node.is_control_plane();
     let KubeNode { node, address, cluster, .. } = node;
     let own_url = EtcdMember::peer_url(*address);
-    let facts = host.etcd(&cluster.etcd_client_urls()).await?;
-    let others: Vec<&EtcdMember> =
-        facts.voters().filter(|voter| !voter.peer_urls.contains(&own_url)).collect();
+    // API servers are ready only while they reach an etcd that others manage.
+    let facts = match cluster.custom.unmanaged_etcd {
+        Some(_) => None,
+        None => Some(host.etcd(&cluster.etcd_client_urls()).await?),
+    };
+    let others: Vec<&EtcdMember> = facts
+        .iter()
+        .flat_map(EtcdFacts::voters)
+        .filter(|voter| !voter.peer_urls.contains(&own_url))
+        .collect();
     let unhealthy = others.iter().filter(|voter| !voter.healthy);
     let mut drifts: Vec<Drift> = unhealthy
         .map(|voter| Drift::new(format!("etcd member {}", voter.label()), "not healthy", "healthy"))
@@ -61,10 +68,10 @@ async fn not_ready(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
     // A member of external etcd has no access to the API.
     let planes = cluster.control_planes.iter().filter(|_| is_control_plane);
     for peer in planes.filter(|peer| peer.node != *node) {
-        let has_joined = if cluster.external_etcd.is_some() {
-            nodes::get(host, &peer.node).await?.is_some()
-        } else {
+        let has_joined = if cluster.is_stacked() {
             others.iter().any(|voter| voter.is_of(&peer.node, peer.address))
+        } else {
+            nodes::get(host, &peer.node).await?.is_some()
         };
         if has_joined {
             let at = SocketAddr::new(peer.address, cluster.api_port).to_string();

@@ -7,13 +7,16 @@ use std::net::SocketAddr;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use quorate_proto::goal::{ApiServerFiles, Arguments, Cluster, Entry, KubeNode, REGISTRY, node_ip};
+use quorate_proto::goal::{
+    ApiServerFiles, Arguments, CertificatePolicy, Cluster, Entry, EtcdFolder, KubeNode, REGISTRY,
+    node_ip,
+};
 use quorate_proto::{JoinMaterial, Secret};
 use serde_json::{Value, json};
 
 use super::dialect::Dialect;
 use super::manifest::VOLUME;
-use super::{ETCD_CA, ETCD_CLIENT, KUBELET_PEM};
+use super::{ETCD_CA, ETCD_CLIENT, KUBELET_PEM, patches};
 
 /// Description of the bootstrap tokens that quorate creates. quorate deletes no others.
 pub const TOKEN_DESCRIPTION: &str = "quorate";
@@ -63,6 +66,20 @@ pub fn init_in(node: &KubeNode, certificates: &str) -> String {
     yaml(&documents)
 }
 
+/// Returns the documents of a dry run, whose patches are below another folder.
+pub(super) fn of_dry_run(node: &KubeNode, certificates: &str, patches: &str) -> String {
+    let mut documents = init_documents(node, None);
+    let [init, cluster, ..] = &mut documents;
+    merge(init, &patches_below(patches, &node.cluster));
+    merge(cluster, &json!({"certificatesDir": certificates}));
+    yaml(&documents)
+}
+
+fn patches_below(parent: &str, cluster: &Cluster) -> Value {
+    let folder = patches::folder(parent, &cluster.custom);
+    folder.map_or_else(|| json!({}), |folder| json!({"patches": {"directory": folder}}))
+}
+
 /// Returns the files for `upload-certs`. kubeadm would also upload the node's key for an external
 /// etcd, unless the configuration names files that do not exist.
 pub fn upload_files(node: &KubeNode, material: Option<&JoinMaterial>) -> Vec<(String, Secret)> {
@@ -84,6 +101,7 @@ fn init_documents(node: &KubeNode, material: Option<&JoinMaterial>) -> [Value; 4
         "nodeRegistration": registration(node),
     });
     merge(&mut init, &timeouts(cluster));
+    merge(&mut init, &patches_below(patches::OF_PHASES, cluster));
     if let Some(JoinMaterial { token, certificate_key, .. }) = material {
         // The run deletes the token after its joins, which take less time than its TTL.
         let token =
@@ -110,6 +128,7 @@ pub fn join(node: &KubeNode, material: &JoinMaterial) -> String {
         "nodeRegistration": registration(node),
     });
     merge(&mut join, &timeouts(&node.cluster));
+    merge(&mut join, &patches_below(patches::OF_PHASES, &node.cluster));
     if node.is_control_plane() {
         let key = material.certificate_key.expose();
         let control_plane = json!({"localAPIEndpoint": own_endpoint(node), "certificateKey": key});
@@ -188,7 +207,11 @@ pub fn cluster_configuration(cluster: &Cluster) -> Value {
         "controlPlaneEndpoint": cluster.endpoint.to_string(),
         "imageRepository": cluster.image_repository.as_deref().unwrap_or(REGISTRY),
         "networking": {
-            "podSubnet": cluster.pod_subnet,
+            "podSubnet": if cluster.custom.without_pod_subnet {
+                json!("")
+            } else {
+                json!(cluster.pod_subnet)
+            },
             "serviceSubnet": cluster.service_subnet,
             "dnsDomain": cluster.dns_domain,
         },
@@ -204,7 +227,58 @@ pub fn cluster_configuration(cluster: &Cluster) -> Value {
     if Dialect::of(cluster.version).is_v1beta4() {
         merge(&mut configuration, &json!({"proxy": {"disabled": cluster.without_kube_proxy}}));
     }
+    customise(&mut configuration, cluster);
     configuration
+}
+
+/// Adds the settings that kubeadm stores only if they are given.
+fn customise(configuration: &mut Value, cluster: &Cluster) {
+    let custom = &cluster.custom;
+    let mut set = |path: &str, value: Value| {
+        if !value.is_null() {
+            merge(configuration, &path.rsplit('/').fold(value, |value, name| json!({name: value})));
+        }
+    };
+    for (pod, section) in SECTIONS {
+        set(&format!("{section}/extraEnvs"), json!(custom.extra_envs.get(pod)));
+    }
+    let (dns, policy) = (&custom.dns.image, &custom.certificates);
+    set("dns/imageRepository", json!(dns.repository));
+    set("dns/imageTag", json!(dns.tag));
+    let is_disabled = dns.disabled && Dialect::of(cluster.version).is_v1beta4();
+    set("dns/disabled", json!(is_disabled.then_some(true)));
+    set("certificateValidityPeriod", json!(policy.validity_s.map(duration)));
+    set("caCertificateValidityPeriod", json!(policy.ca_validity_s.map(duration)));
+    set("encryptionAlgorithm", json!(policy.algorithm));
+    for (pod, section) in SECTIONS {
+        let Some(volumes) = custom.extra_volumes.get(pod) else { continue };
+        let own = configuration.pointer(&format!("/{section}/extraVolumes"));
+        let own = own.and_then(Value::as_array).into_iter().flatten().cloned();
+        let all = Vec::from_iter(own.chain(volumes.iter().map(|volume| json!(volume))));
+        merge(configuration, &json!({section: {"extraVolumes": all}}));
+    }
+}
+
+/// The static pods, and their places in a ClusterConfiguration.
+const SECTIONS: [(&str, &str); 4] = [
+    ("kube-apiserver", "apiServer"),
+    ("kube-controller-manager", "controllerManager"),
+    ("kube-scheduler", "scheduler"),
+    ("etcd", "etcd/local"),
+];
+
+/// Returns the defaults that kubeadm stores for certificates.
+pub(crate) fn certificate_defaults() -> Value {
+    json!({
+        "certificateValidityPeriod": duration(CertificatePolicy::VALIDITY_S),
+        "caCertificateValidityPeriod": duration(CertificatePolicy::CA_VALIDITY_S),
+        "encryptionAlgorithm": CertificatePolicy::ALGORITHM,
+    })
+}
+
+/// Returns at least an hour as Go writes it.
+fn duration(seconds: i64) -> String {
+    format!("{}h{}m{}s", seconds / 3_600, seconds / 60 % 60, seconds % 60)
 }
 
 /// Returns the settings of the controller manager or the scheduler. It gets the files of the
@@ -229,19 +303,25 @@ fn files_volume(cluster: &Cluster) -> Option<Value> {
 fn api_server_volumes(cluster: &Cluster) -> Vec<Value> {
     let log = cluster.extra_args.api_server.get("audit-log-path");
     let folder = log.and_then(|path| path.rsplit_once('/')).map(|(folder, _)| folder);
-    let log = folder.filter(|folder| !folder.is_empty()).map(|folder| {
-        json!({
-            "name": format!("{VOLUME}audit-log"), "hostPath": folder, "mountPath": folder,
-            "pathType": "DirectoryOrCreate",
-        })
-    });
+    let log = folder.filter(|folder| !folder.is_empty() && !cluster.custom.mounts_audit_log).map(
+        |folder| {
+            json!({
+                "name": format!("{VOLUME}audit-log"), "hostPath": folder, "mountPath": folder,
+                "pathType": "DirectoryOrCreate",
+            })
+        },
+    );
     files_volume(cluster).into_iter().chain(log).collect()
 }
 
 fn etcd(cluster: &Cluster) -> Value {
+    if let Some(etcd) = &cluster.custom.unmanaged_etcd {
+        return json!({"external": etcd});
+    }
     if cluster.external_etcd.is_none() {
         let extra_args = args(cluster, &cluster.extra_args.etcd);
-        return json!({"local": {"dataDir": "/var/lib/etcd", "extraArgs": extra_args}});
+        let folder = cluster.custom.etcd_data_dir.as_deref().unwrap_or(EtcdFolder::DEFAULT);
+        return json!({"local": {"dataDir": folder, "extraArgs": extra_args}});
     }
     json!({"external": {
         "endpoints": cluster.etcd_client_urls(),

@@ -1,12 +1,16 @@
 //! kubeadm: its configuration, its phases and its files. The goals determine the order of phases.
 
+pub(crate) mod additions;
 pub mod config;
 pub mod dialect;
+pub(crate) mod etcd_folder;
 pub mod etcd_log;
 pub(crate) mod external_etcd;
+pub(crate) mod issuance;
 pub mod journal;
 pub mod kubeconfig;
 pub mod manifest;
+mod patches;
 pub mod paths;
 pub mod phase;
 pub mod pki;

@@ -41,7 +41,7 @@ pub const ETCD_CA_KEY: &str = "/etc/kubernetes/pki/etcd/ca.key";
 pub const ETCD_ISSUED: &str = "/etc/kubernetes/pki/etcd/issued";
 /// The configuration of a member of external etcd.
 pub const ETCD_CONFIG: &str = "/etc/etcd/etcd.yaml";
-/// etcd's data, once the member has started.
+/// etcd's data in the default folder, once the member has started.
 pub const ETCD_DATA: &str = "/var/lib/etcd/member";
 /// etcd's log of writes. A member that failed to start has data without it.
 pub const ETCD_WAL: &str = "/var/lib/etcd/member/wal";

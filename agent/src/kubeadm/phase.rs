@@ -5,8 +5,8 @@ use std::time::Duration;
 use quorate_proto::goal::KubeNode;
 use quorate_proto::{ActivityKind, JoinMaterial, Secret};
 
-use super::config;
 use super::dialect::Dialect;
+use super::{config, patches};
 use crate::host::work::Work;
 use crate::host::{Command, Host, HostError, Profile, Result, Unit};
 
@@ -24,6 +24,7 @@ const READY_DELAY: Duration = Duration::from_secs(90);
 pub async fn init(host: &dyn Host, work: &Work<'_>, node: &KubeNode, phase: &str) -> Result<()> {
     let command = format!("init phase {phase}");
     report(work, &command);
+    patches::place(host, patches::OF_PHASES, &node.cluster.custom).await?;
     run(host, work, &command, config::init_files(node, work.material)).await
 }
 
@@ -72,6 +73,7 @@ pub async fn join(host: &dyn Host, work: &Work<'_>, node: &KubeNode, phase: &str
     let command = Dialect::of(node.cluster.version).join(node.entry, phase);
     // The command of some phases names only those that it skips.
     report(work, &format!("join phase {phase}"));
+    patches::place(host, patches::OF_PHASES, &node.cluster.custom).await?;
     let started_ms = host.uptime_ms();
     loop {
         let outcome = run(host, work, &command, files.clone()).await;

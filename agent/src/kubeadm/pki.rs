@@ -14,13 +14,14 @@ use x509_parser::cri_attributes::ParsedCriAttribute;
 use x509_parser::extensions::{GeneralName, ParsedExtension};
 use x509_parser::pem::Pem;
 use x509_parser::prelude::FromDer as _;
+use x509_parser::public_key::PublicKey;
 use x509_parser::x509::AttributeTypeAndValue;
 
 const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
 const END: &str = "-----END CERTIFICATE-----";
 
 /// A certificate is renewed this long before it expires, in the last third of its year.
-const RENEWAL_S: i64 = 120 * 86_400;
+pub(super) const RENEWAL_S: i64 = 120 * 86_400;
 
 /// The text is not a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -165,6 +166,15 @@ pub fn expiring(pem: &[u8], before_s: Option<i64>, now_s: i64) -> Option<String>
 pub fn expires_s(pem: &[u8]) -> Option<i64> {
     let pem = first(pem).ok()?;
     Some(parsed(&pem).ok()?.validity().not_after.timestamp())
+}
+
+/// Returns the algorithm of a certificate's key as kubeadm names it, such as `RSA-2048`.
+pub(super) fn algorithm(pem: &[u8]) -> Option<String> {
+    let pem = first(pem).ok()?;
+    let leaf = parsed(&pem).ok()?;
+    let key = leaf.public_key().parsed().ok()?;
+    let family = if matches!(key, PublicKey::EC(_)) { "ECDSA-P" } else { "RSA-" };
+    Some(format!("{family}{}", key.key_size()))
 }
 
 /// Returns the common name of a certificate's subject; `None` if the text is not a certificate.

@@ -1,15 +1,18 @@
 //! The files that kubeadm would write on a node. A dry run of kubeadm creates them, so that its
 //! defaults are not repeated here.
 
+use std::collections::BTreeMap;
+
 use kube::api::DynamicObject;
+
 use quorate_proto::Secret;
 use quorate_proto::goal::KubeNode;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
 use super::dialect::Dialect;
 use super::manifest::{self, StaticPod};
-use super::{PKI, config};
+use super::{PKI, config, patches};
 use crate::host::{Command, Host, HostError, Result};
 
 /// All phases of `kubeadm init` except those that write manifests and the kubelet's files.
@@ -44,19 +47,33 @@ pub(crate) async fn addon(
     let prints = Dialect::of(node.cluster.version).prints_addons;
     let option = if prints { "--print-manifest" } else { "--dry-run" };
     let args = ["init", "phase", "addon", name, option, "--config", "/dev/stdin"];
-    let command = kubeadm(host, &args, config::init(node, None));
+    let one = ONE_AT_A_TIME.lock().await;
+    let command = kubeadm(host, &args, with_patches(host, node, PKI).await?);
     let mut printed = host.run_remembered(&command).await?.success(&command)?;
+    drop(one);
     if !prints {
         // A dry run indents the objects by a tab, and prints other lines between them.
         let lines = printed.lines().map(|line| line.strip_prefix('\t').unwrap_or("---"));
         printed = lines.collect::<Vec<_>>().join("\n");
     }
+    let printed = without_reports(&printed);
     let objects = serde_saphyr::from_multiple::<Value>(&printed).ok().and_then(|documents| {
         let documents = documents.into_iter().filter(|it| !it.is_null());
         documents.map(serde_json::from_value).collect::<Result<Vec<_>, _>>().ok()
     });
     let unknown = || HostError::Refused(format!("`{}` has printed no manifest", command.line()));
     objects.filter(|objects| !objects.is_empty()).ok_or_else(unknown)
+}
+
+/// Returns the documents of an addon. kubeadm reports each patch between them, and writes no line
+/// break between `---` and a patched document.
+fn without_reports(printed: &str) -> String {
+    let lines = printed.lines().filter(|line| !line.starts_with("[patches]"));
+    let parted = |line: &str| match line.strip_prefix("---") {
+        Some(first) => format!("---\n{first}\n"),
+        None => format!("{line}\n"),
+    };
+    lines.map(parted).collect()
 }
 
 /// Returns the static pod of a component, such as `kube-apiserver`, that kubeadm would write.
@@ -74,15 +91,57 @@ pub async fn pod(host: &dyn Host, node: &KubeNode, component: &str) -> Result<St
 /// # Errors
 /// If kubeadm is not installed, or rejects the configuration.
 pub async fn file(host: &dyn Host, node: &KubeNode, name: &str) -> Result<String> {
-    let args = ["init", "--dry-run", "--config", "/dev/stdin", "--skip-phases", SKIPPED];
-    let command = kubeadm(host, &args, config::init_in(node, NO_CERTIFICATES));
     let _one = ONE_AT_A_TIME.lock().await;
-    let printed = host.run_remembered(&command).await?.success(&command)?;
-    let folder = folder(&printed, host.remembered_files());
-    remove_others(host, folder).await?;
+    let folder = dry_run(host, with_patches(host, node, NO_CERTIFICATES).await?).await?;
     let missing = || HostError::Refused(format!("the dry run of kubeadm has written no {name}"));
     let text = host.text(&format!("{folder}/{name}")).await?.ok_or_else(missing)?;
     Ok(text.replace(NO_CERTIFICATES, PKI))
+}
+
+/// Returns the static pods that kubeadm writes for a stored ClusterConfiguration, on the node with
+/// this name and the API server of this manifest.
+pub(crate) async fn stored_pods(
+    host: &dyn Host,
+    stored: &Value,
+    name: &str,
+    api_server: &StaticPod,
+) -> Result<BTreeMap<String, Value>> {
+    let port = api_server.arg("secure-port").and_then(|port| port.parse::<u16>().ok());
+    let address = api_server.arg("advertise-address");
+    let init = json!({
+        "apiVersion": stored["apiVersion"],
+        "kind": "InitConfiguration",
+        "localAPIEndpoint": {"advertiseAddress": address, "bindPort": port},
+        "nodeRegistration": {"name": name, "criSocket": "unix:///run/containerd/containerd.sock"},
+    });
+    let mut cluster = stored.as_object().cloned().unwrap_or_default();
+    cluster.insert("certificatesDir".to_owned(), NO_CERTIFICATES.into());
+    let _one = ONE_AT_A_TIME.lock().await;
+    let folder = dry_run(host, format!("{init}\n---\n{}\n", Value::from(cluster))).await?;
+    let mut pods = BTreeMap::new();
+    for component in manifest::COMPONENTS {
+        let text = host.text(&format!("{folder}/{component}.yaml")).await?;
+        let pod = text.map(|text| manifest::yaml(text.replace(NO_CERTIFICATES, PKI).as_bytes()));
+        pods.extend(pod.map(|pod| (component.to_owned(), pod)));
+    }
+    Ok(pods)
+}
+
+/// Writes the patches for a dry run, and returns its configuration.
+async fn with_patches(host: &dyn Host, node: &KubeNode, certificates: &str) -> Result<String> {
+    let parent = format!("{}-patches", host.remembered_files());
+    patches::place(host, &parent, &node.cluster.custom).await?;
+    Ok(config::of_dry_run(node, certificates, &parent))
+}
+
+/// Returns the folder of the files that kubeadm writes for a configuration.
+async fn dry_run(host: &dyn Host, config: String) -> Result<String> {
+    let args = ["init", "--dry-run", "--config", "/dev/stdin", "--skip-phases", SKIPPED];
+    let command = kubeadm(host, &args, config);
+    let printed = host.run_remembered(&command).await?.success(&command)?;
+    let folder = folder(&printed, host.remembered_files());
+    remove_others(host, folder).await?;
+    Ok(folder.to_owned())
 }
 
 /// Returns a command that reads its configuration from standard input. Each dry run replaces the
@@ -133,6 +192,12 @@ mod tests {
         assert!(newer.is_object(), "{newer}");
         node.cluster.version = "v1.30.14".parse().unwrap();
         assert_eq!(kube_proxy(&host, &node).await.unwrap(), newer);
+    }
+
+    #[test]
+    fn patched_document_gets_its_own_line() {
+        let printed = "[patches] Applied patch\n---kind: A\n---\nkind: B\n";
+        assert_eq!(without_reports(printed), "---\nkind: A\n---\n\nkind: B\n");
     }
 
     #[test]

@@ -1,6 +1,9 @@
 //! A small cluster for tests.
 
-use quorate_proto::goal::{Cluster, Endpoint, Entry, ExtraArgs, KubeNode, Peer};
+use quorate_proto::goal::{
+    CertificatePolicy, Cluster, Customisation, Dns, DnsImage, Endpoint, Entry, ExtraArgs, KubeNode,
+    Patch, PatchKind, Peer, UnmanagedEtcd, Variable, Volume,
+};
 use quorate_proto::{JoinMaterial, NodeName, Secret};
 use serde_json::json;
 
@@ -64,6 +67,49 @@ pub(crate) fn cluster() -> Cluster {
         image_repository: None,
         renew_before_s: None,
         ca_rotation: None,
+        custom: Box::default(),
+    }
+}
+
+/// Returns settings of each kind for a cluster with a stacked etcd.
+pub(crate) fn customisation() -> Customisation {
+    let content = "metadata: {labels: {team: a}}".to_owned();
+    let volume = Volume {
+        name: "company".to_owned(),
+        host_path: "/srv/company".to_owned(),
+        mount_path: "/company".to_owned(),
+        read_only: true,
+        path_type: Some("DirectoryOrCreate".to_owned()),
+    };
+    let variable = Variable { name: "GOGC".to_owned(), value: "110".to_owned() };
+    Customisation {
+        patches: vec![Patch {
+            target: "kube-scheduler".to_owned(),
+            kind: PatchKind::Merge,
+            content,
+        }],
+        extra_volumes: [("kube-apiserver".to_owned(), vec![volume])].into(),
+        extra_envs: [("etcd".to_owned(), vec![variable])].into(),
+        etcd_data_dir: Some("/data/etcd".to_owned()),
+        certificates: CertificatePolicy {
+            validity_s: Some(200 * 86_400),
+            ca_validity_s: Some(1_000 * 86_400),
+            algorithm: Some("ECDSA-P256".to_owned()),
+        },
+        dns: Dns {
+            image: DnsImage { tag: Some("v1.12.1".to_owned()), ..DnsImage::default() },
+            ..Dns::default()
+        },
+        ..Customisation::default()
+    }
+}
+
+pub(crate) fn unmanaged_etcd() -> UnmanagedEtcd {
+    UnmanagedEtcd {
+        endpoints: vec!["https://10.77.0.31:2379".to_owned()],
+        ca_file: "/etc/ssl/etcd/ca.crt".to_owned(),
+        cert_file: "/etc/ssl/etcd/client.crt".to_owned(),
+        key_file: "/etc/ssl/etcd/client.key".to_owned(),
     }
 }
 

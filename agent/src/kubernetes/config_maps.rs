@@ -57,5 +57,6 @@ pub(crate) async fn settings(host: &dyn Host) -> Result<ClusterSettings> {
         kubeadm: embedded(&kubeadm, "ClusterConfiguration")?,
         kubelet: embedded(&kubelet, "kubelet")?,
         kube_proxy: embedded(&get(host, "kube-proxy").await?.unwrap_or_default(), "config.conf")?,
+        node: None,
     })
 }

@@ -18,9 +18,9 @@ use crate::host::{Command, Host, Result, within};
 use crate::kubeadm::external_etcd;
 use crate::kubeadm::kubeconfig::Kubeconfig;
 use crate::kubeadm::{
-    ADMIN_CONF, CA_KEY, ETCD_CA, ETCD_CA_KEY, ETCD_CLIENT, ETCD_CONFIG, ETCD_DATA, ETCD_ISSUED,
-    ETCD_SERVER, KUBELET_CONF, KUBELET_CONFIG, KUBELET_FLAGS, KUBELET_PEM, MANIFESTS,
-    SUPER_ADMIN_CONF, kubelet_flags, manifest, pki,
+    ADMIN_CONF, CA_KEY, ETCD_CA, ETCD_CA_KEY, ETCD_CLIENT, ETCD_CONFIG, ETCD_ISSUED, ETCD_SERVER,
+    KUBELET_CONF, KUBELET_CONFIG, KUBELET_FLAGS, KUBELET_PEM, MANIFESTS, SUPER_ADMIN_CONF,
+    additions, etcd_folder, kubelet_flags, manifest, pki,
 };
 use crate::kubernetes::{nodes, workloads};
 use crate::node::balancers;
@@ -36,7 +36,7 @@ const API_WITHIN: Duration = Duration::from_secs(3);
 
 /// Returns the parts of a cluster that are on the disk of the node.
 pub async fn kubernetes(host: &dyn Host) -> Result<KubernetesFacts> {
-    let etcd_data = !host.list(ETCD_DATA).await?.is_empty();
+    let etcd_data = etcd_folder::has_data(host).await?;
     let kubelet = manifest::yaml(&host.read(KUBELET_CONFIG).await?.unwrap_or_default());
     Ok(KubernetesFacts {
         ca: authority(host).await?,
@@ -58,6 +58,7 @@ pub async fn kubernetes(host: &dyn Host) -> Result<KubernetesFacts> {
         hooks: host.list(HookPoint::FOLDER).await?,
         restricted_folders: mounts::restricted(host).await?,
         containerd_version: containerd_version(host).await,
+        additions: additions::names(host).await?,
         ..KubernetesFacts::default()
     })
 }

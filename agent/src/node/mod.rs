@@ -10,6 +10,7 @@ pub mod hosts_file;
 pub mod keepalived;
 pub(crate) mod logs;
 pub(crate) mod observe;
+pub(crate) mod settings;
 
 /// The first line of files with comments that quorate overwrites as a whole.
 pub(crate) const WRITTEN: &str = "# Written by quorate: changes to this file are overwritten.\n";

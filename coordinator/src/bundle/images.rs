@@ -22,7 +22,11 @@ pub(super) fn collect(
     list.args(spec.kubeadm.image_repository.iter().map(|it| format!("--image-repository={it}")));
     let listed = run("kubeadm", &mut list)?;
     let mut needed = further_images(spec);
-    needed.extend(String::from_utf8_lossy(&listed).lines().map(str::to_owned));
+    needed.extend(
+        String::from_utf8_lossy(&listed)
+            .lines()
+            .filter_map(|name| spec.custom.kubeadm.dns.image.instead_of(name)),
+    );
     // An import does not complete names, and skopeo rejects one with both a tag and a digest.
     let mut needed = full_names(&needed);
 

@@ -67,6 +67,9 @@ pub(crate) fn needs(spec: &ClusterSpec) -> BTreeSet<String> {
     });
     let images = further_images(spec).into_iter().map(|name| format!("image {name}"));
     let repository = spec.kubeadm.image_repository.iter().map(|it| format!("images of {it}"));
+    let dns = &spec.custom.kubeadm.dns.image;
+    let repository = repository
+        .chain(dns.repository.iter().chain(&dns.tag).map(|it| format!("CoreDNS of {it}")));
     let etcd = spec.external_etcd.iter().map(|it| format!("etcd {} ({})", it.version, it.sha256));
     packages.chain(images).chain(repository).chain(etcd).collect()
 }

@@ -12,7 +12,9 @@ use quorate_proto::{AGENT_PORT, Facts, NodeFacts, NodeName};
 use super::{CliError, Exit, SiteArgs};
 use crate::fleet::{Fleet as _, FleetError};
 use crate::site::SiteError;
-use crate::spec::{Adopted, Existing, ExistingNode, Role, adopted, first_few, obstacle, parse};
+use crate::spec::{
+    Adopted, Existing, ExistingNode, Role, adopted_with, first_few, obstacle, parse,
+};
 use crate::ui::{self, Output};
 
 /// Print the specification of an existing cluster that kubeadm created
@@ -62,10 +64,27 @@ impl AdoptArgs {
         })?;
         let api_port = in_force.api_port.as_ref().and_then(|port| port.parse().ok());
         let existing = Existing { settings, endpoint, api_port: api_port.unwrap_or(6443), nodes };
+        let ask = async |node: &ExistingNode| {
+            Some((node.name.clone(), fleet.settings(&node.name).await.ok()?.node?))
+        };
+        let own = join_all(existing.nodes.iter().map(ask)).await.into_iter().flatten().collect();
+        let (adopted, notes) = adopted_with(&existing, &own);
+        let loaded = parse(&adopted.text, "cluster.yaml", Path::new(""));
+        let kept = loaded.map(|it| it.spec.custom.static_pods).unwrap_or_default();
         let members = existing.nodes.iter().filter_map(|it| answers.get(&it.name)?.as_ref().ok());
-        let pods = members.map(|facts| (&facts.node, facts.kubernetes.static_pods.as_slice()));
-        ui::print_error(&other_static_pods(pods));
-        Ok(print(&adopted(&existing), &missing, self.site.output))
+        let pods = Vec::from_iter(members.map(|facts| {
+            let mut pods = facts.kubernetes.static_pods.clone();
+            let is_plane = pods.iter().any(|pod| pod == "kube-apiserver");
+            pods.retain(|pod| !is_plane || kept.iter().all(|it| it.name != format!("{pod}.yaml")));
+            (&facts.node, pods)
+        }));
+        ui::print_error(&other_static_pods(
+            pods.iter().map(|(node, pods)| (*node, pods.as_slice())),
+        ));
+        for note in notes {
+            ui::print_error(&format!("warning: {note}\n"));
+        }
+        Ok(print(&adopted, &missing, self.site.output))
     }
 
     /// Returns the facts of a control plane whose API server answers.

@@ -6,10 +6,13 @@ use uuid::Uuid;
 use super::confirm::Consent;
 use super::procedure::show_or_carry_out;
 use super::{CliError, ClusterArgs, Exit};
+use crate::plan::Blocked;
 use crate::procedure::{Defrag, Procedure};
+use crate::spec::ClusterSpec;
 use crate::status::DatabasesStatus;
 use crate::ui::etcd_text;
 use crate::ui::plan_text::Detail;
+use crate::workflow::WorkflowError;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum EtcdCommand {
@@ -52,15 +55,21 @@ impl EtcdCommand {
 
 async fn show(cluster: &ClusterArgs) -> Result<Exit, CliError> {
     let session = cluster.open()?;
+    require_managed(&session.loaded.spec)?;
     let status = DatabasesStatus::of(&session.loaded.spec, &session.observe().await);
     cluster.output.print_result(&status, || etcd_text::text(&status));
     Ok(Exit::Success)
+}
+
+fn require_managed(spec: &ClusterSpec) -> Result<(), WorkflowError> {
+    if spec.manages_etcd() { Ok(()) } else { Err(Blocked::UnmanagedEtcd.into()) }
 }
 
 impl DefragArgs {
     async fn run(&self) -> Result<Exit, CliError> {
         let Self { dry_run, consent, cluster } = self;
         let (began, session) = (Instant::now(), cluster.open()?);
+        require_managed(&session.loaded.spec)?;
         if !dry_run {
             consent.confirm(
                 cluster,

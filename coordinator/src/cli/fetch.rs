@@ -34,8 +34,8 @@ impl FetchArgs {
         let session = self.cluster.open()?;
         session.require_role(Role::Admin)?;
         let spec = &session.loaded.spec;
-        let backups =
-            spec.backups.as_ref().ok_or_else(|| WorkflowError::from(Blocked::NoBackups))?;
+        let none = if spec.manages_etcd() { Blocked::NoBackups } else { Blocked::UnmanagedEtcd };
+        let backups = spec.backups.as_ref().ok_or_else(|| WorkflowError::from(none))?;
         if backups.is_shared() {
             let message = "the backups are in a place outside of the nodes already";
             return Err(CliError::message(Exit::Usage, message)

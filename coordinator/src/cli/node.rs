@@ -72,8 +72,8 @@ impl NodeCommand {
             Self::Remove(args) => Box::pin(args.run()).await,
             // Its future contains those of several runs.
             Self::Replace(args) => Box::pin(args.run()).await,
-            Self::Cordon(args) => args.run(true).await,
-            Self::Uncordon(args) => args.run(false).await,
+            Self::Cordon(args) => Box::pin(args.run(true)).await,
+            Self::Uncordon(args) => Box::pin(args.run(false)).await,
             Self::Drain(args) => Box::pin(args.run()).await,
             Self::Maintain(args) => Box::pin(args.run()).await,
         }

@@ -82,6 +82,8 @@ fn against(practice: Practice, cluster: Cluster<'_>) -> Option<Vec<String>> {
     let objects = cluster.gathered.objects.as_ref().filter(|objects| objects.is_complete);
     let running = cluster.exists().then_some(cluster);
     Some(match practice {
+        Practice::EtcdOdd | Practice::Backups if !spec.manages_etcd() => return None,
+        Practice::DnsSpread if spec.custom.kubeadm.dns.image.disabled => return None,
         Practice::EtcdOdd => etcd_odd(spec).into_iter().collect(),
         Practice::EtcdExternal => etcd_external(spec).into_iter().collect(),
         Practice::Zones => zones(spec),
@@ -110,7 +112,7 @@ fn etcd_odd(spec: &ClusterSpec) -> Option<String> {
 
 fn etcd_external(spec: &ClusterSpec) -> Option<String> {
     let nodes = spec.kubernetes_nodes().count();
-    (nodes > 100 && spec.external_etcd.is_none()).then(|| format!("the cluster has {nodes} nodes"))
+    (nodes > 100 && spec.is_stacked()).then(|| format!("the cluster has {nodes} nodes"))
 }
 
 fn zones(spec: &ClusterSpec) -> Vec<String> {
@@ -124,7 +126,7 @@ fn zones(spec: &ClusterSpec) -> Vec<String> {
             (lost.count(), spec.with_role(role).count())
         };
         let (voters, members) = share(spec.etcd_role());
-        let quorum = (voters * 2 >= members)
+        let quorum = (members > 0 && voters * 2 >= members)
             .then(|| format!("the quorum, with {voters} of {members} members"));
         let all = [Role::ControlPlane, Role::LoadBalancer, Role::Worker].into_iter();
         let all = all.filter(|role| matches!(share(*role), (lost, all) if lost > 0 && lost == all));

@@ -82,6 +82,11 @@ pub enum Blocked {
     #[error("cluster.yaml has backup: none\nhint: remove this line, then run `quorate apply`")]
     NoBackups,
     #[error(
+        "quorate does not manage the etcd at spec.etcd.external.endpoints\nhint: back it up, \
+         restore it and maintain it with its own tools, and keep a copy of /etc/kubernetes/pki"
+    )]
+    UnmanagedEtcd,
+    #[error(
         "no node has both an API server and the backups of the external etcd\nhint: set spec.backup.repository \
          to a place that all nodes share; without a drill, each backup is still tested with a temporary etcd"
     )]

@@ -8,6 +8,7 @@ use quorate_proto::goal::{
     KubeNode, Lifetime, Material, Peer, SIGNING_CA, encryption_path,
 };
 use quorate_proto::{Facts, Goal, NodeName, StepId};
+use serde_json::{Map, Value};
 
 use super::cluster_state::ClusterState;
 use super::{ConcurrencyGroup, DesiredSteps, Scope, Step, Warning};
@@ -17,8 +18,10 @@ use crate::spec::{self, ClusterSpec, NodeSpec, Role};
 #[derive(Debug)]
 pub(crate) struct StepsBuilder {
     cluster: Cluster,
-    /// The flags that the kubelet of each node has beside those of the cluster.
-    kubelet_args: BTreeMap<NodeName, Arguments>,
+    /// The flags and fields that the kubelet of each node has beside those of the cluster.
+    kubelets: BTreeMap<NodeName, (Arguments, Map<String, Value>)>,
+    /// Only control planes get the settings of static pods.
+    planes: Vec<NodeName>,
     steps: Vec<Step>,
     /// Steps with the lowest priority.
     last: Vec<Step>,
@@ -30,14 +33,14 @@ pub(crate) struct StepsBuilder {
 
 impl StepsBuilder {
     pub(crate) fn new(spec: &ClusterSpec, state: &ClusterState) -> Self {
+        let kubelet = |NodeSpec { name, pool, .. }: &NodeSpec| {
+            (name.clone(), (pool.kubelet_extra_args.clone(), pool.kubelet_configuration.clone()))
+        };
         let zone = |node: &NodeSpec| Some((node.name.clone(), node.zone()?.to_owned()));
         Self {
             cluster: cluster(spec, state),
-            kubelet_args: spec
-                .nodes
-                .iter()
-                .map(|it| (it.name.clone(), it.pool.kubelet_extra_args.clone()))
-                .collect(),
+            kubelets: spec.nodes.iter().map(kubelet).collect(),
+            planes: spec.with_role(Role::ControlPlane).map(|node| node.name.clone()).collect(),
             steps: Vec::new(),
             last: Vec::new(),
             warnings: Vec::new(),
@@ -74,11 +77,15 @@ impl StepsBuilder {
         }
     }
 
-    /// Returns the settings of the cluster, with the kubelet's flags of one node.
+    /// Returns the settings of the cluster, with those of the kubelet of one node.
     fn cluster_of(&self, node: &NodeName) -> Cluster {
         let mut cluster = self.cluster.clone();
-        if let Some(own) = self.kubelet_args.get(node) {
-            cluster.extra_args.kubelet.set_all(own);
+        if !self.planes.contains(node) {
+            *cluster.custom = cluster.custom.of_kubelet();
+        }
+        if let Some((flags, fields)) = self.kubelets.get(node) {
+            cluster.extra_args.kubelet.set_all(flags);
+            cluster.custom.kubelet.clone_from(fields);
         }
         cluster
     }
@@ -205,5 +212,6 @@ fn cluster(spec: &ClusterSpec, state: &ClusterState) -> Cluster {
         image_repository: spec.kubeadm.image_repository.clone(),
         renew_before_s: None,
         ca_rotation: state.ca_rotation.clone(),
+        custom: Box::new(spec.custom.kubeadm.clone()),
     }
 }

@@ -58,7 +58,7 @@ impl ClusterState {
             .iter()
             .filter_map(|node| Some((&node.name, observed.facts(&node.name)?)))
             .collect();
-        let is_external = spec.external_etcd.is_some();
+        let is_external = !spec.is_stacked();
         let belongs = |facts: &Facts| {
             if is_external { runs_api_server(facts) } else { has_etcd_data(facts) }
         };

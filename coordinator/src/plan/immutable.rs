@@ -115,7 +115,7 @@ fn differences(
     let address = node_ip(node.address, node.second_address);
     let specified_role = node.main_role().as_str().to_owned();
     let wanted_etcd = spec.external_etcd.as_ref();
-    let wanted_topology = if wanted_etcd.is_some() { "external" } else { "stacked" };
+    let wanted_topology = if spec.is_stacked() { "stacked" } else { "external" };
     let wanted_topology = wanted_topology.to_owned();
     // A kubelet that has not joined runs no pods.
     let driver = found.cgroup_driver.filter(|_| found.kubelet_node.is_some());
@@ -153,7 +153,22 @@ fn differences(
     };
     let virtual_ip = spec.virtual_ip().filter(|_| node.roles.contains(&Role::LoadBalancer));
     let virtual_ip = virtual_ip.map_or_else(|| "none".to_owned(), |ip| ip.address.to_string());
+    // Without a common member, these may be the endpoints of another, empty etcd.
+    let endpoints = spec
+        .custom
+        .kubeadm
+        .unmanaged_etcd
+        .as_ref()
+        .map(|etcd| etcd.endpoints.as_slice())
+        .unwrap_or_default();
+    let is_other = |servers: &String| {
+        !uses_own_etcd(servers)
+            && !servers.split(',').any(|url| endpoints.iter().any(|it| it == url))
+    };
+    let other_etcd =
+        found.etcd_servers.clone().filter(|servers| !endpoints.is_empty() && is_other(servers));
     let values = [
+        ("spec.etcd.external.endpoints", other_etcd, endpoints.join(",")),
         ("metadata.name", found.name, spec.name.clone()),
         (VERSION, version, spec.version.to_string()),
         (
@@ -168,7 +183,11 @@ fn differences(
         ),
         (ENDPOINT, found.endpoint, spec.endpoint.to_string()),
         ("spec.apiPort", found.api_port, spec.api_port.to_string()),
-        ("spec.network.podSubnet", subnets(found.pod_subnet), network.pod_subnet.to_string()),
+        (
+            "spec.network.podSubnet",
+            subnets(found.pod_subnet),
+            spec.pod_subnet().map_or_else(|| "none".to_owned(), ToString::to_string),
+        ),
         (
             "spec.network.serviceSubnet",
             subnets(found.service_subnet),

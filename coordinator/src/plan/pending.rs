@@ -23,6 +23,7 @@ pub fn pending(
     findings: &Findings,
     observed: &Observed,
 ) -> Result<Plan, Blocked> {
+    let findings = &*unchecked::until_packages(desired, findings);
     check_refusals(desired, findings)?;
     skew::check_managers(&desired.steps, findings, observed)?;
     let findings = &*unchecked::with_facts(desired, findings, observed);

@@ -164,6 +164,11 @@ pub enum Warning {
         some_of(nodes)
     )]
     KubeletsNotRenewed { nodes: Vec<NodeName>, why: String },
+    #[error(
+        "quorate does not manage etcd, and saves no snapshot of it\nhint: make one before you \
+         continue"
+    )]
+    EtcdNotSaved,
 }
 
 fn some_of(nodes: &[NodeName]) -> String {

@@ -1,4 +1,5 @@
-//! Static pods of an administrator on control planes, such as kube-vip. No join creates them.
+//! Static pods of an administrator on control planes, which are not in cluster.yaml. No join
+//! creates them.
 
 use std::collections::BTreeMap;
 
@@ -10,8 +11,12 @@ use crate::spec::{ClusterSpec, Role};
 const OF_KUBEADM: [&str; 4] =
     ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"];
 
-fn foreign(facts: &Facts) -> impl Iterator<Item = &String> {
-    facts.kubernetes.static_pods.iter().filter(|pod| !OF_KUBEADM.contains(&pod.as_str()))
+fn foreign<'a>(facts: &'a Facts, spec: &'a ClusterSpec) -> impl Iterator<Item = &'a String> {
+    let is_specified = |pod: &str| {
+        spec.custom.static_pods.iter().any(|it| it.name.strip_suffix(".yaml") == Some(pod))
+    };
+    let pods = facts.kubernetes.static_pods.iter();
+    pods.filter(move |pod| !OF_KUBEADM.contains(&pod.as_str()) && !is_specified(pod))
 }
 
 fn planes<'a>(spec: &'a ClusterSpec, observed: &'a Observed) -> impl Iterator<Item = &'a Facts> {
@@ -24,7 +29,8 @@ pub(crate) fn missing(
     observed: &Observed,
     is_selected: impl Fn(&Facts) -> bool,
 ) -> Vec<Warning> {
-    let pods = planes(spec, observed).flat_map(|it| foreign(it).map(move |pod| (pod, &it.node)));
+    let pods =
+        planes(spec, observed).flat_map(|it| foreign(it, spec).map(move |pod| (pod, &it.node)));
     let warning = |(pod, on): (&String, &NodeName)| {
         let lacks = |it: &&Facts| is_selected(it) && !it.kubernetes.static_pods.contains(pod);
         let nodes = Vec::from_iter(planes(spec, observed).filter(lacks).map(|it| it.node.clone()));
@@ -47,7 +53,7 @@ pub(crate) fn check_kept(
     let is_kept = |pod: &String| {
         planes(spec, observed).any(|it| it.node != *node && it.kubernetes.static_pods.contains(pod))
     };
-    let lost = foreign(leaving).filter(|pod| leaving.kubernetes.ca_key && !is_kept(pod));
+    let lost = foreign(leaving, spec).filter(|pod| leaving.kubernetes.ca_key && !is_kept(pod));
     let reasons = Vec::from_iter(lost.map(|pod| {
         let why = format!(
             "no other reachable control plane has its static pod {pod}\nhint: copy \

@@ -43,6 +43,25 @@ pub(super) fn with_facts<'a>(
     completed
 }
 
+/// Returns the findings without the refusals of kernel modules that a pending package may bring.
+pub(super) fn until_packages<'a>(
+    desired: &DesiredSteps,
+    findings: &'a Findings,
+) -> Cow<'a, Findings> {
+    let mut completed = Cow::Borrowed(findings);
+    for step in desired.steps.iter().filter(|step| step.goal.kind() == Kind::FurtherPackages) {
+        let modules = StepId::new(&step.id.node, Kind::KernelModules);
+        if let (Some(Finding::Drifted(_)), Some(Finding::Refused { .. })) =
+            (findings.get(&step.id), findings.get(&modules))
+        {
+            let drift =
+                Drift::new("kernel modules", "not all installed", "loaded after the packages");
+            completed.to_mut().insert(modules, Finding::Drifted(vec![drift]));
+        }
+    }
+    completed
+}
+
 /// A component that cannot be checked until its node has its packages counts as outdated.
 fn outdated(step: &Step, findings: &Findings) -> Option<Finding> {
     let packages = findings.get(&StepId::new(&step.id.node, Kind::Packages));

@@ -64,7 +64,7 @@ fn check_unspecified(spec: &ClusterSpec, observed: &Observed) -> Result<(), Bloc
 pub(super) fn old_stacked_etcd(spec: &ClusterSpec, observed: &Observed) -> Option<Warning> {
     let [least, _] = ETCD;
     let found = observed.all_facts().filter_map(|it| it.kubernetes.servers.as_ref()?.etcd).min()?;
-    let changes = spec.external_etcd.is_none() && spec.version.minor >= WITH_ETCD_3_6;
+    let changes = spec.is_stacked() && spec.version.minor >= WITH_ETCD_3_6;
     (changes && found < least).then_some(Warning::OldEtcd { found, least })
 }
 

@@ -20,6 +20,9 @@ pub struct BackupDrill {
 impl BackupDrill {
     /// Returns the test of the newest backup of etcd, on a node that can read it.
     pub fn of(spec: &ClusterSpec, observed: &Observed) -> Result<Self, Blocked> {
+        if !spec.manages_etcd() {
+            return Err(Blocked::UnmanagedEtcd);
+        }
         // A control plane cannot read the folders of other nodes.
         if spec.external_etcd.is_some() && !spec.backups.as_ref().is_none_or(Backups::is_shared) {
             return Err(Blocked::NoDrill);

@@ -3,7 +3,7 @@
 //! It needs neither the API nor etcd. Each kind of node goes before those that it uses, so that pods
 //! end while their network plugin still reaches the API.
 
-use quorate_proto::goal::HostGoal;
+use quorate_proto::goal::{EtcdFolder, HostGoal};
 use quorate_proto::{Facts, Goal, NodeName, Role as OperatorRole, StepId};
 
 use super::{Steps, Title};
@@ -37,6 +37,13 @@ impl Steps for Destruction {
             return Err(Blocked::Refused(reasons));
         }
         let (mut steps, mut after) = (Vec::new(), Vec::<StepId>::new());
+        // A member of that etcd may run on a control plane.
+        for node in spec.with_role(Role::ControlPlane).filter(|_| !spec.manages_etcd()) {
+            let step =
+                Step::new(&node.name, Goal::Host(HostGoal::EtcdFolder(EtcdFolder { path: None })));
+            after.push(step.id.clone());
+            steps.push(step);
+        }
         for role in ORDER {
             let nodes = spec.nodes.iter().filter(|node| node.main_role() == role);
             let step = |node| Step {

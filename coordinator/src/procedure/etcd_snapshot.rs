@@ -4,7 +4,7 @@ use quorate_proto::goal::EtcdGoal;
 use quorate_proto::{Goal, Occasion, StepId, Version};
 
 use super::back_up;
-use crate::plan::{ConcurrencyGroup, Observed, StepsBuilder, votes};
+use crate::plan::{ConcurrencyGroup, Observed, StepsBuilder, Warning, votes};
 use crate::spec::ClusterSpec;
 
 /// The loss of one node leaves a snapshot.
@@ -18,6 +18,9 @@ pub(super) fn save_etcd(
     observed: &Observed,
     backup: bool,
 ) -> Vec<StepId> {
+    builder.warn(
+        (!spec.manages_etcd() && !has_begun(spec, observed)).then_some(Warning::EtcdNotSaved),
+    );
     if backup && spec.backups.is_some() {
         if has_begun(spec, observed) {
             return Vec::new();

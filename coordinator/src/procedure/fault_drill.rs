@@ -39,6 +39,8 @@ pub enum Intolerable {
     OnlyDns,
     #[error("etcd has no leader")]
     NoLeader,
+    #[error("quorate does not manage etcd, and does not know what it tolerates")]
+    UnmanagedEtcd,
 }
 
 impl FaultDrill {
@@ -53,6 +55,9 @@ impl FaultDrill {
         dns: &[&str],
         (id, seconds): (String, u16),
     ) -> Result<Self, Intolerable> {
+        if !spec.manages_etcd() {
+            return Err(Intolerable::UnmanagedEtcd);
+        }
         let (_, etcd) = observed.etcd().ok_or(Intolerable::NoLeader)?;
         let leader = etcd.members.iter().find(|member| Some(member.id) == etcd.leader);
         let leads = |node: &&NodeSpec| leader.is_some_and(|it| it.is_of(&node.name, node.address));

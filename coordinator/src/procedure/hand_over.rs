@@ -99,8 +99,10 @@ impl HandOver {
                 drain_backend(&mut builder, &balancer.name, &plane.name, &[], &ready);
             }
             serving.push(ready);
-            let healthy = Goal::Etcd(EtcdGoal::EtcdHealthy(kube));
-            serving.push(builder.add(&plane.name, healthy, &serving));
+            if spec.manages_etcd() {
+                let healthy = Goal::Etcd(EtcdGoal::EtcdHealthy(kube));
+                serving.push(builder.add(&plane.name, healthy, &serving));
+            }
         }
         let primary = &state.primary(spec)?.name;
         let ready = Goal::Cluster(ClusterGoal::NodesReady(BTreeSet::from([self.node.clone()])));

@@ -7,7 +7,7 @@ use quorate_proto::goal::{ClusterGoal, HostGoal, Offer};
 use quorate_proto::{Goal, NodeName, Role as OperatorRole, StepId};
 
 use super::steps::prepare::{firewall, prepare};
-use super::steps::{kubelets, workers};
+use super::steps::{additions, kubelets, workers};
 use super::{Steps, Title};
 use crate::plan::{
     Blocked, ClusterState, DesiredSteps, Observed, StepsBuilder, check_immutable, check_machines,
@@ -84,6 +84,9 @@ impl Steps for Join {
             builder.add(&primary.name, serving, &joined);
         }
         workers::label_nodes(&mut builder, spec, observed, &workers, &ready);
+        for node in &workers {
+            additions::harden(&mut builder, spec, observed, node, &ready);
+        }
         Ok(builder.finish())
     }
 }

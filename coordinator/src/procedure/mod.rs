@@ -211,6 +211,17 @@ impl Procedure {
         ) {
             restore::check_complete(observed)?;
         }
+        let needs_etcd = matches!(
+            self,
+            Self::BackUp(_)
+                | Self::BackupDrill(_)
+                | Self::Restore(_)
+                | Self::Recover(_)
+                | Self::Defrag(_)
+        );
+        if needs_etcd && !spec.manages_etcd() {
+            return Err(Blocked::UnmanagedEtcd);
+        }
         let desired = self.of().steps(spec, observed)?;
         skew::check(&desired.steps, observed)?;
         Ok(desired)

@@ -75,9 +75,12 @@ impl Steps for Removal {
         if spec.node(node).is_some() {
             return Err(Blocked::StillSpecified { node: node.clone() });
         }
-        let etcd = etcd_view(observed).ok_or(Blocked::EtcdUnreachable)?;
+        let etcd = spec
+            .manages_etcd()
+            .then(|| etcd_view(observed).ok_or(Blocked::EtcdUnreachable))
+            .transpose()?;
         self.keep_endpoint(spec)?;
-        self.keep_authority(spec, observed, &etcd)?;
+        etcd.iter().try_for_each(|etcd| self.keep_authority(spec, observed, etcd))?;
         let state = ClusterState::of(spec, observed)?;
         let primary = state.primary(spec)?;
         let mut builder = StepsBuilder::new(spec, &state);
@@ -99,7 +102,9 @@ impl Steps for Removal {
             before.push(builder.add(&primary.name, drain, &before));
         }
         // etcd first: without the Node object nothing shows to which node the member belongs.
-        if let Some(member) = member_of(self, spec, &etcd)? {
+        if let Some(etcd) = &etcd
+            && let Some(member) = member_of(self, spec, etcd)?
+        {
             let goal = Goal::Etcd(EtcdGoal::EtcdMemberRemoved(MemberRemoval {
                 on: builder.kube(primary, state.entry(&primary.name)),
                 node: node.clone(),

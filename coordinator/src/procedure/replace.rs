@@ -29,8 +29,11 @@ impl Replacement {
     /// If that is unknown, etcd accepts neither change, or a static pod would be lost.
     pub fn joins_first(&self, spec: &ClusterSpec, observed: &Observed) -> Result<bool, Blocked> {
         let Self { old, new, .. } = self;
-        let etcd = etcd_view(observed).ok_or(Blocked::EtcdUnreachable)?;
-        if etcd.leader.is_none() {
+        let etcd = spec
+            .manages_etcd()
+            .then(|| etcd_view(observed).ok_or(Blocked::EtcdUnreachable))
+            .transpose()?;
+        if etcd.as_ref().is_some_and(|etcd| etcd.leader.is_none()) {
             // Every member counts as unhealthy then.
             return Err(Blocked::NoLeader);
         }
@@ -47,7 +50,7 @@ impl Replacement {
         let joins = |member: &&EtcdMember| {
             member.is_joining() && node.is_some_and(|node| member.is_of(new, node.address))
         };
-        match etcd.members.iter().find(joins) {
+        match etcd.iter().flat_map(|etcd| &etcd.members).find(joins) {
             Some(_) if !serves => {
                 Err(Blocked::ReplacementJoining { node: old.clone(), new: new.clone() })
             }

@@ -17,8 +17,14 @@ use crate::plan::{Blocked, ClusterState, DesiredSteps, Observed, StepsBuilder, e
 use crate::spec::{ClusterSpec, NodeSpec, Role};
 
 /// The part of the preparation that a joined node needs before it starts servers as specified.
-const SOFTWARE: [Kind; 5] =
-    [Kind::Proxy, Kind::PackageSource, Kind::Packages, Kind::Registries, Kind::Images];
+const SOFTWARE: [Kind; 6] = [
+    Kind::EtcdFolder,
+    Kind::Proxy,
+    Kind::PackageSource,
+    Kind::Packages,
+    Kind::Registries,
+    Kind::Images,
+];
 
 /// A restore that a person requests.
 #[derive(Debug, Clone, PartialEq, Eq)]

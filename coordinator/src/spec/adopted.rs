@@ -1,13 +1,18 @@
 //! Writes a specification for an existing cluster, from the settings with which kubeadm manages it.
 
-use std::collections::BTreeSet;
+mod edits;
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_proto::goal::{Endpoint, Subnets, encryption_keys};
-use quorate_proto::{ClusterSettings, NodeName};
+use quorate_proto::{ClusterSettings, NodeName, NodeSettings};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
+use self::edits::Edits;
 use super::Role;
+use super::api_server_files::has_secret_variable;
+use super::custom::PODS;
 use super::kubeadm::{API_SERVER, CONTROLLER_MANAGER, ETCD, KIND, KUBE_PROXY, KUBELET, Owned};
 use super::network::SERVICES;
 use super::version::API_VERSION;
@@ -18,6 +23,8 @@ const DEFAULTS: &str = include_str!("kubeadm-defaults.yaml");
 
 /// Settings that kubeadm derives from others, and quorate sets to the same.
 const DERIVED: [&str; 3] = ["apiVersion", "clusterCIDR", "clusterDomain"];
+
+const ETCD_FILES: [&str; 3] = ["caFile", "certFile", "keyFile"];
 
 /// An existing cluster.
 #[derive(Debug)]
@@ -44,7 +51,7 @@ pub struct ExistingNode {
 pub struct Adopted {
     /// The text of cluster.yaml.
     pub text: String,
-    /// Settings that cluster.yaml cannot express, such as `dns.imageTag`.
+    /// Settings that cluster.yaml cannot express, such as `featureGates.RootlessControlPlane`.
     pub inexpressible: Vec<String>,
 }
 
@@ -65,6 +72,8 @@ struct Spec {
     #[serde(skip_serializing_if = "Option::is_none")]
     api_port: Option<u16>,
     network: Map<String, Value>,
+    #[serde(skip_serializing_if = "Value::is_null")]
+    etcd: Value,
     #[serde(skip_serializing_if = "Option::is_none")]
     encryption: Option<Value>,
     backup: &'static str,
@@ -76,43 +85,57 @@ struct Spec {
 }
 
 #[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
 struct Node {
     name: NodeName,
     address: String,
     roles: [&'static str; 1],
+    #[serde(skip_serializing_if = "Value::is_null")]
+    kubelet_configuration: Value,
+    #[serde(skip_serializing_if = "Value::is_null")]
+    kubelet_extra_args: Value,
 }
 
 /// Returns why quorate cannot manage a cluster with these settings; `None` if it can.
 pub fn obstacle(settings: &ClusterSettings) -> Option<&'static str> {
-    let ClusterSettings { kubeadm, .. } = settings;
-    let data = kubeadm.pointer("/etcd/local/dataDir").and_then(Value::as_str);
-    if kubeadm.pointer("/etcd/external").is_some() {
-        Some("its etcd is external")
-    } else if data.is_some_and(|folder| folder != "/var/lib/etcd") {
-        Some("the data of etcd is not in /var/lib/etcd")
-    } else if kubeadm.pointer("/networking/podSubnet").is_none() {
-        Some("kubeadm created it without networking.podSubnet")
-    } else {
-        None
-    }
+    let external = settings.kubeadm.pointer("/etcd/external")?;
+    let is_missing = |name: &&str| external[name].as_str().is_none_or(str::is_empty);
+    ETCD_FILES
+        .iter()
+        .any(is_missing)
+        .then_some("its API servers reach etcd without client certificates")
 }
 
-/// Returns a specification that describes the cluster as it is.
+/// Returns a specification that describes the cluster as its stored settings do.
 pub fn adopted(existing: &Existing) -> Adopted {
-    let (file, inexpressible) = file(existing);
+    adopted_with(existing, &BTreeMap::new()).0
+}
+
+/// Returns a specification that also has the edits of these nodes, and what became of the others.
+pub(crate) fn adopted_with(
+    existing: &Existing,
+    nodes: &BTreeMap<NodeName, NodeSettings>,
+) -> (Adopted, Vec<String>) {
+    let mut stored = existing.settings.kubeadm.clone();
+    let mut edits = edits::of(existing, nodes, &mut stored);
+    if let Some(networking) = stored.get_mut("networking").and_then(Value::as_object_mut) {
+        networking.entry("podSubnet").or_insert_with(|| "none".into());
+    }
+    let notes = std::mem::take(&mut edits.notes);
+    let (file, inexpressible) = file(existing, &stored, edits);
     // It serialises to plain YAML.
-    Adopted { text: yaml::text(&file).unwrap_or_default(), inexpressible }
+    (Adopted { text: yaml::text(&file).unwrap_or_default(), inexpressible }, notes)
 }
 
 /// Returns the same specification as a value, and the settings that it cannot express.
 pub(super) fn document(existing: &Existing) -> (Value, Vec<String>) {
-    let (file, inexpressible) = file(existing);
+    let (file, inexpressible) = file(existing, &existing.settings.kubeadm, Edits::default());
     (json!(file), inexpressible)
 }
 
-fn file(existing: &Existing) -> (File, Vec<String>) {
+fn file(existing: &Existing, stored: &Value, mut edits: Edits) -> (File, Vec<String>) {
     let Existing { settings, endpoint, api_port, nodes } = existing;
-    let mut stored = differing(&settings.kubeadm, &default_of("ClusterConfiguration"));
+    let mut stored = differing(stored, &default_of("ClusterConfiguration"));
     let mut take = |path: &str| stored.pointer_mut(path).map(Value::take).unwrap_or_default();
     let (name, version) = (take("/clusterName"), take("/kubernetesVersion"));
     let (networking, repository) = (take("/networking"), take("/imageRepository"));
@@ -122,6 +145,7 @@ fn file(existing: &Existing) -> (File, Vec<String>) {
     let further_names = further_names(&take("/apiServer/certSANs"), host, nodes);
 
     let mut inexpressible = Vec::new();
+    let (etcd, mut further) = (etcd(&mut take), further_settings(&mut take, &mut inexpressible));
     let mut arguments = |component: &str, path: &str, owned: &[Owned]| {
         let given = take(path);
         let mut found = by_name(&given);
@@ -160,6 +184,8 @@ fn file(existing: &Existing) -> (File, Vec<String>) {
         found
     };
     let kubeadm = json!({
+        "patches": {"inline": edits.patches},
+        "staticPods": edits.static_pods,
         "imageRepository": repository,
         "certSANs": further_names,
         "extraArgs": extra_args,
@@ -168,6 +194,7 @@ fn file(existing: &Existing) -> (File, Vec<String>) {
         "kubeProxyConfiguration":
             component("KubeProxyConfiguration", &settings.kube_proxy, &KUBE_PROXY),
     });
+    further.extend(kubeadm.as_object().cloned().unwrap_or_default());
     let driver = settings.kubelet.get("cgroupDriver").and_then(Value::as_str);
     let containerd = match driver {
         Some("cgroupfs") => json!({"systemdCgroup": false}),
@@ -178,7 +205,15 @@ fn file(existing: &Existing) -> (File, Vec<String>) {
     let mut nodes = nodes.clone();
     nodes.sort_by_key(|node| (node.role, node.name.as_str().len(), node.name.clone()));
     let nodes = nodes.into_iter().map(|ExistingNode { name, addresses, role }| {
-        FlowMap(Node { name, address: addresses, roles: [role.as_str()] })
+        let [kubelet_configuration, kubelet_extra_args] =
+            edits.kubelets.remove(&name).unwrap_or_default();
+        FlowMap(Node {
+            name,
+            address: addresses,
+            roles: [role.as_str()],
+            kubelet_configuration,
+            kubelet_extra_args,
+        })
     });
     let file = File {
         api_version: API_VERSION,
@@ -189,15 +224,60 @@ fn file(existing: &Existing) -> (File, Vec<String>) {
             endpoint: FlowMap(json!({"host": host, "port": port})),
             api_port: Some(*api_port).filter(|port| *port != 6443),
             network,
+            etcd,
             encryption,
             // Whether there are other backups is unknown.
             backup: "none",
             containerd,
-            kubeadm: differing(&kubeadm, &Value::Null),
+            kubeadm: differing(&further.into(), &Value::Null),
             nodes: nodes.collect(),
         },
     };
     (file, inexpressible)
+}
+
+/// Takes the place of etcd from a ClusterConfiguration, and returns `spec.etcd`.
+fn etcd(take: &mut impl FnMut(&str) -> Value) -> Value {
+    let endpoints = take("/etcd/external/endpoints");
+    if endpoints.is_null() {
+        return differing(
+            &json!({"local": {"dataDir": take("/etcd/local/dataDir")}}),
+            &Value::Null,
+        );
+    }
+    // From v1.35 on kubeadm stores a copy for its own checks.
+    take("/etcd/external/httpEndpoints");
+    let [ca, certificate, key] = ETCD_FILES.map(|name| take(&format!("/etcd/external/{name}")));
+    let external =
+        json!({"endpoints": endpoints, "caFile": ca, "certFile": certificate, "keyFile": key});
+    differing(&json!({"external": external}), &Value::Null)
+}
+
+/// Takes the settings that `spec.kubeadm` has under the same names.
+fn further_settings(
+    take: &mut impl FnMut(&str) -> Value,
+    inexpressible: &mut Vec<String>,
+) -> Map<String, Value> {
+    let (mut volumes, mut variables) = (Map::new(), Map::new());
+    for (section, _) in PODS {
+        let place = if section == "etcd" { "etcd/local" } else { section };
+        let mut own =
+            take(&format!("/{place}/extraVolumes")).as_array().cloned().unwrap_or_default();
+        own.retain(|it| it["name"] != "quorate-audit-log");
+        volumes.insert(section.to_owned(), own.into());
+        let given = take(&format!("/{place}/extraEnvs")).as_array().cloned().unwrap_or_default();
+        let (plain, others): (Vec<_>, Vec<_>) = given
+            .into_iter()
+            .partition(|it| it.get("valueFrom").is_none() && !has_secret_variable(it));
+        let names = others.iter().filter_map(|it| it["name"].as_str());
+        inexpressible.extend(names.map(|name| format!("{section}.extraEnvs.{name}")));
+        variables.insert(section.to_owned(), plain.into());
+    }
+    let names =
+        ["caCertificateValidityPeriod", "certificateValidityPeriod", "dns", "encryptionAlgorithm"];
+    let same = names.map(|name| (name, take(&format!("/{name}"))));
+    let lists = [("extraVolumes", volumes.into()), ("extraEnvs", variables.into())];
+    same.into_iter().chain(lists).map(|(name, value)| (name.to_owned(), value)).collect()
 }
 
 /// Returns the settings of a component that are no defaults, and those that quorate owns.
@@ -321,6 +401,7 @@ mod tests {
             kubeadm: document(kubeadm),
             kubelet: document(kubelet),
             kube_proxy: document(kube_proxy),
+            node: None,
         }
     }
 
@@ -339,12 +420,53 @@ mod tests {
     }
 
     #[test]
+    fn edits_of_nodes_are_carried_over_or_listed() {
+        let mut kubeadm = default_of("ClusterConfiguration");
+        kubeadm["kubernetesVersion"] = "v1.35.4".into();
+        kubeadm["networking"] = json!({"serviceSubnet": "10.96.0.0/12"});
+        kubeadm["etcd"] = json!({"external": {
+            "endpoints": ["https://10.0.0.31:2379"],
+            "caFile": "/a/ca.crt", "certFile": "/a/b.crt", "keyFile": "/a/b.key",
+        }});
+        let kubelet = default_of("KubeletConfiguration");
+        let pod = |name: &str, flags: &[&str], cpu: &str| {
+            let container = json!({
+                "name": name, "image": "example.org/a:1", "command": flags,
+                "resources": {"requests": {"cpu": cpu}},
+            });
+            let (metadata, spec) = (json!({"name": name}), json!({"containers": [container]}));
+            (
+                name.to_owned(),
+                json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}),
+            )
+        };
+        let plane = NodeSettings {
+            kubelet: kubelet.clone(),
+            manifests: [pod("kube-scheduler", &["--v", "2"], "200m"), pod("kube-vip", &[], "1")]
+                .into(),
+            rendered: [pod("kube-scheduler", &["--leader-elect=true"], "100m")].into(),
+            ..NodeSettings::default()
+        };
+        let mut worker = NodeSettings { kubelet: kubelet.clone(), ..NodeSettings::default() };
+        worker.kubelet["maxPods"] = 50.into();
+        let nodes =
+            [("cp-1", plane), ("worker-2", worker)].map(|(name, it)| (name.parse().unwrap(), it));
+        let settings = ClusterSettings { kubeadm, kubelet, kube_proxy: Value::Null, node: None };
+        let (Adopted { text, inexpressible }, notes) =
+            adopted_with(&existing(settings), &nodes.into());
+        if let Err(problems) = parse(&text, "cluster.yaml", Path::new("")) {
+            panic!("{text}{}", problems.render(false));
+        }
+        assert_snapshot!(format!("{text}---\n{}", [inexpressible, notes].concat().join("\n")));
+    }
+
+    #[test]
     fn cluster_with_defaults_has_a_short_specification() {
         let mut kubeadm = default_of("ClusterConfiguration");
         kubeadm["kubernetesVersion"] = "v1.35.4".into();
         let kubelet = default_of("KubeletConfiguration");
         let kube_proxy = default_of("KubeProxyConfiguration");
-        let settings = ClusterSettings { kubeadm, kubelet, kube_proxy };
+        let settings = ClusterSettings { kubeadm, kubelet, kube_proxy, node: None };
         let Adopted { text, inexpressible } = adopted(&existing(settings));
         assert!(!text.contains("kubeadm:"), "{text}");
         assert_eq!(inexpressible, [""; 0]);

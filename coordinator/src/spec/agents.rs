@@ -47,7 +47,7 @@ fn parts(spec: &ClusterSpec, has_bundle: bool) -> Vec<(&'static str, Value)> {
     let kubeadm = &spec.kubeadm;
     let ExtraArgs { api_server, controller_manager, scheduler, etcd, kubelet } =
         &kubeadm.extra_args;
-    let own = &spec.architectures;
+    let (own, custom) = (&spec.architectures, &spec.custom);
     let source = |path| if has_bundle { "spec.bundle" } else { path };
     let resolv_conf = kubeadm.of_kubelet("resolvConf").filter(|path| !path.is_empty());
     let mut labels = Vec::from_iter(spec.nodes.iter().map(|node| &node.labels));
@@ -56,10 +56,18 @@ fn parts(spec: &ClusterSpec, has_bundle: bool) -> Vec<(&'static str, Value)> {
     let mut parts = Vec::from_iter(arguments.map(|it| (EXTRA_ARGS, json!({"extra_args": it}))));
     let mut pools = Vec::from_iter(spec.nodes.iter().map(|node| &node.pool));
     pools.dedup();
-    parts.extend(pools.into_iter().map(|Pool { kubelet_extra_args, kernel_modules, sysctls }| {
-        let resolv_conf = kubelet_extra_args.get("resolv-conf").filter(|path| !path.is_empty());
-        let settings = json!({"extra_args": kubelet_extra_args, "values": sysctls});
-        ("spec.nodes", json!([settings, kernel_modules, resolv_conf]))
+    parts.extend(pools.into_iter().map(|pool| {
+        let Pool { kubelet_extra_args, kubelet_configuration, packages, kernel_modules, sysctls } =
+            pool;
+        let field = || kubelet_configuration.get("resolvConf")?.as_str();
+        let resolv_conf =
+            kubelet_extra_args.get("resolv-conf").or_else(field).filter(|path| !path.is_empty());
+        let settings = json!({
+            "extra_args": kubelet_extra_args,
+            "kubelet": kubelet_configuration,
+            "values": sysctls,
+        });
+        ("spec.nodes", json!([settings, packages, kernel_modules, resolv_conf]))
     }));
     parts.extend([
         (KUBELET_PATH, json!({"kubelet": kubeadm.kubelet_configuration})),
@@ -67,6 +75,11 @@ fn parts(spec: &ClusterSpec, has_bundle: bool) -> Vec<(&'static str, Value)> {
         ("spec.kubeadm", json!([resolv_conf, kubeadm.image_repository, kubeadm.cert_sans])),
         ("spec.kubeadm.ignorePreflightErrors", json!(kubeadm.ignore_preflight_errors)),
         ("spec.kubeadm.files", json!(spec.files)),
+        ("spec.etcd", json!([&custom.kubeadm.etcd_data_dir, &custom.kubeadm.unmanaged_etcd])),
+        ("spec.kubeadm", json!({"extra_envs": custom.kubeadm.extra_envs})),
+        ("spec.kubeadm", json!({"extra_volumes": custom.kubeadm.extra_volumes})),
+        ("spec.kubeadm", json!([&custom.kubeadm.dns, &custom.static_pods, &custom.images])),
+        ("spec.hardening", json!({"values": custom.hardening})),
         ("spec.loadBalancer", json!(spec.virtual_ip().map(|it| &it.interface))),
         ("spec.nodes", json!(labels)),
         ("spec.containerd", json!(spec.containerd)),

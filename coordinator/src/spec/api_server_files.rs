@@ -3,23 +3,28 @@
 use std::path::Path;
 
 use quorate_proto::goal::{ApiServerFiles, ConfigFile};
-use quorate_proto::redact::masked;
+use quorate_proto::redact::{masked, names_secret};
 use serde_json::Value;
 
 use super::companion::read;
 use super::kubeadm::{EXTRA_ARGS, Kubeadm};
+use super::reference::boolean;
 use super::report::Report;
 use super::yaml;
 
 /// The largest file. A check has all files of a node in one message.
-const LARGEST: usize = 128 * 1024;
+pub(super) const LARGEST: usize = 128 * 1024;
 /// Words of files with secrets, which would be in plans.
 const SECRET: [&str; 5] =
     ["EncryptionConfiguration", "PRIVATE KEY-----", "client-key-data", "token:", "password:"];
 
-/// Returns the files, and reports arguments that name others.
-pub(super) fn files(file: &Kubeadm, folder: &Path, report: &mut Report) -> ApiServerFiles {
-    let mut files: Vec<ConfigFile> = Vec::new();
+/// Adds the files of cluster.yaml to those of quorate, and reports arguments that name others.
+pub(super) fn files(
+    file: &Kubeadm,
+    mut files: Vec<ConfigFile>,
+    folder: &Path,
+    report: &mut Report,
+) -> ApiServerFiles {
     for (index, path) in file.files.iter().enumerate() {
         let place = format!("spec.kubeadm.files[{index}]");
         let hint = "write the path of a text file, relative to this file";
@@ -97,6 +102,20 @@ fn scheduler(file: &ConfigFile, path: &str, report: &mut Report) {
     }
 }
 
-fn has_secret(text: &str) -> bool {
+/// Returns whether a variable of an environment has a secret, and not the path of one.
+pub(super) fn is_secret_variable(name: &str, value: &str) -> bool {
+    let is_harmless = value.is_empty() || value.starts_with('/') || boolean(value).is_some();
+    (names_secret(name) && !is_harmless) || masked(value) != value
+}
+
+/// Returns whether a pod, or a patch of one, has such a variable.
+pub(super) fn has_secret_variable(value: &Value) -> bool {
+    let variable = value["name"].as_str().zip(value["value"].as_str());
+    let fields = value.as_object().into_iter().flat_map(|fields| fields.values());
+    variable.is_some_and(|(name, value)| is_secret_variable(name, value))
+        || fields.chain(value.as_array().into_iter().flatten()).any(has_secret_variable)
+}
+
+pub(super) fn has_secret(text: &str) -> bool {
     masked(text) != text || SECRET.iter().any(|word| text.contains(word))
 }

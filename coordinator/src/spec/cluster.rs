@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::architecture::Architectures;
 use super::components::Settings;
+use super::custom::Custom;
 use super::kubeadm::Kubeadm;
 use super::labels::ZONE;
 use super::maintenance::RebootWindow;
@@ -32,13 +33,14 @@ pub struct ClusterSpec {
     pub api_port: u16,
     pub network: Network,
     pub plugin: Plugin,
-    /// `None` if etcd runs on the control planes.
+    /// `None` if etcd runs on the control planes, or quorate does not manage it.
     pub external_etcd: Option<EtcdRelease>,
     /// `None` if another endpoint is provided.
     pub load_balancer: Option<LoadBalancer>,
     /// In the order of the file, ranges expanded.
     pub nodes: Vec<NodeSpec>,
     pub kubeadm: Kubeadm,
+    pub custom: Box<Custom>,
     /// The files of `kubeadm.files`.
     pub files: ApiServerFiles,
     /// The number of the key with which Secrets are encrypted.
@@ -98,6 +100,8 @@ pub struct VirtualIp {
 /// The networks of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Network {
+    /// With `podSubnet: none`, a copy of `service_subnet` for its families: see
+    /// [`ClusterSpec::pod_subnet`].
     pub pod_subnet: Subnets,
     pub service_subnet: Subnets,
     pub dns_domain: String,
@@ -221,7 +225,12 @@ impl NodeSpec {
 
     /// Returns a field of its kubelet's configuration as text, or the flag that overrides it.
     pub(crate) fn of_kubelet(&self, kubeadm: &Kubeadm, field: &str) -> Option<String> {
-        let settings = Settings::of_node(kubeadm, "", &self.pool.kubelet_extra_args);
+        let settings = Settings::of_node(
+            kubeadm,
+            "",
+            &self.pool.kubelet_extra_args,
+            &self.pool.kubelet_configuration,
+        );
         settings.get(field).map(|setting| setting.text)
     }
 
@@ -263,12 +272,13 @@ impl ClusterSpec {
         if self.proxy == Proxy::default() {
             return Proxy::default();
         }
-        let Network { pod_subnet, service_subnet, dns_domain } = &self.network;
+        let Network { service_subnet, dns_domain, .. } = &self.network;
         let mut proxy = self.proxy.clone();
         proxy.no.extend(["localhost", "127.0.0.1", "::1", ".svc"].map(str::to_owned));
         proxy.no.extend([format!(".{dns_domain}"), self.endpoint.host.clone()]);
         proxy.no.extend(node.addresses().map(|address| address.to_string()));
-        proxy.no.extend(pod_subnet.iter().chain(service_subnet.iter()).map(|it| it.to_string()));
+        let subnets = self.pod_subnet().into_iter().chain([service_subnet]).flat_map(Subnets::iter);
+        proxy.no.extend(subnets.map(|it| it.to_string()));
         proxy
     }
 
@@ -327,7 +337,22 @@ impl ClusterSpec {
 
     /// Returns the role of the nodes that run etcd.
     pub fn etcd_role(&self) -> Role {
-        if self.external_etcd.is_some() { Role::Etcd } else { Role::ControlPlane }
+        if self.is_stacked() { Role::ControlPlane } else { Role::Etcd }
+    }
+
+    /// Whether etcd runs on the control planes.
+    pub fn is_stacked(&self) -> bool {
+        self.external_etcd.is_none() && self.manages_etcd()
+    }
+
+    /// Whether quorate manages etcd. Otherwise no node counts as its member.
+    pub fn manages_etcd(&self) -> bool {
+        self.custom.kubeadm.unmanaged_etcd.is_none()
+    }
+
+    /// Returns the addresses of pods; `None` if only the network plugin knows them.
+    pub fn pod_subnet(&self) -> Option<&Subnets> {
+        (!self.custom.kubeadm.without_pod_subnet).then_some(&self.network.pod_subnet)
     }
 
     /// Whether the node runs HAProxy or nginx, for the cluster or for itself.

@@ -10,6 +10,7 @@ use quorate_proto::Version;
 use quorate_proto::goal::Arguments;
 use serde_json::{Map, Value};
 
+pub(super) use self::kubelet::is_quantity;
 use super::file;
 use super::kubeadm::{EXTRA_ARGS, KUBE_PROXY_PATH, KUBELET_PATH, Kubeadm};
 use super::reference::{boolean, seconds};
@@ -59,8 +60,8 @@ pub(super) struct Settings<'a> {
     fields: Option<(&'static str, &'a Map<String, Value>)>,
     /// Its flags, with its name in `extraArgs`.
     flags: Option<(&'static str, &'a Arguments)>,
-    /// The flags of one node, which win, with their path.
-    own: Option<(&'a str, &'a Arguments)>,
+    /// The path of one node, with its flags and fields, which win over those of all nodes.
+    own: Option<(&'a str, &'a Arguments, &'a Map<String, Value>)>,
 }
 
 /// A field or a flag.
@@ -85,8 +86,13 @@ impl<'a> Settings<'a> {
         Self { fields, flags: Some(("kubelet", &kubeadm.extra_args.kubelet)), own: None }
     }
 
-    pub(super) fn of_node(kubeadm: &'a Kubeadm, path: &'a str, flags: &'a Arguments) -> Self {
-        Self { own: Some((path, flags)), ..Self::of_kubelet(kubeadm) }
+    pub(super) fn of_node(
+        kubeadm: &'a Kubeadm,
+        path: &'a str,
+        flags: &'a Arguments,
+        fields: &'a Map<String, Value>,
+    ) -> Self {
+        Self { own: Some((path, flags, fields)), ..Self::of_kubelet(kubeadm) }
     }
 
     pub(super) fn of_kube_proxy(kubeadm: &'a Kubeadm) -> Self {
@@ -109,17 +115,25 @@ impl<'a> Settings<'a> {
                 flags.iter().filter(|(it, _)| letters(it) == letters(name)).last()?;
             Some(Setting { path: format!("{path}.{flag}"), text: text.to_owned() })
         };
-        let flag = self.own.and_then(|(path, flags)| find(path, flags)).or_else(|| {
-            self.flags
-                .and_then(|(component, flags)| find(&format!("{EXTRA_ARGS}.{component}"), flags))
-        });
-        flag.or_else(|| {
-            let ((path, fields), mut names) = (self.fields?, name.split('.'));
+        let flag = self
+            .own
+            .and_then(|(path, flags, _)| find(&format!("{path}.kubeletExtraArgs"), flags))
+            .or_else(|| {
+                self.flags.and_then(|(component, flags)| {
+                    find(&format!("{EXTRA_ARGS}.{component}"), flags)
+                })
+            });
+        let field = |path: &str, fields: &Map<String, Value>| {
+            let mut names = name.split('.');
             let first = fields.get(names.next()?)?;
             let value = names.try_fold(first, |value, name| value.get(name))?;
             (!value.is_null())
                 .then(|| Setting { path: format!("{path}.{name}"), text: text(value) })
+        };
+        flag.or_else(|| {
+            self.own.and_then(|(path, _, own)| field(&format!("{path}.kubeletConfiguration"), own))
         })
+        .or_else(|| self.fields.and_then(|(path, fields)| field(path, fields)))
     }
 
     /// Returns the text of a setting, which is empty if it is not set.

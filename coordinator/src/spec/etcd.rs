@@ -1,10 +1,11 @@
 //! Checks where etcd runs, and the number of its members.
 
-use quorate_proto::goal::EtcdRelease;
+use quorate_proto::goal::{ETCD_CLIENT, Endpoint, EtcdFolder, EtcdRelease, UnmanagedEtcd};
 use quorate_proto::{Sha256, Version};
 
 use super::architecture::{Architecture, Specific};
 use super::cluster::Role;
+use super::custom::absolute;
 use super::report::Report;
 use super::{file, packages, ranges};
 
@@ -53,6 +54,18 @@ pub(super) fn external(
         }
         return None;
     };
+    if external.endpoints.is_some() {
+        if with_role(Role::Etcd).next().is_some() {
+            let message =
+                "nodes have the role etcd, but quorate does not manage an etcd with endpoints";
+            report.error(PATH, message, "remove these nodes, or write version and archive instead");
+        }
+        return None;
+    }
+    if external.version.is_none() {
+        let hint = "write a release such as v3.6.14 or, for an existing etcd, its endpoints";
+        report.error(VERSION, format!("{VERSION} is missing"), hint);
+    }
     if with_role(Role::Etcd).next().is_none() && entries.iter().all(|it| it.roles.is_some()) {
         let hint = "give three nodes roles: [etcd], or write etcd: stacked";
         report.error(PATH, "no node has the role etcd", hint);
@@ -78,6 +91,85 @@ pub(super) fn external(
         specific.own.insert(architecture, release);
     }
     general.or_else(|| specific.own.values().next().cloned())
+}
+
+/// Returns the settings of an external etcd, whether quorate manages it or not.
+pub(super) fn settings(file: &file::Spec) -> Option<&file::etcd::ExternalEtcd> {
+    let Some(file::etcd::Etcd::Set(file::etcd::EtcdSettings::External(external))) = &file.etcd
+    else {
+        return None;
+    };
+    Some(external)
+}
+
+/// Returns the folder of a stacked etcd, unless it is the default.
+pub(super) fn data_dir(file: &file::Spec, report: &mut Report) -> Option<String> {
+    const FIELD: &str = "spec.etcd.local.dataDir";
+    /// A reset deletes what is below these, or the system has its own files in them.
+    const TAKEN: [&str; 6] = ["/dev", "/etc", "/proc", "/run", "/sys", "/var/lib/kubelet"];
+    let Some(file::etcd::Etcd::Set(file::etcd::EtcdSettings::Local(local))) = &file.etcd else {
+        return None;
+    };
+    let folder = absolute(FIELD, local.data_dir.as_ref()?, report).trim_end_matches('/');
+    // The sandbox of the agent has its own /tmp, and cannot write /usr.
+    let mut taken = TAKEN.iter().chain(&["/tmp", "/var/tmp", "/usr", "/boot", "/home", "/root"]);
+    let is_taken = taken.any(|other| std::path::Path::new(folder).starts_with(other));
+    if is_taken || ["", "/var", "/var/lib"].contains(&folder) {
+        let hint = "write a folder of its own, such as /data/etcd";
+        report.error(FIELD, format!("etcd cannot keep its data in {folder}/"), hint);
+    }
+    Some(folder.to_owned()).filter(|folder| folder != EtcdFolder::DEFAULT)
+}
+
+/// Returns an etcd that quorate does not manage.
+pub(super) fn unmanaged(file: &file::Spec, report: &mut Report) -> Option<UnmanagedEtcd> {
+    let (external, path) = (settings(file)?, |field: &str| format!("{PATH}.external.{field}"));
+    let files = [
+        ("caFile", &external.ca_file, "/etc/kubernetes/pki/etcd/ca.crt".to_owned()),
+        ("certFile", &external.cert_file, format!("{ETCD_CLIENT}.crt")),
+        ("keyFile", &external.key_file, format!("{ETCD_CLIENT}.key")),
+    ];
+    let Some(endpoints) = &external.endpoints else {
+        for (field, ..) in files.iter().filter(|(_, given, _)| given.is_some()) {
+            let hint = "remove it, or write the endpoints of an existing etcd";
+            report.error(&path(field), "quorate creates the certificates of its own etcd", hint);
+        }
+        return None;
+    };
+    let file::etcd::EtcdArchives { amd64, arm64 } = &*external.archives;
+    if external.version.is_some() || [&external.archive, amd64, arm64].iter().any(|it| it.is_some())
+    {
+        let message = "quorate installs no etcd that has endpoints";
+        report.error(&path("endpoints"), message, "remove version and archive, or endpoints");
+    }
+    let hint = "write the client URL of each member, such as https://10.0.0.31:2379";
+    if endpoints.is_empty() {
+        report.error(&path("endpoints"), "etcd has no endpoints", hint);
+    }
+    for (at, url) in endpoints.iter().enumerate() {
+        let server = url.strip_prefix("https://").and_then(Endpoint::parse);
+        if server.is_none_or(|it| it.host.is_empty() || it.host.contains(['/', '@', ','])) {
+            report.error(&path(&format!("endpoints[{at}]")), "this is not https://HOST:PORT", hint);
+        }
+    }
+    if let [only] = &endpoints[..]
+        && ["https://127.0.0.1:2379", "https://[::1]:2379"].contains(&only.as_str())
+    {
+        report.error(&path("endpoints"), "this is the address of a stacked etcd", hint);
+    }
+    if file.kubeadm.extra_args.etcd.iter().next().is_some() {
+        let message = "quorate does not manage this etcd";
+        report.error("spec.kubeadm.extraArgs.etcd", message, "remove its flags");
+    }
+    if matches!(file.backup, Some(file::Backup::Set(_))) {
+        let hint = "remove it, and back up etcd and /etc/kubernetes/pki by other means";
+        report.error("spec.backup", "quorate cannot back up an etcd that it does not manage", hint);
+    }
+    let [ca_file, cert_file, key_file] = files.map(|(field, given, default)| {
+        let given = report.or(&path(field), given.clone(), default);
+        absolute(&path(field), &given, report).to_owned()
+    });
+    Some(UnmanagedEtcd { endpoints: endpoints.clone(), ca_file, cert_file, key_file })
 }
 
 /// Returns the architecture in the name of a release, such as `etcd-v3.6.14-linux-arm64.tar.gz`.

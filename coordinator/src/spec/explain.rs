@@ -129,6 +129,9 @@ fn described(root: &Value, schema: &Value, name: &str, path: &str) -> Explanatio
     if path == "spec.nodes[].kubeletExtraArgs" {
         found.fields = of_kubernetes("kubelet", "", path);
     }
+    if path == "spec.nodes[].kubeletConfiguration" {
+        found.fields = of_kubernetes("kubeletConfiguration", "", path);
+    }
     found
 }
 

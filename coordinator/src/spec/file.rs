@@ -6,6 +6,7 @@
 
 pub(super) mod etcd;
 pub(super) mod images;
+pub(super) mod kubeadm;
 pub(super) mod packages;
 
 use std::collections::BTreeMap;
@@ -13,12 +14,14 @@ use std::collections::BTreeMap;
 use quorate_proto::goal::Arguments;
 use schemars::JsonSchema;
 use serde::Deserialize;
+use serde_json::{Map, Value};
 
 use self::etcd::Etcd;
 use self::images::Images;
 use self::packages::{Containerd, Packages};
 use super::bundle::Bundle;
 use super::cluster::Role;
+use super::custom::Custom;
 use super::doctor::Doctor;
 use super::kubeadm::{Kubeadm, WrittenArguments};
 use super::maintenance::Maintenance;
@@ -85,6 +88,12 @@ pub(super) struct Spec {
     pub(super) ssh: Ssh,
     #[serde(default)]
     pub(super) kubeadm: Kubeadm,
+    /// With cis, the settings of the CIS benchmark that belong to an installer: see docs/CIS.md.
+    /// Default: none.
+    pub(super) hardening: Option<Hardening>,
+    /// What `patches` and `hardening` stand for, once they are read.
+    #[serde(skip)]
+    pub(super) custom: Custom,
     /// Encrypts Secrets in etcd. Default: they are stored as plain text.
     pub(super) encryption: Option<Encryption>,
     /// Backs up etcd and the files of control planes with restic. Default: daily, on two nodes;
@@ -145,7 +154,8 @@ pub(super) struct Endpoint {
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(super) struct Network {
     /// Addresses of pods; every node uses a /24 of it. In a dual-stack cluster two subnets, as in
-    /// 10.244.0.0/16,fd00:244::/56. Default: 10.244.0.0/16.
+    /// 10.244.0.0/16,fd00:244::/56; none if only your network plugin knows them. Default:
+    /// 10.244.0.0/16.
     pub(super) pod_subnet: Option<String>,
     /// Addresses of services, /12 to /28; in a dual-stack cluster two subnets. Default:
     /// 10.96.0.0/12.
@@ -300,11 +310,17 @@ pub(super) enum Firewall {
     Leave,
 }
 
+#[derive(Debug, Clone, Copy, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Hardening {
+    Cis,
+    None,
+}
+
 /// A machine, or a range of machines such as `worker-[1-50]`.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[schemars(extend("x-hints" = {
-    "kubeletConfiguration": "it is the same on all nodes; write flags instead: kubeletExtraArgs: {max-pods: 50}",
     "extraArgs": "write kubeletExtraArgs",
 }))]
 pub(super) struct Node {
@@ -346,6 +362,12 @@ pub(super) struct Node {
     #[serde(default)]
     #[schemars(with = "WrittenArguments")]
     pub(super) kubelet_extra_args: Arguments,
+    /// Fields of its KubeletConfiguration. They are merged over spec.kubeadm.kubeletConfiguration.
+    #[serde(default)]
+    pub(super) kubelet_configuration: Map<String, Value>,
+    /// Further packages from the sources of the node, such as open-iscsi.
+    #[serde(default)]
+    pub(super) packages: Vec<String>,
     /// Further kernel modules, which are loaded now and at each boot.
     #[serde(default)]
     pub(super) kernel_modules: Vec<String>,

@@ -49,6 +49,8 @@ pub(crate) struct Import {
     pub(crate) endpoint: Option<String>,
     /// Instead of that in the files.
     pub(crate) version: Option<Version>,
+    /// The external etcd of a configuration of kubeadm exists, and quorate does not manage it.
+    pub(crate) existing_etcd: bool,
     /// Further machines, by role.
     pub(crate) machines: Vec<(Role, Vec<Machines>)>,
 }
@@ -156,7 +158,7 @@ impl Import {
             }
             return kubespray::draft(path, inventory);
         }
-        Ok(kubeadm::draft(of_kubeadm))
+        Ok(kubeadm::draft(of_kubeadm, self.existing_etcd))
     }
 
     fn document(&self, draft: &mut Draft) -> Value {
@@ -176,6 +178,7 @@ impl Import {
             kubeadm: draft.cluster.take(),
             kubelet: draft.kubelet.take(),
             kube_proxy: if draft.has_no_kube_proxy { Value::Null } else { kube_proxy },
+            node: None,
         };
         let existing = Existing { settings, endpoint, api_port: 6443, nodes: Vec::new() };
         let (mut document, inexpressible) = adopted::document(&existing);
@@ -189,6 +192,9 @@ impl Import {
             let url = format!(
                 "https://github.com/etcd-io/etcd/releases/download/{ETCD}/etcd-{ETCD}-linux-amd64.tar.gz"
             );
+            if !take(&mut document, "/spec/etcd/local").is_null() {
+                draft.not_carried_over.push("the folder of etcd".to_owned());
+            }
             draft.set("/etcd/external", json!({"version": ETCD, "archive": {"url": url}}));
         }
         draft.set("/kubernetes/version", version.into());

@@ -13,6 +13,7 @@ use serde_json::{Map, Value, json};
 
 use super::components::Settings;
 use super::endpoint::normalised;
+use super::file::kubeadm::{Dns, ExtraEnvs, ExtraVolumes, Patches, StaticPod};
 use super::reference::{Section, check_gate};
 use super::report::Report;
 use super::version::is_dns_name;
@@ -52,6 +53,24 @@ pub struct Kubeadm {
     /// Further names and addresses in the API servers' certificates.
     #[serde(default, rename = "certSANs")]
     pub cert_sans: Vec<String>,
+    #[serde(default)]
+    pub patches: Patches,
+    #[serde(default)]
+    pub extra_volumes: ExtraVolumes,
+    #[serde(default)]
+    pub extra_envs: ExtraEnvs,
+    /// Further static pods of each control plane, such as kube-vip.
+    #[serde(default)]
+    pub static_pods: Vec<StaticPod>,
+    /// How long the certificates of control planes are valid, from v1.31 on. Default: 8760h.
+    pub certificate_validity_period: Option<String>,
+    /// The same for new authorities. Default: 87600h.
+    pub ca_certificate_validity_period: Option<String>,
+    /// Of their keys: RSA-2048, RSA-3072, RSA-4096, ECDSA-P256 or, from v1.34 on, ECDSA-P384.
+    /// Default: RSA-2048.
+    pub encryption_algorithm: Option<String>,
+    #[serde(default)]
+    pub dns: Dns,
 }
 
 impl Kubeadm {
@@ -139,8 +158,8 @@ pub(super) const CONTROLLER_MANAGER: [Owned; 3] = [
 const CERTIFICATES: &str = "remove it: etcd has certificates of its own authority";
 pub(super) const ETCD: [Owned; 19] = [
     ("name", "remove it: it is the name of the node"),
-    ("data-dir", "remove it: quorate requires /var/lib/etcd"),
-    ("wal-dir", "remove it: quorate requires /var/lib/etcd"),
+    ("data-dir", "set spec.etcd.local.dataDir"),
+    ("wal-dir", "remove it: quorate keeps all data of etcd in one folder"),
     ("initial-cluster", "remove it: quorate manages the membership"),
     ("initial-cluster-state", "remove it: quorate manages the membership"),
     ("initial-cluster-token", "remove it: quorate manages the membership"),
@@ -158,7 +177,7 @@ pub(super) const ETCD: [Owned; 19] = [
     ("peer-trusted-ca-file", CERTIFICATES),
     ("peer-client-cert-auth", CERTIFICATES),
 ];
-const KUBELET_ARGS: [Owned; 7] = [
+pub(super) const KUBELET_ARGS: [Owned; 7] = [
     ("cert-dir", "remove it: quorate requires /var/lib/kubelet/pki"),
     ("hostname-override", "set the node's name"),
     ("node-ip", "set the node's address"),
@@ -190,16 +209,24 @@ pub(super) fn kubeadm(spec: &file::Spec, version: Option<Version>, report: &mut 
         extra_args(&file.extra_args, version, report);
         components::check(spec, version, report);
         for (at, node) in spec.nodes.iter().flatten().enumerate() {
-            let (path, own) =
-                (format!("spec.nodes[{at}].kubeletExtraArgs"), &node.kubelet_extra_args);
-            if *own != Arguments::default() {
-                flags(&path, ("kubelet", own, &KUBELET_ARGS), version, report);
-                components::check_kubelet(
-                    &Settings::of_node(file, &path, own),
-                    spec,
+            let (path, own) = (format!("spec.nodes[{at}]"), &node.kubelet_extra_args);
+            let configuration = &node.kubelet_configuration;
+            if *own != Arguments::default() || !configuration.is_empty() {
+                flags(
+                    &format!("{path}.kubeletExtraArgs"),
+                    ("kubelet", own, &KUBELET_ARGS),
                     version,
                     report,
                 );
+                fields(
+                    &format!("{path}.kubeletConfiguration"),
+                    configuration,
+                    kubelet,
+                    &KUBELET,
+                    report,
+                );
+                let settings = Settings::of_node(file, &path, own, configuration);
+                components::check_kubelet(&settings, spec, version, report);
             }
         }
     }

@@ -15,11 +15,13 @@ pub mod class;
 mod cluster;
 mod companion;
 mod components;
+mod custom;
 mod doctor;
 mod endpoint;
 mod etcd;
 mod explain;
 mod file;
+mod hardening;
 mod images;
 mod import;
 mod kubeadm;
@@ -30,6 +32,7 @@ mod network;
 mod nodes;
 mod normal;
 mod packages;
+mod patches;
 mod plugin;
 mod pool;
 mod ports;
@@ -42,6 +45,7 @@ mod report;
 mod schema;
 mod shape;
 mod ssh;
+mod static_pods;
 mod template;
 mod tree;
 mod updates;
@@ -50,6 +54,7 @@ mod yaml;
 
 use std::path::Path;
 
+pub(crate) use adopted::adopted_with;
 pub use adopted::{Adopted, Existing, ExistingNode, adopted, obstacle};
 pub(crate) use architecture::Architecture;
 pub use architecture::{Architectures, NoSource};
@@ -58,11 +63,14 @@ pub use cluster::{
     VirtualIp,
 };
 use companion::ReadError;
+pub use custom::Custom;
 pub(crate) use explain::{Explanation, explain};
+pub use file::kubeadm::{
+    Dns, ExtraEnv, ExtraEnvs, ExtraVolume, ExtraVolumes, InlinePatch, Patches, Resources, StaticPod,
+};
 pub(crate) use import::{Import, Imported};
 pub use kubeadm::{ExtraArgs, Kubeadm};
 pub use maintenance::RebootWindow;
-pub(crate) use pool::KERNEL_DEFAULTS;
 pub use pool::Pool;
 pub use problem::{Problem, Problems, Severity};
 pub(crate) use problem::{first_few, plural};
@@ -145,7 +153,13 @@ fn parse_as(
         (Variant::AsWritten, _) | (_, None) => {}
     }
     let spec = file.and_then(|mut file| {
+        if let Some(spec) = &mut file.spec {
+            patches::read_all(spec, folder, &mut report);
+        }
         normal::normalise(&mut file, &mut report);
+        if let Some(spec) = &mut file.spec {
+            hardening::expand(spec, &mut report);
+        }
         let spec = cluster(&file, text, folder, &mut report).filter(|_| !report.has_errors())?;
         agents::check(&spec, file.spec.is_some_and(|it| it.bundle.is_some()), &mut report);
         Some(spec)
@@ -181,7 +195,8 @@ fn cluster(
     let network = file.network.as_ref().and_then(|network| {
         let endpoint = endpoint::address(file);
         let subnets = network::network(network, &file.kubeadm, &nodes, endpoint, report);
-        let pods = subnets.as_ref().map(|subnets| subnets.pod_subnet);
+        let pods = subnets.as_ref().filter(|_| !network::has_no_pod_subnet(network));
+        let pods = pods.map(|subnets| subnets.pod_subnet);
         let around = plugin::PluginInputs {
             pods,
             kubeadm: &file.kubeadm,
@@ -196,14 +211,19 @@ fn cluster(
         ports::check(serving, &file.kubeadm, &nodes, report);
     }
     let kubeadm = kubeadm::kubeadm(file, version, report);
-    let files = api_server_files::files(&file.kubeadm, folder, report);
+    let files = api_server_files::files(&file.kubeadm, hardening::files(file), folder, report);
+    let custom = custom::custom(file, version, folder, report);
     let encryption = kubeadm::encryption(file, report);
     let containerd = kubeadm::containerd(&file.containerd, &file.kubeadm, version, report);
     let packages = packages::packages(file, version, folder, report);
     let images = images::archives(&file.images, folder, &mut architectures.images, report);
     let proxy = proxy::proxy(file.proxy.as_ref(), report);
     let registries = registries::registries(&file.registries, folder, report);
-    let backups = backup::backups(file.backup.as_ref(), report);
+    let backups = if custom.kubeadm.unmanaged_etcd.is_some() {
+        None
+    } else {
+        backup::backups(file.backup.as_ref(), report)
+    };
     let worker_joins = report.or("spec.joins.workers", file.joins.workers, 50);
     let all: Vec<&NodeSpec> = nodes.iter().map(|(node, _)| node).collect();
     let max_unavailable = updates::max_unavailable(&file.updates, &all, report);
@@ -227,6 +247,7 @@ fn cluster(
         load_balancer: serving.load_balancer,
         nodes: nodes.into_iter().map(|(node, _)| node).collect(),
         kubeadm,
+        custom,
         files,
         encryption,
         containerd,

@@ -28,6 +28,7 @@ pub(super) fn network(
     endpoint: Option<IpAddr>,
     report: &mut Report,
 ) -> Option<Network> {
+    let is_unknown = has_no_pod_subnet(file);
     let pod = report.or(POD, file.pod_subnet.clone(), PODS.to_owned());
     let service = report.or(SERVICE, file.service_subnet.clone(), SERVICES.to_owned());
     let dns = file.dns_domain.clone();
@@ -36,7 +37,8 @@ pub(super) fn network(
         let message = format!("{dns_domain:?} is not a DNS domain");
         report.error("spec.network.dnsDomain", message, "write a DNS name, such as cluster.local");
     }
-    let (pod, service) = (subnets(POD, &pod, report), subnets(SERVICE, &service, report));
+    let pod = if is_unknown { None } else { subnets(POD, &pod, report) };
+    let service = subnets(SERVICE, &service, report);
     for net in service.iter().flat_map(Subnets::iter) {
         service_size(net, report);
     }
@@ -54,6 +56,9 @@ pub(super) fn network(
             if let Some(pods) = node.pool.kubelet_extra_args.get("max-pods") {
                 let path = format!("{path}.kubeletExtraArgs.max-pods");
                 pods_of_node(net, node_prefix, (Some(pods), &path), report);
+            } else if let Some(pods) = node.pool.kubelet_configuration.get("maxPods") {
+                let path = format!("{path}.kubeletConfiguration.maxPods");
+                pods_of_node(net, node_prefix, (Some(&pods.to_string()), &path), report);
             }
         }
     }
@@ -63,6 +68,22 @@ pub(super) fn network(
             apart(path, net, nodes, endpoint, report);
         }
         first_family(path, subnets.first, nodes, report);
+    }
+    if is_unknown {
+        let service = service?;
+        second_family(&service, &service, nodes, report);
+        let is_own = matches!(
+            file.plugin,
+            None | Some(
+                file::Plugin::Named(file::PluginName::None)
+                    | file::Plugin::Set(file::PluginSettings::Manifest(_))
+            )
+        );
+        if !is_own {
+            let hint = "write a subnet, or use plugin: none or your own manifest";
+            report.error(POD, "this network plugin needs the subnet of pods", hint);
+        }
+        return Some(Network { pod_subnet: service, service_subnet: service, dns_domain });
     }
     let (pod, service) = (pod?, service?);
     second_family(&pod, &service, nodes, report);
@@ -74,6 +95,11 @@ pub(super) fn network(
         }
     }
     Some(Network { pod_subnet: pod, service_subnet: service, dns_domain })
+}
+
+/// Whether kubeadm gets no subnet for pods.
+pub(super) fn has_no_pod_subnet(file: &file::Network) -> bool {
+    file.pod_subnet.as_deref() == Some("none")
 }
 
 fn subnets(path: &str, text: &str, report: &mut Report) -> Option<Subnets> {

@@ -16,6 +16,11 @@ pub(super) fn normalise(file: &mut file::File, report: &mut Report) {
     let name = file.metadata.as_ref().and_then(|metadata| metadata.name.clone());
     let Some(spec) = &mut file.spec else { return };
     lower_case(spec, report);
+    for node in spec.nodes.iter_mut().flatten() {
+        for (name, value) in &mut node.kubelet_configuration {
+            reference::convert("kubeletConfiguration", name, value);
+        }
+    }
     let kubeadm = &mut spec.kubeadm;
     for (section, fields) in [
         ("kubeletConfiguration", &mut kubeadm.kubelet_configuration),

@@ -1,32 +1,44 @@
-//! Checks the settings that only some nodes have: flags of the kubelet, kernel modules and sysctls.
+//! Checks the settings that only some nodes have: kubelet, kernel and packages.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_proto::goal::Arguments;
+use quorate_proto::goal::{Arguments, FORWARDING, KERNEL_DEFAULTS};
+use serde_json::{Map, Value};
 
 use super::cluster::Role;
 use super::file;
 use super::report::Report;
 
-/// The values that a kubelet sets at its start or, with `protectKernelDefaults`, requires
-/// (`setupKernelTunables` in pkg/kubelet/cm).
-pub(crate) const KERNEL_DEFAULTS: [(&str, &str); 6] = [
-    ("kernel.keys.root_maxbytes", "25000000"),
-    ("kernel.keys.root_maxkeys", "1000000"),
-    ("kernel.panic", "10"),
-    ("kernel.panic_on_oops", "1"),
-    ("vm.overcommit_memory", "1"),
-    ("vm.panic_on_oom", "0"),
+/// Packages whose version or service quorate manages.
+const MANAGED: [&str; 15] = [
+    "conntrack",
+    "containerd",
+    "containerd.io",
+    "ethtool",
+    "haproxy",
+    "iptables",
+    "keepalived",
+    "kubeadm",
+    "kubectl",
+    "kubelet",
+    "kubernetes-cni",
+    "libnginx-mod-stream",
+    "nginx",
+    "quorate-agent",
+    "runc",
 ];
-/// The values without which packets do not reach pods.
-const FORWARDING: [(&str, &str); 4] = [
-    ("net.bridge.bridge-nf-call-ip6tables", "1"),
-    ("net.bridge.bridge-nf-call-iptables", "1"),
-    ("net.ipv4.conf.all.forwarding", "1"),
-    ("net.ipv4.ip_forward", "1"),
+/// The fields of the kubelet's configuration for [`COMMON_FLAGS`].
+pub(super) const COMMON_FIELDS: [&str; 7] = [
+    "cgroupDriver",
+    "healthzPort",
+    "port",
+    "readOnlyPort",
+    "serverTLSBootstrap",
+    "tlsCertFile",
+    "tlsPrivateKeyFile",
 ];
 /// Flags of the kubelet on which ports, certificates or containerd of all nodes depend.
-const COMMON_FLAGS: [&str; 7] = [
+pub(super) const COMMON_FLAGS: [&str; 7] = [
     "cgroup-driver",
     "healthz-port",
     "port",
@@ -41,6 +53,9 @@ const COMMON_FLAGS: [&str; 7] = [
 pub struct Pool {
     /// They replace the flags of the same names in `spec.kubeadm.extraArgs.kubelet`.
     pub kubelet_extra_args: Arguments,
+    /// Merged over `spec.kubeadm.kubeletConfiguration`.
+    pub kubelet_configuration: Map<String, Value>,
+    pub packages: BTreeSet<String>,
     pub kernel_modules: BTreeSet<String>,
     pub sysctls: BTreeMap<String, String>,
 }
@@ -76,7 +91,32 @@ pub(super) fn pool(entry: &file::Node, path: &str, report: &mut Report) -> Pool 
         let hint = "move it to spec.kubeadm.extraArgs.kubelet";
         report.error(&path, format!("{flag} has to be the same on all nodes"), hint);
     }
+    for field in
+        COMMON_FIELDS.iter().filter(|field| entry.kubelet_configuration.contains_key(**field))
+    {
+        let path = format!("{path}.kubeletConfiguration.{field}");
+        report.error(
+            &path,
+            format!("{field} has to be the same on all nodes"),
+            "move it to spec.kubeadm.kubeletConfiguration",
+        );
+    }
+    for (at, name) in entry.packages.iter().enumerate() {
+        let path = format!("{path}.packages[{at}]");
+        // apt removes a package whose name ends with a dash.
+        let is_valid = name.starts_with(|first: char| first.is_ascii_alphanumeric())
+            && !name.ends_with('-')
+            && name.chars().all(|letter| is_plain(letter) || "+.".contains(letter));
+        if !is_valid {
+            let hint = "write the name as for apt or dnf, such as open-iscsi, without a version";
+            report.error(&path, format!("{name:?} is not the name of a package"), hint);
+        } else if MANAGED.contains(&name.as_str()) {
+            report.error(&path, format!("quorate manages the package {name} itself"), "remove it");
+        }
+    }
     let pool = Pool {
+        kubelet_configuration: entry.kubelet_configuration.clone(),
+        packages: entry.packages.iter().cloned().collect(),
         kubelet_extra_args: entry.kubelet_extra_args.clone(),
         kernel_modules: entry.kernel_modules.iter().cloned().collect(),
         sysctls: entry.sysctls.clone(),
@@ -84,7 +124,7 @@ pub(super) fn pool(entry: &file::Node, path: &str, report: &mut Report) -> Pool 
     let in_kubernetes = entry.has(Role::ControlPlane) || entry.has(Role::Worker);
     if pool != Pool::default() && !in_kubernetes && entry.roles.is_some() {
         let message =
-            "only control planes and workers have kubeletExtraArgs, kernelModules and sysctls";
+            "only control planes and workers have settings of kubelet, kernel and packages";
         report.error(&format!("{path}.roles"), message, "remove them");
     }
     pool

@@ -53,6 +53,9 @@ pub struct Status {
     pub virtual_ip: Option<VirtualIpStatus>,
     /// `None` if no member is reachable.
     pub etcd: Option<EtcdStatus>,
+    /// The client URLs of an etcd that quorate does not manage.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unmanaged_etcd: Vec<String>,
     /// `None` if the specification has no backups.
     pub backup: Option<BackupStatus>,
 }
@@ -80,10 +83,9 @@ impl Status {
     pub fn of(spec: &ClusterSpec, survey: &Survey, runs: &Runs, now_ms: u64) -> Self {
         let observed = &survey.observed;
         let etcd = EtcdStatus::of(spec, observed);
-        let nodes = spec
-            .nodes
-            .iter()
-            .map(|node| NodeStatus::of(node, observed, etcd.as_ref(), runs, now_ms));
+        let nodes = spec.nodes.iter().map(|node| {
+            NodeStatus::of(node, observed, etcd.as_ref(), runs, now_ms).with_etcd_of(spec)
+        });
         let nodes: Vec<NodeStatus> = nodes.collect();
         let running = runs.holder.as_ref().map(|LockHolder { pid, run, since_ms }| RunningHere {
             run: run.clone(),
@@ -117,6 +119,13 @@ impl Status {
             unspecified: observed.unspecified().map(|node| node.name.clone()).collect(),
             virtual_ip: VirtualIpStatus::of(spec, observed),
             etcd,
+            unmanaged_etcd: spec
+                .custom
+                .kubeadm
+                .unmanaged_etcd
+                .iter()
+                .flat_map(|it| it.endpoints.clone())
+                .collect(),
             backup: spec.backups.as_ref().map(|_| BackupStatus::of(spec, observed, now_ms)),
         }
     }

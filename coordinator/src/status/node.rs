@@ -11,7 +11,7 @@ use serde::Serialize;
 use super::Runs;
 use super::etcd::{EtcdStatus, MemberState};
 use crate::plan::Observed;
-use crate::spec::{NodeSpec, Role};
+use crate::spec::{ClusterSpec, NodeSpec, Role};
 
 /// The state of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -133,6 +133,17 @@ impl NodeStatus {
                 .or_else(|| facts.and_then(|facts| facts.kubernetes.kubelet_version)),
             clock_offset_ms: clock.map(|observation| observation.clock.certain_ms()),
             facts: facts.cloned(),
+        }
+    }
+
+    /// Lets a control plane count as complete without a member, if quorate does not manage etcd.
+    pub(super) fn with_etcd_of(self, spec: &ClusterSpec) -> Self {
+        let has_api_server =
+            self.facts.as_ref().is_some_and(|it| it.kubernetes.in_force.etcd_servers.is_some());
+        if has_api_server && !spec.manages_etcd() {
+            Self { stage: Stage::Serving, ..self }
+        } else {
+            self
         }
     }
 

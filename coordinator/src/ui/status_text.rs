@@ -36,7 +36,11 @@ pub fn text(status: &Status, machines: bool) -> String {
         status.summary,
         node_table::text(status, machines),
         status.virtual_ip.as_ref().map(virtual_ip).unwrap_or_default(),
-        status.etcd.as_ref().map_or_else(|| "etcd: no member is reachable\n".to_owned(), etcd),
+        match (&status.etcd, &status.unmanaged_etcd[..]) {
+            (Some(members), []) => etcd(members),
+            (None, []) => "etcd: no member is reachable\n".to_owned(),
+            (_, urls) => format!("etcd: not managed by quorate, at {}\n", urls.join(", ")),
+        },
         status.backup.as_ref().map(backup_text::line).unwrap_or_default(),
         blocked.collect::<String>(),
         status.next,

@@ -181,6 +181,9 @@ impl DestroyRequest {
         }
         let has_data = observed.all_facts().any(|facts| facts.kubernetes.etcd_data);
         match (&self.backup, &spec.backups) {
+            _ if !spec.manages_etcd() => {
+                LastBackup::Omitted("quorate does not manage etcd, whose data stay")
+            }
             (None, _) => LastBackup::Omitted("--no-backup was given"),
             (_, None) => LastBackup::Omitted("cluster.yaml has backup: none"),
             _ if !has_data => LastBackup::Omitted("no node has data of etcd"),

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
+use super::custom::EtcdFolder;
 use super::kubeadm::KubeNode;
 use crate::agent_package::PackageForm;
 use crate::digest::Sha256;
@@ -25,6 +26,11 @@ pub enum HostGoal {
     PackageSource(PackageSource),
     Packages(Packages),
     PackagesAvailable(Box<Availability>),
+    /// The packages of a pool. Those that this goal has installed and no longer has are removed.
+    FurtherPackages(Packages),
+    FurtherPods(Box<FurtherPods>),
+    EtcdFolder(EtcdFolder),
+    Hardened(Hardening),
     ServiceRunning(Service),
     /// An NTP client is active, and the clock is synchronised.
     TimeSync,
@@ -40,6 +46,24 @@ pub enum HostGoal {
     AgentInstalled(AgentRelease),
     /// The new agent has executed a command of the coordinator, and stays.
     AgentConfirmed(AgentRelease),
+}
+
+/// A control plane has these static pods beside those of kubeadm, and no other that quorate wrote.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct FurtherPods {
+    pub on: KubeNode,
+    /// The names end with `.yaml`.
+    pub pods: Vec<ConfigFile>,
+}
+
+/// The files of Kubernetes have the owners and modes of the CIS benchmark, and the node has a
+/// record of the settings that other goals bring about for it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Hardening {
+    /// The settings by the number of their control. Without any, the files get their former modes.
+    pub values: BTreeMap<String, String>,
 }
 
 /// A package of the agent that the node has received.

@@ -8,6 +8,7 @@ use serde_json::{Map, Value};
 
 use super::arguments::Arguments;
 use super::cluster::Taint;
+use super::custom::{Customisation, merge_fields};
 use super::etcd::ETCD_CLIENT;
 use super::subnets::Subnets;
 use crate::digest::Sha256;
@@ -135,7 +136,7 @@ pub struct Cluster {
     pub ca: Option<Sha256>,
     /// All control planes of the specification.
     pub control_planes: Vec<Peer>,
-    /// `None` if etcd runs on the control planes.
+    /// `None` if etcd runs on the control planes, or quorate does not manage it.
     #[serde(default)]
     pub external_etcd: Option<ExternalEtcd>,
     /// Further names and addresses in the API servers' certificates.
@@ -168,6 +169,8 @@ pub struct Cluster {
     /// The replacement of the certificate authority, also a completed one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_rotation: Option<CaRotation>,
+    #[serde(default, skip_serializing_if = "Customisation::is_default")]
+    pub custom: Box<Customisation>,
 }
 
 /// The replacement of the cluster's certificate authority. All texts are public.
@@ -251,7 +254,14 @@ pub fn kubelet_managers<'a>(
 impl Cluster {
     /// Returns the settings whose change needs a drain: see [`kubelet_managers`].
     pub fn kubelet_managers(&self) -> Map<String, Value> {
-        kubelet_managers(&self.kubelet, |flag| self.extra_args.kubelet.get(flag))
+        let mut configuration = self.kubelet.clone();
+        merge_fields(&mut configuration, &self.custom.kubelet);
+        kubelet_managers(&configuration, |flag| self.extra_args.kubelet.get(flag))
+    }
+
+    /// Returns whether etcd runs as a static pod of each control plane.
+    pub fn is_stacked(&self) -> bool {
+        self.external_etcd.is_none() && self.custom.unmanaged_etcd.is_none()
     }
 
     /// Returns the full image name of a component of Kubernetes.
@@ -262,6 +272,9 @@ impl Cluster {
 
     /// Returns the nodes that run etcd. In the stacked topology these are the control planes.
     pub fn etcd_members(&self) -> &[Peer] {
+        if self.custom.unmanaged_etcd.is_some() {
+            return &[];
+        }
         self.external_etcd.as_ref().map_or(&self.control_planes, |etcd| &etcd.members)
     }
 

@@ -3,6 +3,7 @@
 mod arguments;
 mod balancer;
 mod cluster;
+mod custom;
 mod document;
 mod etcd;
 mod host;
@@ -20,14 +21,18 @@ pub use cluster::{
     ClusterGoal, Drain, DrainPurpose, DrainedPods, Evictions, Kubelet, Manifest, NodeLabels,
     NodeRemoval, Offer, PodNetwork, Scheduling, Taint, TaintEffect, TaintError,
 };
+pub use custom::{
+    Addition, CertificatePolicy, Customisation, Dns, DnsImage, EtcdFolder, FORWARDING,
+    KERNEL_DEFAULTS, Patch, PatchKind, UnmanagedEtcd, Variable, Volume, merge_fields,
+};
 pub use etcd::{
     BackupPlan, BackupRequest, Backups, Defragmentation, ETCD_CLIENT, ETCD_SERVER, EtcdGoal,
     EtcdIssued, EtcdRelease, EtcdSigning, EtcdSubject, MemberRemoval, RestorePlan, Resumption,
 };
 pub use host::{
-    AgentRelease, ApiServerFiles, Availability, ConfigFile, DebRepository, Firewall, Hook,
-    HookPoint, HostGoal, Hosts, Injection, Inspection, KernelModules, Package, PackageSource,
-    Packages, Proxy, Reboot, Reset, RpmRepository, Service, Sysctls, Upstream,
+    AgentRelease, ApiServerFiles, Availability, ConfigFile, DebRepository, Firewall, FurtherPods,
+    Hardening, Hook, HookPoint, HostGoal, Hosts, Injection, Inspection, KernelModules, Package,
+    PackageSource, Packages, Proxy, Reboot, Reset, RpmRepository, Service, Sysctls, Upstream,
 };
 pub use kubeadm::{
     CaRotation, CaStage, Cluster, Endpoint, Entry, ExternalEtcd, ExtraArgs, KubeNode, KubeadmGoal,
@@ -62,6 +67,35 @@ impl Goal {
     /// Returns the ID of the goal, which is unique on its node.
     pub fn id(&self) -> GoalId {
         GoalId::Known { kind: self.kind(), name: self.name().map(str::to_owned) }
+    }
+
+    /// Returns the data for kubeadm, if the goal has them.
+    pub fn kube_node(&self) -> Option<&KubeNode> {
+        match self {
+            Self::Kubeadm(_, node)
+            | Self::Etcd(
+                EtcdGoal::EtcdMember(node)
+                | EtcdGoal::EtcdHealthy(node)
+                | EtcdGoal::EtcdMemberRemoved(MemberRemoval { on: node, .. }),
+            )
+            | Self::Cluster(
+                ClusterGoal::ClusterConfig(node)
+                | ClusterGoal::JoinAccess(node)
+                | ClusterGoal::Addons(node)
+                | ClusterGoal::BootstrapToken(Offer { on: node, .. })
+                | ClusterGoal::BootstrapTokenDeleted(node)
+                | ClusterGoal::EndpointReady(node)
+                | ClusterGoal::ClusterDns(node),
+            ) => Some(node),
+            Self::Host(HostGoal::Rebooted(goal)) => Some(&goal.on),
+            Self::Host(HostGoal::FaultSurvived(goal)) => Some(&goal.on),
+            Self::Host(HostGoal::FurtherPods(goal)) => Some(&goal.on),
+            Self::Host(_)
+            | Self::Runtime(_)
+            | Self::Balancer(_)
+            | Self::Etcd(_)
+            | Self::Cluster(_) => None,
+        }
     }
 
     /// Returns the properties of the goal's kind.

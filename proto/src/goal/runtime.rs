@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use super::custom::DnsImage;
 use super::host::{Package, Proxy};
 use crate::digest::Sha256;
 use crate::id::NodeName;
@@ -86,6 +87,8 @@ pub struct Release {
     pub image_repository: Option<String>,
     /// A worker needs only kube-proxy, CoreDNS and pause.
     pub control_plane: bool,
+    #[serde(default, skip_serializing_if = "DnsImage::is_default")]
+    pub dns: DnsImage,
 }
 
 /// An image archive, as `docker save` or `ctr images export` writes it.

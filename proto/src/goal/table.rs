@@ -53,6 +53,8 @@ pub enum Interruption {
     Machine,
     /// The component that a drill selects.
     Fault,
+    /// The static pods beside those of kubeadm.
+    FurtherPods,
 }
 
 impl Interruption {
@@ -71,6 +73,7 @@ impl fmt::Display for Interruption {
             Self::KubeProxy => "restarts kube-proxy and CoreDNS if they change",
             Self::Network => "restarts the network plugin if its manifest changes",
             Self::Machine => "reboots",
+            Self::FurtherPods => "restarts the static pods whose manifest changes",
             Self::Fault => "injects a fault",
             Self::Etcd => "restarts etcd if its settings change",
             Self::ControlPlane => {
@@ -254,6 +257,19 @@ table! {
             => text("searching the package sources", "no package source is known to be missing")
                 .by_hand("apt-cache policy || dnf repolist").within_s(900)
                 .before_disruptions();
+        FurtherPackages "further-packages"
+            => text("changing the packages of the pool", "the packages of the pool are installed")
+                .by_hand("dpkg --list || rpm --query --all").within_s(900);
+        FurtherPods "further-pods"
+            => text("writing further static pods", "further static pods are as specified")
+                .by_hand("ls /etc/kubernetes/manifests").within_s(600)
+                .interrupts(Interruption::FurtherPods);
+        EtcdFolder "etcd-folder"
+            => text("recording the place of etcd's data", "the place of etcd's data is recorded")
+                .by_hand("ls /var/lib/quorate-executor/additions").within_s(60);
+        Hardened "hardened"
+            => text("changing the CIS hardening", "the CIS hardening is as specified")
+                .by_hand("ls -lR /etc/kubernetes /etc/cni/net.d").within_s(60);
         ServiceRunning "service-running" named |service| &service.unit,
             => text("starting {}", "{} is running")
                 .by_hand("systemctl status {}");

@@ -13,8 +13,17 @@ pub const NODES: usize = 5000;
 /// end of that, and the serving certificate of its kubelet.
 const GOALS: usize = 3 * NODES + 1024;
 /// Fields with settings. Their values can be any single line.
-const SETTINGS: [&str; 7] =
-    ["extra_args", "kube_proxy", "kubelet", "labels", "schedule", "selector", "values"];
+const SETTINGS: [&str; 9] = [
+    "extra_args",
+    "extra_envs",
+    "extra_volumes",
+    "kube_proxy",
+    "kubelet",
+    "labels",
+    "schedule",
+    "selector",
+    "values",
+];
 /// Fields with several lines: a manifest for kubectl, the key of a repository, whose lines are
 /// indented in apt's file, certificates, and files of API servers. All other texts are names,
 /// addresses and URLs.
@@ -83,7 +92,9 @@ impl Goal {
     /// Returns the packages that the goal names.
     pub fn packages(&self) -> &[Package] {
         match self {
-            Self::Host(HostGoal::Packages(goal)) => &goal.packages,
+            Self::Host(HostGoal::Packages(goal) | HostGoal::FurtherPackages(goal)) => {
+                &goal.packages
+            }
             Self::Host(HostGoal::PackagesAvailable(goal)) => &goal.packages,
             Self::Runtime(RuntimeGoal::ContainerdVersion(goal)) => {
                 std::slice::from_ref(&goal.package)

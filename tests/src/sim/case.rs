@@ -436,6 +436,7 @@ impl SimCluster {
             | Blocked::JoinedAsAnother { .. }
             | Blocked::NoCluster
             | Blocked::NoBackups
+            | Blocked::UnmanagedEtcd
             | Blocked::NoDrill
             | Blocked::AuthorityLost
             | Blocked::RestoreIncomplete { .. }

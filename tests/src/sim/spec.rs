@@ -49,6 +49,7 @@ pub fn sample(planes: u8, workers: u16) -> ClusterSpec {
             .chain(workers)
             .collect(),
         kubeadm: Kubeadm::default(),
+        custom: Box::default(),
         files: ApiServerFiles::default(),
         encryption: None,
         containerd: Containerd {

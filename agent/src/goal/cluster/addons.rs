@@ -6,6 +6,7 @@
 //! In a cluster without kube-proxy an existing one is left alone: Services need it until the
 //! network plugin has taken over.
 
+mod dns;
 mod object;
 
 use std::collections::BTreeMap;
@@ -80,7 +81,8 @@ async fn specified(host: &dyn Host, node: &KubeNode) -> Result<Vec<Id>> {
     let labels = Id::coredns().get(host).await?.and_then(|dns| dns.metadata.labels);
     // Helm or an operator has installed it.
     let is_of_others = labels.is_some_and(|it| it.contains_key("app.kubernetes.io/managed-by"));
-    Ok(kube_proxy.into_iter().chain((!is_of_others).then(Id::coredns)).collect())
+    let has_dns = !is_of_others && !node.cluster.custom.dns.image.disabled;
+    Ok(kube_proxy.into_iter().chain(has_dns.then(Id::coredns)).collect())
 }
 
 async fn is_new(host: &dyn Host, id: &Id) -> Result<bool> {

@@ -1,12 +1,14 @@
 //! Goal: the cluster has its configuration in ConfigMaps, which joining nodes read.
 
-use quorate_proto::goal::{KubeNode, Subnets};
+use quorate_proto::goal::{KubeNode, Patch, Subnets};
 use quorate_proto::{Drift, Finding};
 use serde_json::Value;
 
 use crate::goal::Work;
 use crate::host::{Host, HostError, Result};
-use crate::kubeadm::config::{Difference, cluster_configuration, differences, written_differences};
+use crate::kubeadm::config::{
+    Difference, certificate_defaults, cluster_configuration, differences, written_differences,
+};
 use crate::kubeadm::{manifest, phase, render};
 use crate::kubernetes::config_maps::{self, embedded};
 
@@ -27,7 +29,7 @@ pub(super) async fn check(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
     };
     found.extend(match config_maps::get(host, KUBELET).await? {
         Some(map) => {
-            let wanted = render::file(host, node, "config.yaml").await?;
+            let wanted = render::file(host, &without_kubelet_patches(node), "config.yaml").await?;
             drifts(KUBELET, kubelet_differences(&embedded(&map, "kubelet")?, &wanted))
         }
         None => missing("ConfigMap kubelet-config"),
@@ -53,6 +55,14 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> 
     phase::init(host, work, node, "upload-config all").await
 }
 
+/// kubeadm applies patches to the file of each kubelet, and not to the ConfigMap.
+fn without_kubelet_patches(node: &KubeNode) -> KubeNode {
+    let mut node = node.clone();
+    node.cluster.custom.kubelet.clear();
+    node.cluster.custom.patches.retain(|patch| patch.target != Patch::KUBELET);
+    node
+}
+
 /// Returns the drifts of a ConfigMap whose document has these differences.
 fn drifts(map: &str, differences: Vec<Difference>) -> Vec<Drift> {
     let what = |path| format!("{path} in ConfigMap {map}");
@@ -71,7 +81,14 @@ fn kubeadm_differences(node: &KubeNode, mut found: Value) -> Vec<Difference> {
     }
     let mut differences = differences(&found, &cluster_configuration(&node.cluster));
     // v1beta3 has a map of arguments, which contains removed ones.
-    differences.retain(|it| !it.wanted.is_null() || it.path.contains(".extraArgs."));
+    let (removable, defaults) =
+        ([".extraArgs.", ".extraEnvs", ".extraVolumes"], certificate_defaults());
+    differences.retain(|it| {
+        !it.wanted.is_null()
+            || removable.iter().any(|part| it.path.contains(part))
+            || it.path.split('.').next() == Some("dns")
+            || defaults.get(&it.path).is_some_and(|default| *default != it.found)
+    });
     differences
 }
 

@@ -8,7 +8,7 @@ use quorate_proto::{ActivityKind, Drift, EtcdDatabase, Finding};
 
 use crate::goal::{Work, wait};
 use crate::host::{Command, Host, HostError, Result, Upkeep};
-use crate::kubeadm::ETCD_DATA;
+use crate::kubeadm::etcd_folder;
 use crate::node::etcd_space;
 
 /// The ID of the last request. Sizes do not show its end, since a busy member soon has free pages
@@ -66,7 +66,8 @@ async fn answering(host: &dyn Host) -> Result<Finding> {
 
 /// Requires space for the copy that etcd writes beside its database: it exits if the disk is full.
 async fn check_disk(host: &dyn Host, database: &EtcdDatabase) -> Result<()> {
-    let df = Command::new("df", &["--output=avail", "--block-size=1M", "--", ETCD_DATA]);
+    let data = etcd_folder::member(host).await?;
+    let df = Command::new("df", &["--output=avail", "--block-size=1M", "--", &data]);
     let printed = host.output_of(&df).await?;
     let free = printed.split_whitespace().last().unwrap_or("none");
     let needed_mib = database.used_bytes.div_ceil(1 << 20);
@@ -74,7 +75,7 @@ async fn check_disk(host: &dyn Host, database: &EtcdDatabase) -> Result<()> {
         return Ok(());
     }
     Err(HostError::Refused(format!(
-        "a defragmentation needs {needed_mib} MiB of free space in {ETCD_DATA}, and there are \
+        "a defragmentation needs {needed_mib} MiB of free space in {data}, and there are \
          {free}: free space there, then run the same command again"
     )))
 }

@@ -21,7 +21,7 @@ use crate::goal::others_serve;
 use crate::goal::replacement::Replacement;
 use crate::goal::{Work, wait};
 use crate::host::{Host, HostError, MemberChange, Result};
-use crate::kubeadm::{ETCD_CONFIG, ETCD_DATA, ETCD_WAL, phase};
+use crate::kubeadm::{ETCD_CONFIG, ETCD_WAL, etcd_folder, phase};
 
 const MANIFEST: &str = "/etc/kubernetes/manifests/etcd.yaml";
 const REPLACEMENT: Replacement =
@@ -136,8 +136,10 @@ fn exceeded_quota(node: &KubeNode, database_bytes: u64) -> Option<String> {
 }
 
 async fn has_data(host: &dyn Host, node: &KubeNode) -> Result<bool> {
-    let path = if is_external(node) { ETCD_WAL } else { ETCD_DATA };
-    host.list(path).await.map(|files| !files.is_empty())
+    if is_external(node) {
+        return Ok(!host.list(ETCD_WAL).await?.is_empty());
+    }
+    etcd_folder::has_data(host).await
 }
 
 fn is_external(node: &KubeNode) -> bool {
@@ -291,8 +293,9 @@ async fn initialise(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result
     let record = restore::record(host).await?;
     let is_restored = record.is_some_and(|record| record.stage == RestoreStage::Restored);
     if !is_restored && has_data(host, node).await? {
+        let data = etcd_folder::member(host).await?;
         return Err(HostError::Refused(format!(
-            "{name} has etcd data in {ETCD_DATA}, but no static pod for it: if the data belongs to \
+            "{name} has etcd data in {data}, but no static pod for it: if the data belongs to \
              this cluster, restore /etc/kubernetes/manifests/etcd.yaml; if you do not need it, \
              move it away; then run `quorate apply` again"
         )));
@@ -445,7 +448,7 @@ fn moved(node: &KubeNode, facts: &EtcdFacts) -> Option<String> {
 
 fn removed(reset: &str) -> String {
     format!(
-        "holds in {ETCD_DATA} the data of a member that etcd does not know any more, and cannot \
+        "holds the data of a member that etcd does not know any more, and cannot \
          join with it: if you do not need the data, run `{reset}` there, then the same command \
          again"
     )

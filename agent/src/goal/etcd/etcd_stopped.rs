@@ -15,7 +15,7 @@ use crate::goal::{Work, wait};
 use crate::host::systemd::{ServiceState, systemctl};
 use crate::host::{Command, Host, Process, Result};
 use crate::kubeadm::manifest::StaticPod;
-use crate::kubeadm::{ETCD_DATA, manifest};
+use crate::kubeadm::{etcd_folder, manifest};
 
 const SERVICE: &str = "etcd";
 const KUBELET: &str = "kubelet";
@@ -37,10 +37,12 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, restore: &Restore) -
     if check(host, restore).await?.is_satisfied() {
         return Ok(());
     }
+    // The manifest that names the folder is about to move.
+    etcd_folder::record(host, &etcd_folder::read(host).await?).await?;
     let record = |stage| RestoreRecord { restore: restore.clone(), stage, backup: None };
     restore::set_record(host, &record(RestoreStage::Stopping)).await?;
     backup::outdate(host).await?;
-    let former = restore::former(restore);
+    let former = restore::former(host, restore).await?;
     for component in manifest::COMPONENTS {
         keep(host, &manifest::path(component), &format!("{former}/{component}.yaml")).await?;
     }
@@ -55,7 +57,7 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, restore: &Restore) -
     let what = "etcd and the API server have ended";
     wait::until(async || ended(host, &former).await, host, work, what, TIMEOUT).await?;
     prefer_tested(host, &former).await?;
-    keep(host, ETCD_DATA, &format!("{former}/member")).await?;
+    keep(host, &etcd_folder::member(host).await?, &format!("{former}/member")).await?;
     let kubelet = ServiceState::of(host, KUBELET).await?;
     if kubelet.installed() {
         kubelet.enable_and_start(host).await?;

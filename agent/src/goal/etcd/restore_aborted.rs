@@ -7,7 +7,7 @@ use crate::backup::restore::{self, remove, rename};
 use crate::goal::Work;
 use crate::host::systemd::{ServiceState, systemctl};
 use crate::host::{Command, Host, Result};
-use crate::kubeadm::{ETCD_DATA, manifest};
+use crate::kubeadm::{etcd_folder, manifest};
 
 pub(super) async fn check(host: &dyn Host, restore: &Restore) -> Result<Finding> {
     let found = match restore::stage(host, restore).await? {
@@ -26,7 +26,7 @@ pub(super) async fn apply(host: &dyn Host, _: &Work<'_>, restore: &Restore) -> R
     if !matches!(check(host, restore).await?, Finding::Drifted(_)) {
         return Ok(());
     }
-    let former = restore::former(restore);
+    let former = restore::former(host, restore).await?;
     let kept = host.list(&former).await?;
     let is_kept = |name: &str| kept.iter().any(|it| it == name);
     let service = ServiceState::of(host, "etcd").await?;
@@ -35,8 +35,9 @@ pub(super) async fn apply(host: &dyn Host, _: &Work<'_>, restore: &Restore) -> R
             systemctl(host, "stop", "etcd").await?;
         }
         // The restored data, if the restore was interrupted before their record.
-        remove(host, ETCD_DATA).await?;
-        rename(host, &format!("{former}/member"), ETCD_DATA).await?;
+        let data = etcd_folder::member(host).await?;
+        remove(host, &data).await?;
+        rename(host, &format!("{former}/member"), &data).await?;
     }
     // A stopped node with data and a member counts as one that has joined the restored member.
     let stage = RestoreStage::Stopping;
@@ -58,7 +59,7 @@ pub(super) async fn apply(host: &dyn Host, _: &Work<'_>, restore: &Restore) -> R
     if kubelet.installed() {
         kubelet.enable_and_start(host).await?;
     }
-    for folder in [former, restore::prepared(restore)] {
+    for folder in [former, restore::prepared(host, restore).await?] {
         remove(host, &folder).await?;
     }
     restore::remove_record(host).await

@@ -8,13 +8,13 @@ use super::backed_up;
 use crate::backup::restore;
 use crate::goal::Work;
 use crate::host::{Command, Host, Result};
-use crate::kubeadm::ETCD_DATA;
+use crate::kubeadm::etcd_folder;
 
 pub(super) async fn check(host: &dyn Host, plan: &RestorePlan) -> Result<Finding> {
     let stage = restore::stage(host, &plan.restore).await?;
     // After the end of the former member, only the restored data can be there.
-    let is_used = stage >= Some(RestoreStage::Stopped) && !host.list(ETCD_DATA).await?.is_empty();
-    let folder = restore::prepared(&plan.restore);
+    let is_used = stage >= Some(RestoreStage::Stopped) && etcd_folder::has_data(host).await?;
+    let folder = restore::prepared(host, &plan.restore).await?;
     let is_ready = is_used || !host.list(&folder).await?.is_empty();
     Ok(Finding::from_drifts((!is_ready).then(|| Drift::new(folder, "missing", plan.source()))))
 }

@@ -16,7 +16,7 @@ use crate::goal::{Work, wait};
 use crate::host::systemd::ServiceState;
 use crate::host::{ApiServer, Command, Host, HostError, MemberChange, Result};
 use crate::kubeadm::manifest::{self, StaticPod};
-use crate::kubeadm::{ETCD_CONFIG, ETCD_WAL};
+use crate::kubeadm::{ETCD_CONFIG, etcd_folder};
 
 const ETCD: &str = "etcd";
 const MEMBERS: &str = "initial-cluster";
@@ -96,7 +96,7 @@ async fn join(host: &dyn Host, goal: &Resumption) -> Result<()> {
     let peer_url = EtcdMember::peer_url(goal.address);
     let facts = host.etcd(&peers).await?;
     let Some(own) = own(goal, &facts) else {
-        if !host.list(ETCD_WAL).await?.is_empty() {
+        if !host.list(&etcd_folder::wal(host).await?).await?.is_empty() {
             let why = "the etcd member was removed after it had joined: run `quorate plan`";
             return Err(HostError::Refused(why.to_owned()));
         }

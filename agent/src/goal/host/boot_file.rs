@@ -16,6 +16,8 @@ const USUAL: &str = "k8s.conf";
 pub(super) struct BootFile {
     pub folder: &'static str,
     pub lines: Vec<String>,
+    /// The keys that quorate has written before.
+    pub former: Vec<String>,
 }
 
 impl BootFile {
@@ -46,7 +48,8 @@ impl BootFile {
 
     async fn paths(&self, host: &dyn Host, is_overridden: bool) -> Result<Vec<String>> {
         let [usual, last] = [USUAL, LAST].map(|name| format!("{}/{name}", self.folder));
-        let is_ours = |line: &str| self.lines.iter().any(|own| key(own) == key(line));
+        let is_ours =
+            |line: &str| self.lines.iter().chain(&self.former).any(|own| key(own) == key(line));
         let is_free = host
             .text(&usual)
             .await?

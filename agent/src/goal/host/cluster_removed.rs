@@ -9,10 +9,10 @@ use super::reset::{self, STARTED};
 use crate::backup::{PASSWORD, RECORD, SETTINGS, SPEC};
 use crate::goal::Work;
 use crate::goal::own_file::{self, BACKUP};
-use crate::host::{Host, Result};
+use crate::host::{Host, HostError, Result};
 use crate::kubeadm::{
     ADMIN_CONF, BOOTSTRAP_CONF, CA, CA_KEY, ETCD_CA, KUBELET_CONF, KUBELET_CONFIG, MANIFESTS,
-    manifest,
+    etcd_folder, manifest,
 };
 use crate::node::balancers::{HAPROXY_CONFIG, NGINX_CONFIG};
 use crate::node::keepalived;
@@ -42,6 +42,9 @@ const OF_CLUSTER: [&str; 12] = [
 pub(super) async fn check(host: &dyn Host) -> Result<Finding> {
     let parts = parts(host).await?;
     let Some(first) = parts.first() else { return Ok(Finding::Satisfied) };
+    if let Some(why) = reset::foreign_member(host).await? {
+        return Ok(Finding::Refused { why });
+    }
     let mut drifts = vec![Drift::new("the cluster", format!("present in {first}"), "removed")];
     for (path, copy) in foreign_pods(host).await? {
         let wanted = format!("removed, with a copy in {copy}");
@@ -55,6 +58,9 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>) -> Result<()> {
     if parts.is_empty() {
         return Ok(());
     }
+    if let Some(why) = reset::foreign_member(host).await? {
+        return Err(HostError::Refused(why));
+    }
     for (path, copy) in foreign_pods(host).await? {
         host.write(&copy, &host.read(&path).await?.unwrap_or_default(), 0o600).await?;
     }
@@ -64,7 +70,9 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>) -> Result<()> {
 
 /// Returns the files that show a part of a cluster, also of one whose bring-up was interrupted.
 async fn parts(host: &dyn Host) -> Result<Vec<String>> {
-    let mut paths = Vec::from_iter(OF_ETCD.into_iter().chain(OF_CLUSTER).map(str::to_owned));
+    let of_etcd = if etcd_folder::is_unmanaged(host).await? { &[][..] } else { &OF_ETCD };
+    let mut paths =
+        Vec::from_iter(of_etcd.iter().chain(&OF_CLUSTER).map(|path| (*path).to_owned()));
     paths.extend(manifest::COMPONENTS.map(manifest::path));
     // With its key, the authority may be one that the administrator has prepared.
     paths.extend(host.read(CA_KEY).await?.is_none().then(|| CA.to_owned()));
@@ -86,7 +94,12 @@ async fn foreign_pods(host: &dyn Host) -> Result<Vec<(String, String)>> {
     for name in host.list(MANIFESTS).await?.iter().filter(|name| !name.starts_with('.')) {
         let path = format!("{MANIFESTS}/{name}");
         // The kubelet skips folders.
-        if !own.contains(&path) && host.read(&path).await.is_ok() {
+        if !own.contains(&path)
+            && host
+                .text(&path)
+                .await
+                .is_ok_and(|text| !text.is_some_and(|it| own_file::is_own(&it)))
+        {
             found.push((path, format!("/etc/quorate/{name}{BACKUP}destroy")));
         }
     }

@@ -70,7 +70,7 @@ restore_network() {
 
 slow_disk() {
   process=$(etcd_process)
-  disk=$(findmnt --noheadings --raw --output MAJ:MIN --target /var/lib/etcd | tail -n 1)
+  disk=$(findmnt --noheadings --raw --output MAJ:MIN --target "${ETCD_FOLDER:-/var/lib/etcd}" | tail -n 1)
   # Limits apply to whole disks.
   if [ -e "/sys/dev/block/$disk/partition" ]; then disk=$(cat "/sys/dev/block/$disk/../dev"); fi
   if [ -d "$blkio" ]; then

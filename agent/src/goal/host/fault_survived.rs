@@ -59,11 +59,14 @@ async fn is_injected(host: &dyn Host, goal: &Injection) -> Result<bool> {
     Ok(host.text(INJECTED).await?.is_some_and(|id| id == goal.id))
 }
 
-fn unit(&Injection { fault, seconds, agent_port, .. }: &Injection) -> Unit {
+fn unit(goal: &Injection) -> Unit {
+    let &Injection { fault, seconds, agent_port, .. } = goal;
     let seconds = if fault.row().lasts { seconds } else { 0 };
     let args =
         ["{dir}/fault.sh", "inject", fault.id(), &seconds.to_string(), &agent_port.to_string()];
-    let command = Command::new("sh", &args).within(Duration::from_secs(seconds.into()) + GRACE);
+    let mut command = Command::new("sh", &args).within(Duration::from_secs(seconds.into()) + GRACE);
+    let folder = goal.on.cluster.custom.etcd_data_dir.clone();
+    command.env.extend(folder.map(|folder| ("ETCD_FOLDER".to_owned(), folder)));
     Unit {
         files: vec![("fault.sh".to_owned(), Secret::new(SCRIPT.to_owned()))],
         afterwards: Some(format!("/bin/sh {{dir}}/fault.sh undo {fault}")),

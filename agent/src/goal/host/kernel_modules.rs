@@ -3,7 +3,7 @@
 //! A built-in module counts as loaded. Some kernels do not list their built-in modules, so the
 //! check also looks for the features of a module.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_proto::goal::KernelModules;
 use quorate_proto::{ActivityKind, Drift, Finding};
@@ -11,6 +11,14 @@ use quorate_proto::{ActivityKind, Drift, Finding};
 use super::boot_file::BootFile;
 use crate::goal::Work;
 use crate::host::{Command, Host, Result};
+use crate::kubeadm::additions;
+
+const RECORD: &str = "kernel-modules";
+/// Every node of Kubernetes has these.
+const PERMANENT: [&str; 2] = ["br_netfilter", "overlay"];
+
+/// The other modules that quorate lists for the boot, and whether it has loaded each.
+type Record = BTreeMap<String, bool>;
 
 pub(super) async fn check(host: &dyn Host, goal: &KernelModules) -> Result<Finding> {
     let missing = missing(host, &goal.modules).await?;
@@ -20,21 +28,47 @@ pub(super) async fn check(host: &dyn Host, goal: &KernelModules) -> Result<Findi
     let mut drifts: Vec<Drift> =
         missing.into_iter().map(|name| Drift::new(name, "not loaded", "loaded")).collect();
     let summary = goal.modules.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
-    drifts.extend(config(goal).drifts(host, false, &summary).await?);
+    let record: Record = additions::read(host, RECORD).await?;
+    for (name, is_own) in record.iter().filter(|(name, _)| !goal.modules.contains(*name)) {
+        let wanted =
+            if *is_own { "unloaded, unless it is in use" } else { "not loaded by quorate" };
+        drifts.push(Drift::new(name, "loaded at boot", wanted));
+    }
+    drifts.extend(config(goal, &record).drifts(host, false, &summary).await?);
     Ok(Finding::from_drifts(drifts))
 }
 
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &KernelModules) -> Result<()> {
     work.progress.doing(ActivityKind::Own, "loading kernel modules");
-    config(goal).put(host, false).await?;
-    for name in missing(host, &goal.modules).await? {
+    let missing = missing(host, &goal.modules).await?;
+    let mut record: Record = additions::read(host, RECORD).await?;
+    for name in goal.modules.iter().filter(|name| !PERMANENT.contains(&name.as_str())) {
+        *record.entry(name.clone()).or_default() |= missing.contains(&name.as_str());
+    }
+    additions::write(host, RECORD, &record).await?;
+    config(goal, &record).put(host, false).await?;
+    for (name, _) in
+        record.iter().filter(|(name, is_own)| **is_own && !goal.modules.contains(*name))
+    {
+        // The kernel keeps a module that is in use. rmmod unloads no other one.
+        if host.run(&Command::new("rmmod", &["--", name])).await?.status != 0 {
+            work.progress.doing(ActivityKind::Own, format!("{name} stays loaded until a reboot"));
+        }
+    }
+    record.retain(|name, _| goal.modules.contains(name));
+    additions::write(host, RECORD, &record).await?;
+    for name in missing {
         host.output_of(&Command::new("modprobe", &["--", name])).await?;
     }
     Ok(())
 }
 
-fn config(goal: &KernelModules) -> BootFile {
-    BootFile { folder: "/etc/modules-load.d", lines: goal.modules.iter().cloned().collect() }
+fn config(goal: &KernelModules, record: &Record) -> BootFile {
+    BootFile {
+        folder: "/etc/modules-load.d",
+        lines: goal.modules.iter().cloned().collect(),
+        former: record.keys().cloned().collect(),
+    }
 }
 
 async fn release(host: &dyn Host) -> Result<String> {

@@ -6,8 +6,12 @@ mod apt;
 mod boot_file;
 mod cluster_removed;
 mod dnf;
+mod etcd_folder;
 mod fault_survived;
 mod firewall;
+mod further_packages;
+mod further_pods;
+pub(in crate::goal) mod hardened;
 mod hook_run;
 mod hosts;
 pub(in crate::goal) mod inspected;
@@ -43,6 +47,10 @@ modules!(HostGoal {
     HostGoal::Packages(goal) => packages(goal),
     HostGoal::PackagesAvailable(goal) => packages_available(goal),
     HostGoal::ServiceRunning(service) => service_running(service),
+    HostGoal::FurtherPackages(goal) => further_packages(goal),
+    HostGoal::FurtherPods(goal) => further_pods(goal),
+    HostGoal::EtcdFolder(goal) => etcd_folder(goal),
+    HostGoal::Hardened(goal) => hardened(goal),
     HostGoal::TimeSync => time_sync(),
     HostGoal::Firewall(goal) => firewall(goal),
     HostGoal::ApiServerFiles(goal) => api_server_files(goal),

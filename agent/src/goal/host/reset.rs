@@ -9,7 +9,9 @@ use crate::goal::Work;
 use crate::goal::etcd::etcd_snapshot;
 use crate::goal::kubeadm::admin_kubeconfig;
 use crate::host::{ApiServer, Command, Host, HostError, Profile, Result, Unit};
-use crate::kubeadm::{ADMIN_CONF, ETCD_CA, KUBELET_CONF, KUBELET_CONFIG};
+use crate::kubeadm::{
+    ADMIN_CONF, ETCD_CA, ETCD_SERVER, KUBELET_CONF, KUBELET_CONFIG, etcd_folder, manifest,
+};
 use crate::kubernetes::nodes;
 use crate::node::keepalived;
 
@@ -42,7 +44,28 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, reset: &Reset) -> Re
         Finding::Refused { why } => return Err(HostError::Refused(why)),
         Finding::Drifted(_) | Finding::Unknown { .. } => {}
     }
-    run(host, work, host.read(ETCD_CA).await?.is_some(), "node").await
+    run(host, work, has_member(host).await?, "node").await
+}
+
+async fn has_member(host: &dyn Host) -> Result<bool> {
+    Ok(host.read(ETCD_CA).await?.is_some() && !etcd_folder::is_unmanaged(host).await?)
+}
+
+/// Returns why `kubeadm reset` would end a member of an etcd that others manage.
+pub(super) async fn foreign_member(host: &dyn Host) -> Result<Option<String>> {
+    if !etcd_folder::is_unmanaged(host).await? {
+        return Ok(None);
+    }
+    for path in [manifest::path("etcd"), format!("{ETCD_SERVER}.crt")] {
+        if host.read(&path).await?.is_some() {
+            return Ok(Some(format!(
+                "{path} belongs to an etcd that quorate does not manage, and `kubeadm reset` would \
+                 delete it: move the files of that member out of /etc/kubernetes, then run the \
+                 same command again"
+            )));
+        }
+    }
+    Ok(None)
 }
 
 /// Runs the script, for one `node` or for the whole `cluster`.
@@ -52,6 +75,9 @@ pub(super) async fn run(
     is_member: bool,
     scope: &str,
 ) -> Result<()> {
+    // The manifests that name the folder are about to be deleted.
+    etcd_folder::record(host, &etcd_folder::read(host).await?).await?;
+    let folder = etcd_folder::path(host).await?;
     let role = match host.text(STARTED).await? {
         Some(role) => role,
         None => {
@@ -62,7 +88,7 @@ pub(super) async fn run(
     };
     work.progress.doing(ActivityKind::Kubeadm, "kubeadm reset");
     admin_kubeconfig::remove(host).await?;
-    let command = Command::new("sh", &["{dir}/reset.sh", &role, scope]).within(TIMEOUT);
+    let command = Command::new("sh", &["{dir}/reset.sh", &role, scope, &folder]).within(TIMEOUT);
     let files = vec![("reset.sh".to_owned(), Secret::new(SCRIPT.to_owned()))];
     host.run_unit(&Unit::new(Profile::Reset, command).with_files(files), work.progress).await?;
     etcd_snapshot::remove_all(host).await?;
@@ -73,7 +99,10 @@ pub(super) async fn run(
 async fn objection(host: &dyn Host, reset: &Reset) -> Result<Option<String>> {
     let Reset { node, address, endpoint, etcd } = reset;
     let remedy = format!("run `quorate node remove {node} --reset`, which removes it first");
-    if host.read(ETCD_CA).await?.is_some() {
+    if let Some(why) = foreign_member(host).await? {
+        return Ok(Some(why));
+    }
+    if has_member(host).await? {
         let members = host.etcd(etcd).await?.members;
         if members.iter().any(|member| member.is_of(node, *address)) {
             return Ok(Some(format!("{node} is still a member of etcd: {remedy}")));

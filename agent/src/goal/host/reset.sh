@@ -1,6 +1,6 @@
 # Removes Kubernetes from a machine, and etcd if the first argument is `member`. The second one is
-# `cluster` if all nodes are reset, and may form a new cluster. Packages and containerd stay. It can
-# be interrupted and run again.
+# `cluster` if all nodes are reset, and may form a new cluster. The third one is the folder of etcd.
+# Packages and containerd stay. It can be interrupted and run again.
 set -eu
 
 stop() {
@@ -22,7 +22,8 @@ if command -v kubeadm >/dev/null; then
 fi
 
 rm -f /var/lib/quorate-executor/watched.json /var/lib/quorate-executor/drift.json
-rm -rf /var/lib/quorate-executor/hooks
+rm -rf /var/lib/quorate-executor/hooks /var/lib/quorate-executor/additions/certificates \
+  /var/lib/quorate-executor/additions/static-pods
 
 # What kubeadm leaves behind.
 for link in cni0 flannel.1 flannel-v6.1 kube-ipvs0; do
@@ -49,12 +50,12 @@ for file in /etc/quorate/backup.*; do
 done
 rm -rf /etc/systemd/system/quorate-backup.timer.d /var/lib/quorate-backup/work \
   /var/lib/quorate-executor/backup.json
-rm -rf /var/lib/quorate-executor/restore.json /var/lib/etcd/before-* /var/lib/etcd/restored-*
+rm -rf /var/lib/quorate-executor/restore.json "${3:?}"/before-* "$3"/restored-*
 
 if [ "$1" = member ]; then
   if [ -e /etc/etcd/etcd.yaml ]; then stop etcd; fi
   # server.key is also valid for clients of the other members.
-  rm -rf /var/lib/etcd/member /etc/systemd/system/etcd.service /etc/etcd/etcd.yaml /etc/kubernetes/pki
+  rm -rf "${3:?}/member" /etc/systemd/system/etcd.service /etc/etcd/etcd.yaml /etc/kubernetes/pki
 fi
 
 # keepalived would claim the virtual IP address again at the next boot.

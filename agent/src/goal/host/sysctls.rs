@@ -2,32 +2,49 @@
 
 use std::collections::BTreeMap;
 
-use quorate_proto::goal::Sysctls;
+use quorate_proto::goal::{FORWARDING, KERNEL_DEFAULTS, Sysctls};
 use quorate_proto::{ActivityKind, Drift, Finding};
+use serde::{Deserialize, Serialize};
 
 use super::boot_file::{BootFile, LAST};
 use crate::goal::Work;
 use crate::host::{Host, HostError, Result};
+use crate::kubeadm::additions;
 
 const FOLDER: &str = "/etc/sysctl.d";
 /// A file hides those of the same name in the folders before it (sysctl.d(5)).
 const FOLDERS: [&str; 4] =
     ["/usr/lib/sysctl.d", "/usr/local/lib/sysctl.d", "/run/sysctl.d", FOLDER];
 
+const RECORD: &str = "sysctls";
+
+/// The parameters that quorate has set, but for those that every node of Kubernetes needs.
+type Record = BTreeMap<String, Change>;
+
+#[derive(PartialEq, Serialize, Deserialize)]
+struct Change {
+    value: String,
+    /// `None` if the kernel had the value already, or Kubernetes may still need it.
+    former: Option<String>,
+}
+
 pub(super) async fn check(host: &dyn Host, goal: &Sysctls) -> Result<Finding> {
     let mut drifts = Vec::new();
     for (name, wanted) in &goal.values {
         let found = host.text(&file(name)?).await?;
         if !found.as_deref().is_some_and(|found| is_equal(found, wanted)) {
-            // Only root may read tcp_fastopen_key and stable_secret.
-            let is_secret = ["_key", "_secret"].iter().any(|end| name.ends_with(end));
             let found = match found.as_deref() {
                 None => "unknown to the kernel",
-                Some(_) if is_secret => "another value",
+                Some(_) if is_secret(name) => "another value",
                 Some(found) => found.trim(),
             };
             drifts.push(Drift::new(name, found, wanted));
         }
+    }
+    let record: Record = additions::read(host, RECORD).await?;
+    for (name, change) in record.iter().filter(|(name, _)| !goal.values.contains_key(*name)) {
+        let wanted = restored(host, name, change).await?.filter(|_| !is_secret(name));
+        drifts.push(Drift::new(name, &change.value, wanted.unwrap_or("not set by quorate")));
     }
     let summary = format!("{} values", goal.values.len());
     let overrides = overrides(host, goal).await?;
@@ -40,7 +57,7 @@ pub(super) async fn check(host: &dyn Host, goal: &Sysctls) -> Result<Finding> {
     if let Some(refused) = Finding::refused(final_ones) {
         return Ok(refused);
     }
-    let files = config(goal).drifts(host, !overrides.is_empty(), &summary).await?;
+    let files = config(goal, &record).drifts(host, !overrides.is_empty(), &summary).await?;
     if !files.is_empty() {
         let drift =
             |it: Override| Drift::new(it.path, it.line, format!("overridden by {LAST}")).foreign();
@@ -51,7 +68,24 @@ pub(super) async fn check(host: &dyn Host, goal: &Sysctls) -> Result<Finding> {
 
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &Sysctls) -> Result<()> {
     work.progress.doing(ActivityKind::Own, "setting kernel parameters");
-    config(goal).put(host, !overrides(host, goal).await?.is_empty()).await?;
+    let mut record: Record = additions::read(host, RECORD).await?;
+    for (name, value) in goal.values.iter().filter(|(name, _)| !is_among(name, &FORWARDING)) {
+        let is_needed = is_among(name, &KERNEL_DEFAULTS) || name == "net.ipv6.conf.all.forwarding";
+        let found = host.text(&file(name)?).await?.filter(|it| !is_needed && !is_equal(it, value));
+        let earlier = record.remove(name).and_then(|change| change.former);
+        let former = earlier.or_else(|| found.map(|found| found.trim().to_owned()));
+        record.insert(name.clone(), Change { value: value.clone(), former });
+    }
+    additions::write(host, RECORD, &record).await?;
+    config(goal, &record).put(host, !overrides(host, goal).await?.is_empty()).await?;
+    for (name, change) in record.iter().filter(|(name, _)| !goal.values.contains_key(*name)) {
+        if let Some(former) = restored(host, name, change).await? {
+            // An empty write would not reach the kernel.
+            host.set(&file(name)?, if former.is_empty() { "\n" } else { former }).await?;
+        }
+    }
+    record.retain(|name, _| goal.values.contains_key(name));
+    additions::write(host, RECORD, &record).await?;
     for (name, value) in &goal.values {
         let path = file(name)?;
         match host.text(&path).await? {
@@ -68,9 +102,24 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &Sysctls) -> R
     Ok(())
 }
 
-fn config(goal: &Sysctls) -> BootFile {
+/// Returns the former value of a parameter, unless somebody else has changed it since.
+async fn restored<'a>(host: &dyn Host, name: &str, change: &'a Change) -> Result<Option<&'a str>> {
+    let is_own = host.text(&file(name)?).await?.is_some_and(|it| is_equal(&it, &change.value));
+    Ok(change.former.as_deref().filter(|_| is_own))
+}
+
+fn is_among(name: &str, all: &[(&str, &str)]) -> bool {
+    all.iter().any(|(other, _)| *other == name.replace('/', "."))
+}
+
+/// Only root may read `tcp_fastopen_key` and `stable_secret`.
+fn is_secret(name: &str) -> bool {
+    ["_key", "_secret"].iter().any(|end| name.ends_with(end))
+}
+
+fn config(goal: &Sysctls, record: &Record) -> BootFile {
     let lines = goal.values.iter().map(|(name, value)| format!("{name} = {value}"));
-    BootFile { folder: FOLDER, lines: lines.collect() }
+    BootFile { folder: FOLDER, lines: lines.collect(), former: record.keys().cloned().collect() }
 }
 
 /// A line with another value, in a file that is read after k8s.conf.

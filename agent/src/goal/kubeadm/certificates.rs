@@ -8,10 +8,11 @@ use quorate_proto::goal::{Entry, KubeNode};
 use quorate_proto::{Drift, Finding};
 
 use super::ca_rotation::{self, Newest};
-use super::guard;
+use super::{guard, unmanaged_etcd};
 use crate::goal::{Work, wait};
 use crate::host::{Host, Result};
-use crate::kubeadm::{PKI, manifest, phase, pki};
+use crate::kubeadm::issuance::{self, Issuance};
+use crate::kubeadm::{PKI, etcd_folder, manifest, phase, pki};
 
 /// The API server notices a new certificate immediately, or when it compares the files every
 /// minute.
@@ -50,6 +51,11 @@ pub(super) async fn check(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
     if let Some(why) = guard::foreign_data(host, node, node.cluster.ca.as_ref()).await? {
         return Ok(Finding::Refused { why });
     }
+    if node.entry == Entry::Init
+        && let Some(why) = unmanaged_etcd::obstacle(host, node).await?
+    {
+        return Ok(Finding::Refused { why });
+    }
     let mut drifts = shared_drifts(host, node).await?;
     drifts.extend(ca_rotation::drifts(host, node).await?);
     for Flaw { leaf, text, expires } in flaws(host, node).await? {
@@ -69,18 +75,21 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> 
         let (preflight, mut node) = ("preflight", node.clone());
         // kubeadm requires an empty folder, but that of a disk for etcd has lost+found.
         let ignored = &mut node.cluster.ignore_preflight_errors;
-        if host.list("/var/lib/etcd").await? == ["lost+found"] && *ignored != ["all"] {
-            ignored.push("DirAvailable--var-lib-etcd".to_owned());
+        let folder = etcd_folder::path(host).await?;
+        if host.list(&folder).await? == ["lost+found"] && *ignored != ["all"] {
+            ignored.push(format!("DirAvailable-{}", folder.replace('/', "-")));
         }
         if joins {
             phase::join(host, work, &node, preflight).await?;
         } else {
+            unmanaged_etcd::refuse_used(host, &node).await?;
             phase::init(host, work, &node, preflight).await?;
         }
     }
     if joins && !shared_drifts(host, node).await?.is_empty() {
-        phase::join(host, work, node, "control-plane-prepare download-certs").await?;
+        unmanaged_etcd::download(host, work, node).await?;
     }
+    issuance::record(host, &node.cluster).await?;
     ca_rotation::write(host, node).await?;
     if let Some(newest) = Newest::of(host).await?
         && flaws(host, node).await?.iter().any(|flaw| flaw.leaf.name == API_SERVER)
@@ -112,12 +121,12 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> 
 /// Returns whether kubeadm creates the certificates of this authority: those for an external etcd
 /// have goals of their own.
 fn is_of_kubeadm(node: &KubeNode, authority: &str) -> bool {
-    authority != "etcd/ca" || node.cluster.external_etcd.is_none()
+    authority != "etcd/ca" || node.cluster.is_stacked()
 }
 
 /// Returns the shared files that are missing.
 async fn shared_drifts(host: &dyn Host, node: &KubeNode) -> Result<Vec<Drift>> {
-    let mut drifts = Vec::new();
+    let mut drifts = unmanaged_etcd::missing(host, node).await?;
     let authorities = AUTHORITIES.iter().filter(|name| is_of_kubeadm(node, name));
     let files = authorities.flat_map(|name| [format!("{name}.crt"), format!("{name}.key")]);
     for file in files.chain(["sa.key".to_owned(), "sa.pub".to_owned()]) {
@@ -140,6 +149,7 @@ struct Flaw {
 
 async fn flaws(host: &dyn Host, node: &KubeNode) -> Result<Vec<Flaw>> {
     let now_s = host.clock_s().await;
+    let issuance = Issuance::of(host, &node.cluster).await?;
     let mut flaws = Vec::new();
     let newest = Newest::of(host).await?.map(|newest| newest.cross_pem.into_bytes());
     for leaf in LEAVES.iter().filter(|leaf| is_of_kubeadm(node, leaf.authority)) {
@@ -169,7 +179,7 @@ async fn flaws(host: &dyn Host, node: &KubeNode) -> Result<Vec<Flaw>> {
             (!is_complete()).then(|| text.to_owned())
         });
         let expires = flaw.is_none();
-        let text = flaw.or_else(|| pki::expiring(&certificate, node.cluster.renew_before_s, now_s));
+        let text = flaw.or_else(|| issuance.outdated(&certificate));
         flaws.extend(text.map(|text| Flaw { leaf, text, expires }));
     }
     Ok(flaws)

@@ -7,7 +7,7 @@ use quorate_proto::{JoinMaterial, Sha256};
 
 use crate::host::{Host, HostError, Result};
 use crate::kubeadm::kubeconfig::Kubeconfig;
-use crate::kubeadm::{ADMIN_CONF, CA, CA_KEY, ETCD_DATA, KUBELET_CONF, pki};
+use crate::kubeadm::{ADMIN_CONF, CA, CA_KEY, KUBELET_CONF, etcd_folder, pki};
 use crate::node::facts;
 
 const SERVICE_ACCOUNT_KEY: &str = "/etc/kubernetes/pki/sa.key";
@@ -74,7 +74,7 @@ pub(in crate::goal) async fn is_pristine(host: &dyn Host) -> Result<bool> {
             return Ok(false);
         }
     }
-    Ok(host.list(ETCD_DATA).await?.is_empty() && facts::static_pods(host).await?.is_empty())
+    Ok(!etcd_folder::has_data(host).await? && facts::static_pods(host).await?.is_empty())
 }
 
 async fn with_authority(
@@ -109,8 +109,11 @@ async fn without_authority(
     node: &KubeNode,
     ca: Option<&Sha256>,
 ) -> Result<Option<String>> {
-    if !host.list(ETCD_DATA).await?.is_empty() {
-        return Ok(Some(format!("has etcd data in {ETCD_DATA}, but no {CA}")));
+    if node.cluster.custom.unmanaged_etcd.is_none() && etcd_folder::has_data(host).await? {
+        return Ok(Some(format!(
+            "has etcd data in {}, but no {CA}",
+            etcd_folder::member(host).await?
+        )));
     }
     if host.read(KUBELET_CONF).await?.is_some() {
         return Ok(Some(format!("has {KUBELET_CONF}, but no {CA}")));

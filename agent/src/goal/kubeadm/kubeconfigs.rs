@@ -7,6 +7,7 @@ use quorate_proto::{Drift, Finding};
 use super::{controllers, guard};
 use crate::goal::Work;
 use crate::host::{Host, Result};
+use crate::kubeadm::issuance::Issuance;
 use crate::kubeadm::kubeconfig::{Kubeconfig, User};
 use crate::kubeadm::{
     ADMIN_CONF, CA, CONTROLLER_MANAGER_CONF, KUBELET_CONF, SCHEDULER_CONF, SUPER_ADMIN_CONF, phase,
@@ -93,13 +94,14 @@ async fn flaws(host: &dyn Host, node: &KubeNode) -> Result<Vec<Flaw>> {
     }
     let ca = host.read(CA).await?.unwrap_or_default();
     let now_s = host.clock_s().await;
+    let issuance = Issuance::of(host, cluster).await?;
     for (path, server) in wanted {
         let problem = match host.read(path).await? {
             None => Err("missing".to_owned()),
             Some(content) => certificate(&content, server, &ca, now_s),
         };
         let expires = problem.is_ok();
-        let expiry = |pem: String| pki::expiring(pem.as_bytes(), cluster.renew_before_s, now_s);
+        let expiry = |pem: String| issuance.outdated(pem.as_bytes());
         let text = problem.map_or_else(Some, expiry);
         flaws.extend(text.map(|text| Flaw { path, text, expires }));
     }

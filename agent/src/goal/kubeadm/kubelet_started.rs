@@ -11,7 +11,7 @@ use super::crashes::Starts;
 use super::kubelet_state::{self, CHECKPOINTS, SELF_SIGNED, outdates_checkpoints};
 use super::{api_server, guard, pods};
 use crate::goal::etcd::hand_over_lead;
-use crate::goal::host::packages;
+use crate::goal::host::{hardened, packages};
 use crate::goal::replacement::Replacement;
 use crate::goal::{Work, others_serve, wait};
 use crate::host::systemd::{ServiceState, reload_units, systemctl};
@@ -176,7 +176,7 @@ async fn configure(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<
     REPLACEMENT.back_up(host, if before.was_ready { READY } else { "" }).await?;
     install(host, work, node).await?;
     work.progress.doing(ActivityKind::Own, "configuring the kubelet");
-    if node.is_control_plane() && node.cluster.external_etcd.is_none() {
+    if node.is_control_plane() && node.cluster.is_stacked() {
         // A kubelet of another minor version replaces all static pods, and kills the former ones
         // after a second.
         hand_over_lead(host, node).await?;
@@ -190,7 +190,8 @@ async fn configure(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<
         }
         // The package may contain another unit.
         reload_units(host).await?;
-        host.write(KUBELET_CONFIG, config.as_bytes(), 0o644).await?;
+        let mode = if hardened::is_on(host).await? { 0o600 } else { 0o644 };
+        host.write(KUBELET_CONFIG, config.as_bytes(), mode).await?;
         host.write(KUBELET_FLAGS, flags.as_bytes(), 0o644).await?;
         systemctl(host, "start", KUBELET).await?;
         before.wait(host, work, node).await

@@ -5,12 +5,13 @@
 
 use quorate_proto::goal::KubeNode;
 use quorate_proto::{ActivityKind, Drift, Finding, Sha256};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::pods;
 use crate::backup::{restore, servers};
 use crate::goal::Work;
 use crate::goal::merge::{self, Merged, Owner};
+use crate::goal::patched::Patched;
 use crate::host::{Host, HostError, Result};
 use crate::kubeadm::manifest::{self, StaticPod, VOLUME};
 use crate::kubeadm::render;
@@ -36,7 +37,7 @@ fn first_base(component: &str) -> String {
 
 /// Gives the manifests that match the specification a base if they have none, without a change.
 pub(in crate::goal) async fn record_bases(host: &dyn Host, node: &KubeNode) -> Result<()> {
-    let is_stacked = node.cluster.external_etcd.is_none();
+    let is_stacked = node.cluster.is_stacked();
     for component in manifest::COMPONENTS.into_iter().filter(|it| is_stacked || *it != "etcd") {
         let Manifest { base, found, rendered, .. } = Manifest::read(host, node, component).await?;
         if base.is_none() && found.is_some_and(|(_, merged)| !merged.is_changed()) {
@@ -101,7 +102,9 @@ impl<'a> Manifest<'a> {
         };
         let [former, found, wanted] = [base.as_ref().unwrap_or(&rendered), &text, &rendered]
             .map(|it| manifest::yaml(it.as_bytes()));
-        let owners = Owners { node, component, has_base: base.is_some(), pods: [&found, &wanted] };
+        let patched = specified(node, component, &wanted);
+        let owners =
+            Owners { node, component, patched, has_base: base.is_some(), pods: [&found, &wanted] };
         let merged = merge::three_way(&former, &found, &wanted, &|path| owners.of(path));
         Ok(Self { component, rendered, base, found: Some((text, merged)) })
     }
@@ -170,7 +173,25 @@ impl<'a> Manifest<'a> {
     }
 }
 
+/// Returns the fields that patches, `extraEnvs` and `extraVolumes` set.
+fn specified(node: &KubeNode, component: &str, rendered: &Value) -> Patched {
+    let custom = &node.cluster.custom;
+    let mut patched = Patched::of(custom, component, rendered);
+    let mut add = |path: &[&str]| {
+        patched.add(path.iter().map(|name| (*name).to_owned()).collect(), &json!(true));
+    };
+    for variable in custom.extra_envs.get(component).into_iter().flatten() {
+        add(&["spec", "containers", component, "env", &variable.name]);
+    }
+    for volume in custom.extra_volumes.get(component).into_iter().flatten() {
+        add(&["spec", "volumes", &volume.name]);
+        add(&["spec", "containers", component, "volumeMounts", &volume.mount_path]);
+    }
+    patched
+}
+
 struct Owners<'a> {
+    patched: Patched,
     node: &'a KubeNode,
     component: &'a str,
     has_base: bool,
@@ -182,6 +203,11 @@ impl Owners<'_> {
     /// Without a base, an edit looks like a former setting or version. Then quorate owns all fields
     /// that these determine, and all others stay.
     fn of(&self, path: &[String]) -> Owner {
+        let owner = self.without_patches(path);
+        if owner == Owner::Shared && self.patched.has(path) { Owner::Quorate } else { owner }
+    }
+
+    fn without_patches(&self, path: &[String]) -> Owner {
         let is_own = match Vec::from_iter(path.iter().map(String::as_str))[..] {
             ["spec", "volumes", volume, ..] => volume.starts_with(VOLUME),
             ["spec", "containers", container, ref field @ ..] if container == self.component => {

@@ -25,6 +25,7 @@ pub(in crate::goal) mod pods;
 mod static_pods;
 pub(in crate::goal) mod successors;
 mod trusted_authorities;
+mod unmanaged_etcd;
 
 use quorate_proto::goal::{KubeNode, KubeadmGoal};
 

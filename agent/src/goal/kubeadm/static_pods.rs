@@ -13,7 +13,7 @@ use crate::goal::others_serve;
 use crate::goal::replacement::Replacement;
 use crate::goal::{Work, wait};
 use crate::host::{Host, HostError, Process, Result};
-use crate::kubeadm::{ETCD_DATA, MANIFESTS, manifest, phase};
+use crate::kubeadm::{MANIFESTS, etcd_folder, manifest, phase};
 
 const API_SERVER: &str = "kube-apiserver";
 const COMPONENTS: [&str; 3] = [API_SERVER, "kube-controller-manager", "kube-scheduler"];
@@ -63,7 +63,7 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> 
     refuse_version(host, node).await?;
     // Without a member of etcd on this node, no API server has served yet, so no change can be
     // tested.
-    let awaits_etcd = node.cluster.external_etcd.is_none() && host.list(ETCD_DATA).await?.is_empty()
+    let awaits_etcd = node.cluster.is_stacked() && !etcd_folder::has_data(host).await?
 // An administrator may have moved the data.
 && !api_server::check(host, node).await.is_ok_and(|it| it.is_satisfied());
     let is_first = awaits_etcd || manifest::read(host, API_SERVER).await?.is_none();

@@ -95,7 +95,8 @@ async fn of_release(goal: &Images, host: &dyn Host) -> Result<BTreeSet<String>> 
     let needed =
         |name: &&str| release.control_plane || of_workers.contains(&image_names::base(name));
     let names = listed.lines().map(str::trim).filter(|name| !name.is_empty());
-    Ok(names.filter(needed).map(image_names::full).collect())
+    let used = names.filter(needed).filter_map(|name| release.dns.instead_of(name));
+    Ok(used.map(|name| image_names::full(&name)).collect())
 }
 
 /// Returns the images that containerd has for Kubernetes.

@@ -17,7 +17,7 @@ use quorate_proto::{
 };
 use tokio::sync::mpsc;
 
-use super::{etcd, foreign, packages};
+use super::{additions, etcd, foreign, packages};
 use crate::goal::balancer;
 use crate::goal::etcd::tests as members;
 use crate::goal::host::agent::tests as agent;
@@ -60,6 +60,10 @@ fn samples() -> Vec<Sample> {
         sample(kernel_modules(), FakeHost::bare),
         sample(sysctls(), with_modules),
         sample(package_source(), FakeHost::bare),
+        sample(additions::packages(&["nginx"]), FakeHost::bare),
+        sample(additions::pods(&[1]), FakeHost::bare),
+        sample(additions::etcd_folder(Some("/data/etcd")), FakeHost::bare),
+        sample(additions::hardened(true), additions::with_open_files),
         sample(packages(), FakeHost::bare),
         sample(packages::upstream(), packages::with_upstream),
         sample(
@@ -417,6 +421,7 @@ pub(super) fn images(by_archive: bool) -> Goal {
             version: "v1.35.4".parse().unwrap(),
             image_repository: None,
             control_plane: false,
+            dns: Default::default(),
         },
         names: [FLANNEL.trim().to_owned()].into(),
         archives: if by_archive { archives } else { Vec::new() },

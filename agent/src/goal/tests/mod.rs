@@ -1,5 +1,6 @@
 //! Tests of goals of all families.
 
+mod additions;
 mod conformance;
 mod etcd;
 mod foreign;

@@ -18,6 +18,8 @@ pub struct Apt {
     pub repositories: BTreeSet<String>,
     /// Installed packages that apt would remove, by the package that conflicts with them.
     pub conflicts: BTreeMap<String, String>,
+    /// Packages that another one depends on.
+    pub needed: BTreeSet<String>,
     /// Another program has locked the package database.
     pub locked: bool,
     /// The package lists name files that the mirror no longer has.
@@ -118,6 +120,7 @@ pub(super) fn run(
         _ if state.apt.locked => {
             Ok(failed(100, "E: Could not get lock /var/lib/dpkg/lock-frontend\n"))
         }
+        "dpkg" if args.contains(&"--remove") => remove(state, args, &operands),
         "dpkg" => configure(state),
         "apt-mark" => hold(state, args),
         _ if args.contains(&"update") => update(state, args),
@@ -236,6 +239,17 @@ fn get(state: &mut State, args: &[&str], operands: &[&str]) -> Result<Output, Ho
         state.apt.installed.insert(name.to_owned(), installed);
         state.put(JOURNAL, "");
         configure(state)?;
+    }
+    Ok(printed(""))
+}
+
+fn remove(state: &mut State, args: &[&str], names: &[&str]) -> Result<Output, HostError> {
+    if names.iter().any(|name| state.apt.needed.contains(*name)) {
+        return Ok(failed(1, "dpkg: dependency problems prevent removal\n"));
+    }
+    for name in names.iter().filter(|_| !args.contains(&"--no-act")) {
+        state.change(format!("removing {name}"))?;
+        state.apt.installed.remove(*name);
     }
     Ok(printed(""))
 }

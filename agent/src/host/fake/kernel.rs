@@ -20,6 +20,15 @@ pub(super) fn install(state: &mut State) {
 pub(super) fn run(state: &mut State, program: &str, args: &[&str]) -> Result<Output, HostError> {
     match (program, args) {
         ("modprobe", ["--", name]) => modprobe(state, name),
+        ("rmmod", ["--", name]) => {
+            let users = format!("/sys/module/{name}/refcnt");
+            if state.text(&users) != "0\n" {
+                return Ok(failed(1, format!("rmmod: ERROR: Module {name} is in use\n")));
+            }
+            state.change(format!("rmmod {name}"))?;
+            state.files.remove(&users);
+            Ok(printed(""))
+        }
         ("swapoff", ["--all"]) => {
             state.change("swapoff")?;
             state.put(SWAPS, SWAPS_HEADING);

@@ -213,7 +213,7 @@ impl State {
             "systemctl" => systemd::run(self, &args),
             "systemd-detect-virt" => Ok(systemd::detect_container(self)),
             "timedatectl" => Ok(systemd::clock_status(self)),
-            "modprobe" | "swapoff" => kernel::run(self, &command.program, &args),
+            "modprobe" | "rmmod" | "swapoff" => kernel::run(self, &command.program, &args),
             "curl" if args.last().is_some_and(|url| url.starts_with("https://127.0.0.1")) => {
                 Ok(nginx::request(self))
             }
@@ -252,6 +252,7 @@ impl State {
                 Ok(printed(format!("Avail\n{}\n", self.machine.disk_free_mib)))
             }
             "tar" => etcd::unpack(self, &args),
+            "chmod" | "stat" => self.modes_of(&command.program, &args),
             "ln" => {
                 let [.., file, link] = args[..] else { return Err(missing()) };
                 self.change(format!("linking {link}"))?;
@@ -310,6 +311,23 @@ impl State {
             self.files.remove(&path(name));
         }
         ended
+    }
+
+    /// Models chmod and stat. All files belong to root.
+    fn modes_of(&mut self, program: &str, args: &[&str]) -> Result<Output, HostError> {
+        let [first, "--", paths @ ..] = args else { return Ok(failed(1, "not modelled")) };
+        let mut lines = Vec::new();
+        for path in paths {
+            if program == "chmod" {
+                self.change(format!("chmod {first} {path}"))?;
+                self.modes
+                    .insert((*path).to_owned(), u32::from_str_radix(first, 8).unwrap_or_default());
+            } else if self.files.contains_key(*path) {
+                let bits = 0o100_000 | self.modes.get(*path).copied().unwrap_or(0o644);
+                lines.push(format!("{bits:x} 0:0 {path}\n"));
+            }
+        }
+        Ok(printed(lines.concat()))
     }
 
     /// Models the script that resets a machine.

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::etcd::Database;
 use super::{State, failed, printed};
-use crate::backup::restore::prepared;
+use crate::backup::restore::prepared_in;
 use crate::backup::{PASSWORD, RECORD, SETTINGS, SNAPSHOT};
 use crate::host::{Command, HostError, Output, Upkeep};
 use crate::kubeadm::CA_KEY;
@@ -90,7 +90,10 @@ pub(super) fn agent(state: &mut State, command: &Command) -> Result<Output, Host
         }
         ("restore-authority", _) => state.put(CA_KEY, "key"),
         ("prepare-restore", Ok(plan)) => {
-            state.put(&format!("{}/member/snap/db", prepared(&plan.restore)), "snapshot");
+            state.put(
+                &format!("{}/member/snap/db", prepared_in("/var/lib/etcd", &plan.restore)),
+                "snapshot",
+            );
         }
         _ => return Ok(failed(1, "the plan is invalid\n")),
     }

@@ -116,6 +116,13 @@ fn kubelet_gets_the_addresses_of_both_families() {
     assert_eq!(registration(&node)["kubeletExtraArgs"][0]["value"], "10.77.0.11,fd00::11");
 }
 
+#[test]
+fn customised_documents_match_golden_file() {
+    let mut node = sample::node(Entry::Init);
+    *node.cluster.custom = sample::customisation();
+    insta::assert_snapshot!(of_dry_run(&node, "/pki", "/patches"));
+}
+
 /// Validates the documents with the kubeadm in `QUORATE_KUBEADM_BIN`. Run it with each minor
 /// version.
 #[test]
@@ -143,7 +150,18 @@ fn kubeadm_accepts_every_document() {
     let members = external.cluster.control_planes.clone();
     let etcd = ExternalEtcd { version: "v3.6.11".parse().unwrap(), members };
     external.cluster.external_etcd = Some(etcd);
+    let mut customised = node(Entry::Init);
+    *customised.cluster.custom = sample::customisation();
+    if version.minor < 31 {
+        let custom = &mut customised.cluster.custom;
+        (custom.extra_envs, custom.certificates) = Default::default();
+    }
+    let mut unmanaged = node(Entry::Init);
+    unmanaged.cluster.custom.unmanaged_etcd = Some(sample::unmanaged_etcd());
+    unmanaged.cluster.custom.without_pod_subnet = true;
     let sets = [
+        init_files(&customised, None),
+        init_files(&unmanaged, None),
         init_files(&dual_stack, None),
         init_files(&external, None),
         init_files(&node(Entry::Init), Some(&material)),

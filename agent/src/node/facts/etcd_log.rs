@@ -10,7 +10,7 @@ use prost::Message as _;
 use quorate_proto::generated::etcd::{HardState, WalRecord};
 
 use crate::host::{Host, Result};
-use crate::kubeadm::paths::ETCD_WAL;
+use crate::kubeadm::etcd_folder;
 
 /// The type of records with a [`HardState`].
 const STATE: i64 = 3;
@@ -32,9 +32,10 @@ pub(crate) async fn commit(host: &dyn Host) -> Option<u64> {
 
 async fn last_commit(host: &dyn Host) -> Result<Option<u64>> {
     // Each file repeats the state at its beginning.
-    let files = host.list(ETCD_WAL).await?;
+    let wal = etcd_folder::wal(host).await?;
+    let files = host.list(&wal).await?;
     let Some(newest) = files.iter().rfind(|name| name.ends_with(".wal")) else { return Ok(None) };
-    let path = format!("{ETCD_WAL}/{newest}");
+    let path = format!("{wal}/{newest}");
     let (mut offset, mut commit) = (0, None);
     loop {
         let part = host.read_part(&path, offset, PART).await?;
@@ -68,6 +69,7 @@ fn commit_in(record: &[u8]) -> Option<u64> {
 mod tests {
     use super::*;
     use crate::host::fake::FakeHost;
+    use crate::kubeadm::ETCD_WAL;
 
     fn framed(r#type: i64, data: Vec<u8>) -> Vec<u8> {
         let record = WalRecord { r#type, data }.encode_to_vec();

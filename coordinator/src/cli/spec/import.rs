@@ -35,6 +35,9 @@ pub(in crate::cli) struct ImportArgs {
     /// Use this version instead of that in the files
     #[arg(long, value_name = "VERSION")]
     kubernetes_version: Option<Version>,
+    /// Use the external etcd of a configuration of kubeadm as it is, instead of installing one
+    #[arg(long)]
+    existing_etcd: bool,
     #[command(flatten)]
     output: OutputArgs,
 }
@@ -45,6 +48,7 @@ impl ImportArgs {
             files: self.files.clone(),
             endpoint: self.endpoint.clone(),
             version: self.kubernetes_version,
+            existing_etcd: self.existing_etcd,
             machines: vec![
                 (Role::ControlPlane, self.control_planes.clone()),
                 (Role::LoadBalancer, self.load_balancers.clone()),

@@ -62,7 +62,7 @@ fn static_pods(spec: &ClusterSpec, node: &NodeSpec) -> Vec<(&'static str, Part)>
         ("kube-controller-manager", Part::Controllers),
         ("kube-scheduler", Part::Controllers),
     ];
-    pods.extend(spec.external_etcd.is_none().then_some(("etcd", Part::Etcd)));
+    pods.extend(spec.is_stacked().then_some(("etcd", Part::Etcd)));
     if node.roles.contains(&Role::ControlPlane) { pods } else { Vec::new() }
 }
 

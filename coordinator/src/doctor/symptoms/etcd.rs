@@ -8,6 +8,9 @@ use crate::doctor::symptom::Confidence::{High, Low, Medium};
 use crate::doctor::symptom::{Part, Symptom};
 
 pub(super) fn add(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
+    if !cluster.spec.manages_etcd() {
+        return;
+    }
     let view = cluster.observed.etcd().map(|(_, etcd)| etcd);
     if let Some(etcd) = view {
         members(cluster, etcd, found);

@@ -103,6 +103,9 @@ fn failing_pod(cluster: Cluster<'_>, pod: &PodObject) -> Option<Symptom> {
 
 fn dns(cluster: Cluster<'_>, objects: &Objects, found: &mut Vec<Symptom>) {
     let pods: Vec<&PodObject> = objects.pods.iter().filter(|pod| pod.is_dns).collect();
+    if pods.is_empty() && cluster.spec.custom.kubeadm.dns.image.disabled {
+        return;
+    }
     if pods.is_empty() {
         let evidence = "kube-system has no pod with the label k8s-app=kube-dns";
         found.push(Symptom::new(Cause::DnsWithoutPods, Part::Dns, Medium, evidence));

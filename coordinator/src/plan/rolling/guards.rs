@@ -26,7 +26,11 @@ pub(crate) fn check(
     }
     others_serve(plan, desired, observed)?;
     unknown::require_nodes(plan, observed)?;
-    unknown::require_members(plan, observed)?;
+    // The API servers show whether they reach an etcd that others manage.
+    let mut nodes = desired.steps.iter().filter_map(|step| step.goal.kube_node());
+    if nodes.all(|node| node.cluster.custom.unmanaged_etcd.is_none()) {
+        unknown::require_members(plan, observed)?;
+    }
     let stopped = stopped(&plan.steps, observed);
     for step in desired.steps.iter().filter(|step| step.transient) {
         let Some(node) = backend(step).filter(|node| stopped.contains(*node)) else { continue };

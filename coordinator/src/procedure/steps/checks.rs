@@ -28,6 +28,9 @@ impl ClusterSteps<'_> {
 
     /// Waits until all members are healthy.
     pub(crate) fn check_etcd(&mut self, planes: &ControlPlanes<'_>) {
+        if !self.spec.manages_etcd() {
+            return;
+        }
         let primary = &self.primary.name;
         let kube = self.kube(self.primary);
         let mut after = planes.members();
@@ -80,7 +83,7 @@ impl ClusterSteps<'_> {
         // SystemPodsReady is also satisfied before CoreDNS is installed, so the steps of DNS wait
         // for the addons, too.
         let mut after = network.to_vec();
-        after.push(pods);
+        after.push(pods.clone());
         // With IPv6 alone flannel has another interface, which is not checked.
         if self.spec.has_vxlan() && self.spec.network.pod_subnet.first.addr().is_ipv4() {
             // Another step shows that a node is down.
@@ -90,6 +93,9 @@ impl ClusterSteps<'_> {
             let network = PodNetwork { nodes, port: kubelets::port(self.spec) };
             let network = Goal::Cluster(ClusterGoal::PodNetwork(network));
             after.push(self.builder.add(primary, network, &after));
+        }
+        if self.spec.custom.kubeadm.dns.image.disabled {
+            return after.pop().unwrap_or(pods);
         }
         // All pods of CoreDNS may be on the node that was Ready first.
         let spread = Goal::Cluster(ClusterGoal::DnsSpread);

@@ -19,6 +19,8 @@ pub(crate) struct ControlPlane<'a> {
     pub(crate) serving: StepId,
     /// The step after which the node counts as joined. Others may follow.
     pub(crate) joined: StepId,
+    /// The step that creates further static pods, if the node lacks one.
+    further: Option<StepId>,
 }
 
 /// All control planes, and what lets other nodes join them.
@@ -54,8 +56,9 @@ impl<'a> ClusterSteps<'a> {
     ) -> ControlPlanes<'a> {
         let credentials = self.write_credentials(self.primary, &external_etcd, None, &[]);
         let primary = self.start_control_plane(credentials, after);
+        let serving = std::slice::from_ref(&primary.serving);
         let endpoint =
-            self.await_endpoint(&[balancers, std::slice::from_ref(&primary.serving)].concat());
+            self.await_endpoint(&[balancers, serving, primary.further.as_slice()].concat());
         let config = self.upload_configuration(&[endpoint, primary.serving.clone()]);
         let bootstrap = self.create_bootstrap_access(&[config]);
         let mut all = vec![self.finish_control_plane(primary, None, &[])];
@@ -131,12 +134,20 @@ impl<'a> ClusterSteps<'a> {
         chain.then(builder, ConcurrencyGroup::Unlimited, kubelet, after);
         // All but etcd's. As in kubeadm, the API server is restarted until etcd is available.
         let static_pods = chain.phase(builder, KubeadmGoal::StaticPods, after);
-        let member = self.spec.external_etcd.is_none().then(|| {
+        let member = self.spec.is_stacked().then(|| {
             let member = Goal::Etcd(EtcdGoal::EtcdMember(chain.kube.clone()));
             chain.then(builder, ConcurrencyGroup::Membership, member, &[])
         });
         let serving = chain.phase(builder, KubeadmGoal::ApiServerReady, &[]);
-        ControlPlane { node: chain.node, static_pods, member, joined: serving.clone(), serving }
+        let further = self.start_further_pods(chain.node, &serving);
+        ControlPlane {
+            node: chain.node,
+            static_pods,
+            member,
+            joined: serving.clone(),
+            serving,
+            further,
+        }
     }
 
     /// Adds the remaining steps of a control plane.

@@ -58,9 +58,7 @@ impl ClusterSteps<'_> {
     /// Returns the steps that open the firewalls of the reachable nodes with etcd. A new member has
     /// to reach all others.
     pub(crate) fn firewalls_of_members(&self) -> Vec<StepId> {
-        let is_stacked = self.spec.external_etcd.is_none();
-        let role = if is_stacked { Role::ControlPlane } else { Role::Etcd };
-        let nodes = self.spec.with_role(role).map(|node| &node.name);
+        let nodes = self.spec.etcd_members().map(|node| &node.name);
         let nodes = nodes.filter(|node| self.observed.why_unreachable(node).is_none());
         nodes.filter_map(|node| self.prepared.get(node)?.firewall.clone()).collect()
     }

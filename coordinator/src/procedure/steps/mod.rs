@@ -4,6 +4,7 @@
 //! Nothing runs here. Nodes work in parallel, and each executes one step at a time: if several of
 //! its steps can start, the one that was added first does.
 
+pub(super) mod additions;
 mod addons;
 pub(super) mod balancers;
 mod bootstrap;
@@ -114,6 +115,9 @@ impl<'a> ClusterSteps<'a> {
 
     /// Ends a restore once the cluster is `verified`, schedules backups, and returns all steps.
     pub(crate) fn finish(mut self, planes: &ControlPlanes<'_>, verified: StepId) -> DesiredSteps {
+        for node in self.spec.kubernetes_nodes() {
+            additions::harden(&mut self.builder, self.spec, self.observed, node, &verified);
+        }
         let members = planes.members();
         restore::end(&mut self.builder, self.observed, &[&members[..], &[verified]].concat());
         back_up::schedule(&mut self.builder, self.spec, self.observed, &members);

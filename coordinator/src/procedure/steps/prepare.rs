@@ -6,15 +6,15 @@ use std::net::Ipv4Addr;
 
 use quorate_proto::goal::{
     Archive, BalancerProgram, Containerd, Endpoint, EtcdGoal, Firewall, HookPoint, HostGoal, Hosts,
-    Images, Inspection, KernelModules, Package, Packages, Release, RuntimeGoal, Service, Sysctls,
-    node_ip,
+    Images, Inspection, KERNEL_DEFAULTS, KernelModules, Package, Packages, Release, RuntimeGoal,
+    Service, Subnets, Sysctls, node_ip,
 };
 use quorate_proto::{Goal, StepId};
 
 use super::balancers::{load_balancer, selinux};
-use super::packages;
+use super::{additions, packages};
 use crate::plan::{ConcurrencyGroup, Observed, StepsBuilder, hooks};
-use crate::spec::{ClusterSpec, KERNEL_DEFAULTS, NodeSpec, Plugin, Role};
+use crate::spec::{ClusterSpec, NodeSpec, Plugin, Role};
 
 /// Programs that the preflight checks of kubeadm require and its packages do not always install.
 const TOOLS: [&str; 4] = ["conntrack", "ethtool", "iptables", "socat"];
@@ -68,11 +68,18 @@ pub(crate) fn prepare(
         installed.push(builder.add(&node.name, selinux, std::slice::from_ref(&packages)));
     }
     let mut all = installed.clone();
+    all.extend(
+        additions::etcd_folder(spec, observed, node).map(|it| builder.add(&node.name, it, &[])),
+    );
     if let Some(balancer) = load_balancer(spec).filter(|_| spec.has_own_balancer(node)) {
         all.push(builder.add(&node.name, balancer, &installed));
     }
     if node.has_kubelet() {
-        all.extend(kernel(builder, spec, node));
+        let further = additions::packages(observed, node).map(|goal| {
+            builder.add_in_group(disk.clone(), &node.name, goal, std::slice::from_ref(&packages))
+        });
+        all.extend(kernel(builder, spec, node, further.as_slice()));
+        all.extend(further);
         let [configured, runs] = containerd(builder, spec, node, &packages);
         let registries = Goal::Runtime(RuntimeGoal::Registries(spec.registries.hosts.clone()));
         let registries = builder.add(&node.name, registries, &[]);
@@ -130,7 +137,8 @@ pub(crate) fn firewall(
     spec: &ClusterSpec,
     node: &NodeSpec,
 ) -> Option<StepId> {
-    let pods = spec.network.pod_subnet.iter().map(|subnet| subnet.to_string());
+    let pods =
+        spec.pod_subnet().into_iter().flat_map(Subnets::iter).map(|subnet| subnet.to_string());
     let nodes = spec.nodes.iter().flat_map(NodeSpec::addresses);
     let nodes = nodes
         .chain(builder.unspecified_addresses().iter().copied())
@@ -173,7 +181,13 @@ fn hosts(
     builder.add(&node.name, Goal::Host(HostGoal::Hosts(Hosts { entries })), &[])
 }
 
-fn kernel(builder: &mut StepsBuilder, spec: &ClusterSpec, node: &NodeSpec) -> Vec<StepId> {
+/// A module may come with one of the `packages`.
+fn kernel(
+    builder: &mut StepsBuilder,
+    spec: &ClusterSpec,
+    node: &NodeSpec,
+    packages: &[StepId],
+) -> Vec<StepId> {
     let needs_no_swap = !node.kubelet_has(&spec.kubeadm, "failSwapOn", false);
     let swap = || builder.add(&node.name, Goal::Host(HostGoal::SwapOff), &[]);
     let swap = needs_no_swap.then(swap);
@@ -186,7 +200,7 @@ fn kernel(builder: &mut StepsBuilder, spec: &ClusterSpec, node: &NodeSpec) -> Ve
     let modules = builder.add(
         &node.name,
         Goal::Host(HostGoal::KernelModules(KernelModules { modules })),
-        &[],
+        packages,
     );
     // The preflight checks of kubeadm need it on a node with an IPv6 address.
     let has_ipv6 = node.addresses().any(|address| address.is_ipv6());
@@ -222,7 +236,12 @@ fn packages(spec: &ClusterSpec, node: &NodeSpec, version: &str, has_joined: bool
     let of_balancer = balancer_packages(spec).filter(|_| spec.runs_balancer(node));
     // They fetch and unpack the archive of etcd.
     let of_etcd = node.roles.contains(&Role::Etcd).then_some(["curl", "tar"]);
-    for package in of_balancer.chain(of_etcd.into_iter().flatten()).map(Package::any) {
+    // It asks an etcd of others whether it has the data of a cluster.
+    let of_plane =
+        (node.roles.contains(&Role::ControlPlane) && !spec.manages_etcd()).then_some("curl");
+    for package in
+        of_balancer.chain(of_etcd.into_iter().flatten()).chain(of_plane).map(Package::any)
+    {
         // Several roles need curl or socat.
         if !packages.contains(&package) {
             packages.push(package);
@@ -265,12 +284,17 @@ pub(crate) fn all_packages(spec: &ClusterSpec) -> BTreeMap<String, Option<String
         .flat_map(|node| packages(spec, node, &spec.packages.kubernetes, false).packages);
     let others =
         [Some("curl"), spec.backups.as_ref().map(|_| "restic"), spec.time_sync.then_some("chrony")];
-    let all = of_nodes.chain(others.into_iter().flatten().map(Package::any));
+    let of_pools = spec.nodes.iter().flat_map(|node| &node.pool.packages).map(String::as_str);
+    let all = of_nodes.chain(others.into_iter().flatten().chain(of_pools).map(Package::any));
     all.map(|package| (package.name, package.version)).collect()
 }
 
 /// Returns the images that nodes need beside those of kubeadm.
 pub(crate) fn further_images(spec: &ClusterSpec) -> BTreeSet<String> {
+    &images_of_all(spec) | &spec.custom.images
+}
+
+fn images_of_all(spec: &ClusterSpec) -> BTreeSet<String> {
     let mut names = match &spec.plugin {
         Plugin::Manifest { images, .. } => images.clone(),
         Plugin::None => BTreeSet::new(),
@@ -280,13 +304,15 @@ pub(crate) fn further_images(spec: &ClusterSpec) -> BTreeSet<String> {
 }
 
 fn images(spec: &ClusterSpec, node: &NodeSpec, archives: &[Archive]) -> Goal {
+    let control_plane = node.roles.contains(&Role::ControlPlane);
     Goal::Runtime(RuntimeGoal::Images(Images {
         release: Release {
             version: spec.version,
             image_repository: spec.kubeadm.image_repository.clone(),
-            control_plane: node.roles.contains(&Role::ControlPlane),
+            control_plane,
+            dns: spec.custom.kubeadm.dns.image.clone(),
         },
-        names: further_images(spec),
+        names: if control_plane { further_images(spec) } else { images_of_all(spec) },
         archives: archives.to_vec(),
     }))
 }

@@ -25,7 +25,7 @@ pub async fn survey(fleet: &Arc<dyn Fleet>, spec: &ClusterSpec, claim: Option<&T
     for (node, answer) in spec.nodes.iter().zip(join_all(requests).await) {
         survey.take(node.name.clone(), answer);
     }
-    survey
+    survey.without_unmanaged_etcd(spec)
 }
 
 /// Requests the facts of one node, and compares its clock.

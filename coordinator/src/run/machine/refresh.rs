@@ -174,7 +174,10 @@ impl Refresh {
             return None;
         }
         match std::mem::replace(&mut self.stage, Stage::Done) {
-            Stage::Describing(survey) => self.described(survey, interrupted, turn),
+            Stage::Describing(survey) => {
+                let survey = survey.without_unmanaged_etcd(&self.target.spec);
+                self.described(survey, interrupted, turn)
+            }
             Stage::Checking(checks) => {
                 let lost = unreachable(&checks.observed, |node| self.answering.contains(node));
                 let result = self.checked(*checks);

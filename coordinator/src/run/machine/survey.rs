@@ -48,6 +48,18 @@ impl Survey {
         self.observed.nodes.insert(node, answer);
     }
 
+    /// Forgets the members of an etcd that quorate does not manage. One may run on a control plane.
+    pub fn without_unmanaged_etcd(mut self, spec: &ClusterSpec) -> Self {
+        for observation in
+            self.observed.nodes.values_mut().flatten().filter(|_| !spec.manages_etcd())
+        {
+            let facts = &mut observation.facts;
+            (facts.etcd, facts.kubernetes.etcd_database) = (None, None);
+            facts.kubernetes.etcd_data = false;
+        }
+        self
+    }
+
     /// Requires that no other peer answers for a node, and that no audit log was changed.
     pub fn check_trusted(&self, spec: &ClusterSpec) -> Result<(), Blocked> {
         let reason = |(node, why): &(NodeName, String)| {

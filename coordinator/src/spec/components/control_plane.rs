@@ -7,10 +7,10 @@ use quorate_proto::goal::{ApiServerFiles, Arguments};
 
 use super::Rule::{Each, OneOf};
 use super::{CLOUD_PROVIDER, Rule, Setting, Settings, TLS, items};
-use crate::spec::file;
 use crate::spec::kubeadm::EXTRA_ARGS;
 use crate::spec::reference::{check_admission_plugin, check_api_version};
 use crate::spec::report::Report;
+use crate::spec::{custom, etcd, file};
 
 /// The folders that kubeadm mounts into the API server and the controller manager
 /// (cmd/kubeadm/app/phases/controlplane/volumes.go).
@@ -77,7 +77,7 @@ pub(super) fn check(spec: &file::Spec, version: Version, report: &mut Report) {
             &[ApiServerFiles::MOUNT, "/etc/kubernetes/scheduler.conf"],
         ),
     ] {
-        mounted(component, arguments, volumes, report);
+        mounted(spec, component, arguments, volumes, report);
         let settings = Settings::of_flags(component, arguments);
         settings.follow(&TLS, report);
         for flag in LISTS.into_iter().filter(|flag| settings.text(flag).contains(' ')) {
@@ -90,8 +90,14 @@ pub(super) fn check(spec: &file::Spec, version: Version, report: &mut Report) {
     }
     api_server(&Settings::of_flags("apiServer", &arguments.api_server), version, report);
     etcd(&Settings::of_flags("etcd", &arguments.etcd), report);
-    if !matches!(spec.etcd, Some(file::etcd::Etcd::Set(_))) {
-        mounted("etcd", &arguments.etcd, &["/etc/kubernetes/pki/etcd", "/var/lib/etcd"], report);
+    if etcd::settings(spec).is_none() {
+        mounted(
+            spec,
+            "etcd",
+            &arguments.etcd,
+            &["/etc/kubernetes/pki/etcd", "/var/lib/etcd"],
+            report,
+        );
     }
 }
 
@@ -146,7 +152,15 @@ fn is_log(path: &str) -> bool {
 }
 
 /// Reports files that the pod of a component does not have.
-fn mounted(component: &str, arguments: &Arguments, volumes: &[&str], report: &mut Report) {
+fn mounted(
+    spec: &file::Spec,
+    component: &str,
+    arguments: &Arguments,
+    volumes: &[&str],
+    report: &mut Report,
+) {
+    let further = custom::mounts(spec, component);
+    let all = Vec::from_iter(volumes.iter().copied().chain(further.iter().map(String::as_str)));
     let names_file = |name: &str| {
         let ends = ["file", "config", "certificate", "authority", "-key", "-manifest"];
         (ends.iter().any(|end| name.ends_with(end)) || name.contains("filepath"))
@@ -154,7 +168,7 @@ fn mounted(component: &str, arguments: &Arguments, volumes: &[&str], report: &mu
     };
     let is_mounted = |file: &str| {
         let inside = |volume: &&str| file == *volume || file.starts_with(&format!("{volume}/"));
-        file.is_empty() || (volumes.iter().any(inside) && !file.contains("/../"))
+        file.is_empty() || (all.iter().any(inside) && !file.contains("/../"))
     };
     for (name, file) in arguments.iter().filter(|(name, it)| names_file(name) && !is_mounted(it)) {
         let hint = match volumes {

@@ -183,7 +183,7 @@ fn pair(item: &str) -> (&str, &str) {
 }
 
 /// Whether Kubernetes accepts a text as a quantity that is not negative.
-fn is_quantity(text: &str) -> bool {
+pub(in crate::spec) fn is_quantity(text: &str) -> bool {
     const UNITS: [&str; 15] =
         ["Ki", "Mi", "Gi", "Ti", "Pi", "Ei", "n", "u", "m", "k", "M", "G", "T", "P", "E"];
     let number = UNITS.iter().find_map(|unit| text.strip_suffix(unit)).unwrap_or(text);

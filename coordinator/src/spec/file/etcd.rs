@@ -23,20 +23,36 @@ pub(in crate::spec) enum EtcdName {
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub(in crate::spec) enum EtcdSettings {
-    External(ExternalEtcd),
+    External(Box<ExternalEtcd>),
+    Local(LocalEtcd),
 }
 
-/// etcd on the nodes with the role etcd.
+/// A stacked etcd.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(in crate::spec) struct LocalEtcd {
+    /// The folder of its data on each control plane. Default: /var/lib/etcd.
+    pub(in crate::spec) data_dir: Option<String>,
+}
+
+/// etcd on the nodes with the role etcd or, with endpoints, one that quorate does not manage.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(in crate::spec) struct ExternalEtcd {
     /// A released version from v3.5 to v3.7, such as v3.6.14.
-    #[schemars(required)]
     pub(in crate::spec) version: Option<String>,
     /// For nodes whose architecture is not in `archives`.
     pub(in crate::spec) archive: Option<EtcdArchive>,
     #[serde(default)]
     pub(in crate::spec) archives: Box<EtcdArchives>,
+    /// The client URLs of an existing etcd, instead of version and archive.
+    pub(in crate::spec) endpoints: Option<Vec<String>>,
+    /// Path of its authority on the control planes. Default: /etc/kubernetes/pki/etcd/ca.crt.
+    pub(in crate::spec) ca_file: Option<String>,
+    /// Path of the client certificate. Default: /etc/kubernetes/pki/apiserver-etcd-client.crt.
+    pub(in crate::spec) cert_file: Option<String>,
+    /// Path of its key. Default: /etc/kubernetes/pki/apiserver-etcd-client.key.
+    pub(in crate::spec) key_file: Option<String>,
 }
 
 /// The archive of the release for each architecture.

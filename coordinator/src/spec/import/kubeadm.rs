@@ -27,7 +27,7 @@ fn stored(document: &Value) -> Option<&str> {
     keys.iter().find_map(|key| document.get("data")?.get(key)?.as_str())
 }
 
-pub(super) fn draft(documents: Vec<Value>) -> Draft {
+pub(super) fn draft(documents: Vec<Value>, existing_etcd: bool) -> Draft {
     let mut draft = Draft::default();
     for document in documents {
         let mut document = stored(&document).map(yaml::value).unwrap_or(document);
@@ -45,7 +45,13 @@ pub(super) fn draft(documents: Vec<Value>) -> Draft {
         }
     }
     draft.has_no_kube_proxy |= take(&mut draft.cluster, "/proxy/disabled") == true;
+    if existing_etcd {
+        return draft;
+    }
     let members = take(&mut draft.cluster, "/etcd/external/endpoints");
+    if !members.is_null() {
+        draft.assume("a new etcd on the machines of etcd.external; see --existing-etcd");
+    }
     for url in members.as_array().into_iter().flatten().filter_map(Value::as_str) {
         let place = url.rsplit("://").next().unwrap_or(url).trim_end_matches('/');
         let Endpoint { host, port } = Endpoint::parse(place)
@@ -86,7 +92,24 @@ fn node(draft: &mut Draft, kind: &str, mut document: Value, plane: Option<&str>)
     }
     if let Some(phases) = document.get_mut("skipPhases").and_then(Value::as_array_mut) {
         draft.has_no_kube_proxy |= phases.iter().any(|phase| phase == "addon/kube-proxy");
-        phases.retain(|phase| phase != "addon/kube-proxy");
+        if phases.iter().any(|phase| phase == "addon/coredns") {
+            draft.set("/kubeadm/dns/disabled", true.into());
+        }
+        phases.retain(|phase| phase != "addon/kube-proxy" && phase != "addon/coredns");
+    }
+    let (given, known) = (
+        take(&mut document, "/patches/directory"),
+        draft.spec.pointer("/kubeadm/patches/directory"),
+    );
+    if let Some(folder) = given.as_str().filter(|_| known != Some(&given)) {
+        if known.is_some() {
+            draft.not_carried_over.push(format!("{kind}.patches.directory"));
+        } else {
+            draft.assume(format!(
+                "the patches in {folder} are for all nodes, and on this machine too"
+            ));
+            draft.set("/kubeadm/patches/directory", folder.into());
+        }
     }
     let address = node_ip.as_ref().unwrap_or(&advertised).as_str();
     let address = address.filter(|it| !NO_ADDRESS.contains(it)).unwrap_or_default();

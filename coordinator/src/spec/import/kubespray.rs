@@ -16,7 +16,7 @@ const PLANES: [&str; 2] = ["kube_control_plane", "kube-master"];
 const WORKERS: [&str; 2] = ["kube_node", "kube-node"];
 const BASTION: &str = "bastion";
 /// Variables, and the fields of a ClusterConfiguration that they become.
-const CLUSTER: [(&str, &str); 13] = [
+const CLUSTER: [(&str, &str); 22] = [
     ("kube_version", "/kubernetesVersion"),
     ("cluster_name", "/clusterName"),
     ("dns_domain", "/networking/dnsDomain"),
@@ -29,6 +29,15 @@ const CLUSTER: [(&str, &str); 13] = [
     ("kube_network_node_prefix", "/controllerManager/extraArgs/node-cidr-mask-size-ipv4"),
     ("kube_kubeadm_controller_extra_args", "/controllerManager/extraArgs"),
     ("kube_kubeadm_scheduler_extra_args", "/scheduler/extraArgs"),
+    ("apiserver_extra_volumes", "/apiServer/extraVolumes"),
+    ("controller_manager_extra_volumes", "/controllerManager/extraVolumes"),
+    ("scheduler_extra_volumes", "/scheduler/extraVolumes"),
+    ("kube_cert_validity_period", "/certificateValidityPeriod"),
+    ("kube_ca_cert_validity_period", "/caCertificateValidityPeriod"),
+    ("kube_asymmetric_encryption_algorithm", "/encryptionAlgorithm"),
+    ("coredns_image_tag", "/dns/imageTag"),
+    ("dns_memory_limit", "/dns/resources/limits/memory"),
+    ("etcd_data_dir", "/etcd/local/dataDir"),
     ("etcd_quota_backend_bytes", "/etcd/local/extraArgs/quota-backend-bytes"),
 ];
 const KUBELET: [(&str, &str); 5] = [

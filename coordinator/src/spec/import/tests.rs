@@ -106,11 +106,12 @@ bootstrapTokens: [{token: abcdef.0123456789abcdef}]
 localAPIEndpoint: {advertiseAddress: 192.168.1.11, bindPort: 7000}
 nodeRegistration: {name: first, taints: [], kubeletExtraArgs: [{name: max-pods, value: '30'}]}
 skipPhases: [addon/kube-proxy, addon/coredns]
-patches: {directory: /a}
 ---
 kind: ClusterConfiguration
 kubernetesVersion: 1.34.1
-apiServer: {extraArgs: [{name: event-ttl, value: 2h}], extraVolumes: [{name: a}]}
+apiServer:
+  extraArgs: [{name: event-ttl, value: 2h}]
+  extraVolumes: [{name: a, hostPath: /a, mountPath: /b}]
 dns: {imageTag: v1}
 ---
 kind: KubeletConfiguration
@@ -119,11 +120,26 @@ maxPods: 50
 kind: ResetConfiguration
 ";
     let found = imported(&[("a", text)], with_machines()).unwrap();
-    let lost = "InitConfiguration.bootstrapTokens InitConfiguration.patches.directory \
-                InitConfiguration.skipPhases ResetConfiguration apiServer.extraVolumes dns.imageTag";
+    let lost = "InitConfiguration.bootstrapTokens ResetConfiguration";
     assert_eq!(found.not_carried_over.join(" "), lost);
     assert_eq!(spec(&found).nodes.len(), 3);
     assert_snapshot!(found.text);
+}
+
+#[test]
+fn existing_etcd_and_patches_are_carried_over() {
+    let text = "\
+kind: InitConfiguration
+patches: {directory: /a}
+---
+kind: ClusterConfiguration
+etcd: {external: {endpoints: ['https://a:2379'], caFile: /b, certFile: /c, keyFile: /d}}
+";
+    let found =
+        imported(&[("a", text)], Import { existing_etcd: true, ..with_machines() }).unwrap();
+    for part in ["directory: /a", "https://a:2379", "keyFile: /d"] {
+        assert!(found.text.contains(part), "{}", found.text);
+    }
 }
 
 #[test]

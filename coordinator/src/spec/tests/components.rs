@@ -70,7 +70,6 @@ fn invalid_setting_of_a_pool_is_an_error() {
         (worker("kubeletExtraArgs: {port: 10251}"), "spec.nodes[2].kubeletExtraArgs.port"),
         (worker("kubeletExtraArgs: {cpu-manager-policy: static}"), "spec.nodes[2].kubeletExtraArgs.cpu-manager-policy"),
         (worker("kubeletExtraArgs: {v: 2}") + "  kubeadm: {kubeletConfiguration: {maxPods: -1}}\n", "spec.kubeadm.kubeletConfiguration.maxPods"),
-        (worker("kubeletConfiguration: {maxPods: 5}"), "spec.nodes[2].kubeletConfiguration"),
         (worker("kernelModules: ['rbd single_major=Y']"), "spec.nodes[2].kernelModules[0]"),
         (worker("sysctls: {swappiness: 1}"), "spec.nodes[2].sysctls.swappiness"),
         (worker("sysctls: {net/ipv4/ip_forward: 0}"), "spec.nodes[2].sysctls.net/ipv4/ip_forward"),

@@ -2,6 +2,7 @@
 
 mod bad;
 mod components;
+mod custom;
 mod downloads;
 mod forms;
 mod good;

@@ -2,11 +2,13 @@
 
 use kube::ResourceExt as _;
 use kube::api::{DynamicObject, PostParams};
-use quorate_proto::goal::Cluster;
+use quorate_proto::goal::{Cluster, Patch};
 use quorate_proto::{Drift, Version};
 use serde_json::{Value, json};
 
+use super::dns;
 use crate::goal::merge::{self, Merged, Owner};
+use crate::goal::patched::Patched;
 use crate::host::{Host, HostError, Result};
 use crate::kubeadm::manifest;
 use crate::kubernetes::{MANAGER, like, title};
@@ -32,14 +34,28 @@ impl Object {
     ) -> Result<Self> {
         // kubeadm gives one to the Service.
         rendered.metadata.resource_version = None;
+        let custom = &cluster.custom;
+        let target = match title(&rendered).as_str() {
+            "Deployment coredns" => Patch::COREDNS,
+            "DaemonSet kube-proxy" => Patch::KUBE_PROXY,
+            _ => "",
+        };
+        let mut patched = Patched::of(custom, target, &rendered.data);
+        if target == Patch::COREDNS {
+            dns::customise(&mut rendered.data, &custom.dns);
+            patched.add(Vec::new(), &dns::patch(&custom.dns));
+        }
         let wanted = opened(json!(rendered));
         let found = like(host, &rendered).await?.get_opt(&rendered.name_any()).await?;
         let existing = found.map(|found| {
             let has_base = base.is_some();
-            let owners = Owners { cluster, has_base, found: &found, rendered: &rendered };
+            let owners = Owners { cluster, has_base, patched, found: &found, rendered: &rendered };
             let (base, found) = (base.unwrap_or(&wanted), json!(found));
-            let merged =
-                merge::three_way(base, &opened(found.clone()), &wanted, &|it| owners.of(it));
+            let mut present = opened(found.clone());
+            for other in [base, &wanted] {
+                dns::respell(&mut present, other);
+            }
+            let merged = merge::three_way(base, &present, &wanted, &|it| owners.of(it));
             (found, merged)
         });
         Ok(Self { title: title(&rendered), wanted, rendered, existing })
@@ -97,6 +113,7 @@ fn parsed(text: &Value) -> Value {
 struct Owners<'a> {
     cluster: &'a Cluster,
     has_base: bool,
+    patched: Patched,
     found: &'a DynamicObject,
     rendered: &'a DynamicObject,
 }
@@ -104,7 +121,16 @@ struct Owners<'a> {
 impl Owners<'_> {
     fn of(&self, path: &[String]) -> Owner {
         match Vec::from_iter(path.iter().map(String::as_str))[..] {
-            ["status"] | ["spec", "replicas"] => Owner::Other,
+            ["status"] => Owner::Other,
+            // An autoscaler may set it.
+            ["spec", "replicas"] if self.patched.has(path) => Owner::Upgrade,
+            ["spec", "replicas"] => Owner::Administrator,
+            [.., "containers", "coredns", "image"]
+                if !self.cluster.custom.dns.image.is_default() =>
+            {
+                Owner::Upgrade
+            }
+            ["spec" | "metadata", ..] if self.patched.has(path) => Owner::Quorate,
             ["data", "Corefile"] => Owner::Administrator,
             ["data", "config.conf"] | ["data", "config.conf", "clusterCIDR"] => Owner::Quorate,
             ["data", "config.conf", ref field @ ..] => {

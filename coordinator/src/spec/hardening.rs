@@ -1,0 +1,152 @@
+//! `hardening: cis`: adds the settings of the CIS Kubernetes Benchmark 1.11 that kubeadm lacks,
+//! where cluster.yaml has no others. docs/CIS.md lists all controls.
+
+use quorate_proto::Version;
+use quorate_proto::goal::{ApiServerFiles, Arguments, ConfigFile};
+use serde_json::{Value, json};
+
+use super::components::Settings;
+use super::file;
+use super::kubeadm::{EXTRA_ARGS, ExtraArgs, KUBELET_PATH};
+use super::reference::boolean;
+use super::report::Report;
+
+/// With forward secrecy and authenticated encryption. Those of TLS 1.3 cannot be chosen.
+const CIPHERS: &str = "\
+    TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256,TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,\
+    TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384,TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,\
+    TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305,TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305";
+const ANONYMOUS: (&str, &str) =
+    ("authentication-config", "/etc/kubernetes/files/cis-authentication.yaml");
+const POLICY: (&str, &str) = ("audit-policy-file", "/etc/kubernetes/files/cis-audit-policy.yaml");
+const KUBELET_CA: (&str, &str) = ("kubelet-certificate-authority", "/etc/kubernetes/pki/ca.crt");
+const FILES: [(&str, &str); 2] = [
+    (ANONYMOUS.1, include_str!("hardening/authentication.yaml")),
+    (POLICY.1, include_str!("hardening/audit-policy.yaml")),
+];
+
+/// The number of a control, a section of `extraArgs`, and a flag with its value.
+const FLAGS: [(&str, &str, (&str, &str)); 13] = [
+    ("1.2.1", "apiServer", ANONYMOUS),
+    ("1.2.5", "apiServer", KUBELET_CA),
+    ("1.2.15", "apiServer", ("profiling", "false")),
+    ("1.2.16", "apiServer", ("audit-log-path", "/var/log/kubernetes/audit/audit.log")),
+    ("1.2.17", "apiServer", ("audit-log-maxage", "30")),
+    ("1.2.18", "apiServer", ("audit-log-maxbackup", "10")),
+    ("1.2.19", "apiServer", ("audit-log-maxsize", "100")),
+    ("1.2.29", "apiServer", ("tls-cipher-suites", CIPHERS)),
+    ("1.2.30", "apiServer", ("service-account-extend-token-expiration", "false")),
+    ("1.3.1", "controllerManager", ("terminated-pod-gc-threshold", "1000")),
+    ("1.3.2", "controllerManager", ("profiling", "false")),
+    ("1.4.1", "scheduler", ("profiling", "false")),
+    ("3.2.1", "apiServer", POLICY),
+];
+/// Flags for which kubeadm's default meets a control, with that default; empty if it sets none.
+const DEFAULTS: [(&str, &str, (&str, &str)); 6] = [
+    ("1.2.2", "apiServer", ("token-auth-file", "")),
+    ("1.2.21", "apiServer", ("service-account-lookup", "true")),
+    ("1.3.7", "controllerManager", ("bind-address", "127.0.0.1")),
+    ("1.4.2", "scheduler", ("bind-address", "127.0.0.1")),
+    ("2.3", "etcd", ("auto-tls", "false")),
+    ("2.6", "etcd", ("peer-auto-tls", "false")),
+];
+
+fn flags<'a>(arguments: &'a mut ExtraArgs, section: &str) -> &'a mut Arguments {
+    match section {
+        "apiServer" => &mut arguments.api_server,
+        "controllerManager" => &mut arguments.controller_manager,
+        "scheduler" => &mut arguments.scheduler,
+        _ => &mut arguments.etcd,
+    }
+}
+
+fn depart(path: &str, control: &str, report: &mut Report) {
+    let message = format!(
+        "with this setting the cluster does not meet control {control} of the CIS benchmark"
+    );
+    report.warn(path, message, "remove it, or note the exception for your auditor");
+}
+
+/// Adds the settings to a specification that asks for them, and lists them in `spec.custom`.
+pub(super) fn expand(spec: &mut file::Spec, report: &mut Report) {
+    if !matches!(spec.hardening, Some(file::Hardening::Cis)) {
+        return;
+    }
+    let is_signed = kubelet(spec, report);
+    let version =
+        spec.kubernetes.as_ref().and_then(|it| it.version.as_ref()?.parse::<Version>().ok());
+    let has_oidc =
+        spec.kubeadm.extra_args.api_server.iter().any(|(name, _)| name.starts_with("oidc-"));
+    let limits_anonymous = !has_oidc && version.is_none_or(|version| version.minor >= 32);
+    for (control, section, setting @ (flag, value)) in FLAGS {
+        let path = format!("{EXTRA_ARGS}.{section}.{flag}");
+        let flags = flags(&mut spec.kubeadm.extra_args, section);
+        match flags.get(flag) {
+            Some(given) if value == "false" && boolean(given) == Some(true) => {
+                depart(&path, control, report);
+            }
+            Some(_) => {}
+            None if setting == ANONYMOUS && !limits_anonymous => {
+                let message =
+                    "anonymous requests are not limited to health checks (CIS control 1.2.1)";
+                let hint = "that needs v1.32, and OIDC in an authentication-config, not in flags";
+                report.warn("spec.hardening", message, hint);
+            }
+            None if setting == KUBELET_CA && !is_signed => {
+                depart("spec.hardening", control, report);
+            }
+            None => {
+                flags.set(flag, value);
+                report.default(&path, value);
+            }
+        }
+        let setting = flags
+            .get(flag)
+            .map(|value| (control.to_owned(), format!("{section} --{flag}={value}")));
+        spec.custom.hardening.extend(setting);
+    }
+    for (control, section, (flag, default)) in DEFAULTS {
+        if flags(&mut spec.kubeadm.extra_args, section).get(flag).is_some_and(|it| it != default) {
+            depart(&format!("{EXTRA_ARGS}.{section}.{flag}"), control, report);
+        }
+    }
+    if spec.kubeadm.extra_args.api_server.get("encryption-provider-config").is_none() {
+        spec.encryption.get_or_insert(file::Encryption { _provider: None, key: None });
+        spec.custom.hardening.insert("1.2.27".to_owned(), "Secrets are encrypted".to_owned());
+    }
+}
+
+/// Adds the settings of kubelets, and returns whether the cluster signs their certificates.
+fn kubelet(spec: &mut file::Spec, report: &mut Report) -> bool {
+    let has_own = |name: &str| Settings::of_kubelet(&spec.kubeadm).get(name).is_some();
+    let signs = !has_own("tlsCertFile") && !has_own("rotate-server-certificates");
+    let settings = [
+        ("4.2", "protectKernelDefaults", json!(true)),
+        ("4.2.9", "serverTLSBootstrap", if signs { json!(true) } else { Value::Null }),
+        ("4.2.12", "tlsCipherSuites", CIPHERS.split(',').collect()),
+        ("4.2.13", "podPidsLimit", json!(16_384)),
+    ];
+    for (control, field, value) in settings {
+        if spec.kubeadm.of_kubelet(field).is_none() && !value.is_null() {
+            spec.kubeadm.kubelet_configuration.insert(field.to_owned(), value);
+            let text = spec.kubeadm.of_kubelet(field).unwrap_or_default();
+            report.default(&format!("{KUBELET_PATH}.{field}"), &text);
+        }
+        let text = spec.kubeadm.of_kubelet(field);
+        spec.custom
+            .hardening
+            .extend(text.map(|it| (control.to_owned(), format!("kubelet {field}={it}"))));
+    }
+    spec.kubeadm.kubelet_configuration.get("serverTLSBootstrap") == Some(&Value::Bool(true))
+}
+
+/// Returns the files that the added flags name.
+pub(super) fn files(spec: &file::Spec) -> Vec<ConfigFile> {
+    let is_on = !spec.custom.hardening.is_empty();
+    let is_named = |path: &str| spec.kubeadm.extra_args.api_server.iter().any(|(_, it)| it == path);
+    let file = |(path, content): (&str, &str)| {
+        let name = path.strip_prefix(ApiServerFiles::MOUNT)?.trim_start_matches('/').to_owned();
+        (is_on && is_named(path)).then(|| ConfigFile { name, content: content.to_owned() })
+    };
+    FILES.into_iter().filter_map(file).collect()
+}
