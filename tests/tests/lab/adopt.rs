@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 use std::time::Duration;
 
-use quorate_tests::lab::{Watch, text};
+use quorate_tests::lab::{Lab, Watch, text};
 
 use crate::cluster::{CONTROL_PLANES, Cluster, WORKERS, lab};
 
@@ -49,10 +49,16 @@ pub(crate) fn made_by_hand(spare: &[&str]) -> Cluster {
         let output = lab.script(script, &[]);
         assert!(output.status.success(), "{script}: {}", text(&output));
     }
+    adopted(lab)
+}
+
+/// Writes the cluster.yaml of the cluster on the lab's nodes.
+pub(crate) fn adopted(lab: Lab) -> Cluster {
     let cluster = Cluster { lab };
     let mut adopt = Command::new(cluster.lab.program("quorate"));
     let output = adopt.arg("adopt").arg("--state").arg(&cluster.lab.site).output().unwrap();
     assert!(output.status.success(), "{}", text(&output));
+    println!("{}", String::from_utf8_lossy(&output.stderr));
     fs::write(cluster.spec(), output.stdout).unwrap();
     cluster.edit(&LAB);
     println!("{}", fs::read_to_string(cluster.spec()).unwrap());

@@ -36,6 +36,7 @@ mod node_local;
 mod observer;
 mod offline;
 mod pairs;
+mod production;
 mod readme;
 mod released;
 mod removal;
