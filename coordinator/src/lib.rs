@@ -12,6 +12,7 @@ mod elapsed;
 mod fetch;
 pub mod fleet;
 mod kubeconfig;
+mod listener;
 mod metrics;
 pub mod plan;
 pub mod procedure;

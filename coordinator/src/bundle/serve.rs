@@ -1,33 +1,27 @@
 //! Serves the files of a bundle over HTTP, without unpacking it.
 
 use std::collections::HashMap;
-use std::convert::Infallible;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
-use futures_util::stream::{self, BoxStream, StreamExt as _};
+use axum::Router;
+use axum::body::Body;
+use axum::response::Response;
+use axum::routing::get;
+use futures_util::stream::{self, StreamExt as _};
 use http::header::CONTENT_LENGTH;
-use http::{Request, Response, StatusCode};
-use http_body_util::StreamBody;
-use hyper::body::{Bytes, Frame};
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
+use http::{StatusCode, Uri};
 use percent_encoding::percent_decode_str;
 use tokio::net::TcpListener;
 
 use super::{BundleError, INDEX, failed};
+use crate::listener::{self, Limits};
 
 /// Bytes that are read together.
 const BLOCK: usize = 256 << 10;
-/// Pause after a failed accept, usually for lack of file descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-
-type Body = StreamBody<BoxStream<'static, io::Result<Frame<Bytes>>>>;
 
 /// An open bundle.
 #[derive(Debug)]
@@ -54,26 +48,12 @@ impl Content {
     /// Answers requests, and never returns.
     pub(crate) async fn serve(self, listener: TcpListener) {
         let content = Arc::new(self);
-        loop {
-            let Ok((stream, _)) = listener.accept().await else {
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-                continue;
-            };
-            let content = Arc::clone(&content);
-            let respond = service_fn(move |request: Request<_>| {
-                std::future::ready(Ok::<_, Infallible>(
-                    Arc::clone(&content).respond(request.uri().path()),
-                ))
-            });
-            // The timer closes idle connections.
-            let mut http = http1::Builder::new();
-            tokio::spawn(
-                http.timer(TokioTimer::new()).serve_connection(TokioIo::new(stream), respond),
-            );
-        }
+        let respond = move |uri: Uri| std::future::ready(content.respond(uri.path()));
+        // All nodes download at the same time, maybe through one proxy.
+        listener::serve(listener, None, Limits::NONE, Router::new().fallback(get(respond))).await;
     }
 
-    fn respond(self: Arc<Self>, path: &str) -> Response<Body> {
+    fn respond(self: Arc<Self>, path: &str) -> Response {
         let path = percent_decode_str(path).decode_utf8_lossy();
         let parts: Vec<&str> = path.split('/').filter(|part| !["", "."].contains(part)).collect();
         let place = self.places.get(&parts.join("/")).copied();
@@ -83,11 +63,11 @@ impl Content {
             let read = tokio::task::spawn_blocking(move || {
                 let mut block = vec![0; usize::try_from(size - offset).unwrap_or(BLOCK).min(BLOCK)];
                 content.file.read_exact_at(&mut block, start + offset)?;
-                Ok(Frame::data(block.into()))
+                io::Result::Ok(block)
             });
             async { read.await.map_err(io::Error::other)? }
         });
-        let mut response = Response::new(StreamBody::new(blocks.boxed()));
+        let mut response = Response::new(Body::from_stream(blocks));
         response.headers_mut().insert(CONTENT_LENGTH, size.into());
         *response.status_mut() =
             if place.is_some() { StatusCode::OK } else { StatusCode::NOT_FOUND };
