@@ -25,6 +25,7 @@ pub mod ssh;
 pub mod status;
 pub mod store;
 pub mod ui;
+pub mod web;
 pub mod workflow;
 
 pub use compat::paths::{driver, engine};

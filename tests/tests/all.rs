@@ -38,4 +38,5 @@ mod scenarios;
 mod sim;
 mod timing;
 mod upgrade;
+mod web;
 mod workflows;

@@ -7,7 +7,10 @@ use clap::builder::{StyledStr, Styles};
 
 const GROUPS: &[(&str, &[&str])] = &[
     ("Create and change", &["up", "plan", "apply", "upgrade", "kubeconfig", "destroy"]),
-    ("Inspect and diagnose", &["status", "verify", "doctor", "logs", "runs", "metrics", "drill"]),
+    (
+        "Inspect and diagnose",
+        &["status", "dashboard", "verify", "doctor", "logs", "runs", "metrics", "drill"],
+    ),
     ("Maintain", &["node", "agent", "certs", "etcd", "endpoint"]),
     ("Back up and restore", &["backup", "restore", "state"]),
     ("Manage access", &["operator", "trust", "audit"]),

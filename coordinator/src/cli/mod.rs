@@ -14,6 +14,7 @@ mod completion;
 mod confirm;
 mod context;
 mod cordon;
+mod dashboard;
 mod destroy;
 mod doctor;
 mod drill;
@@ -84,6 +85,7 @@ enum Command {
     Upgrade(upgrade::UpgradeArgs),
     Verify(verify::VerifyArgs),
     Status(status::StatusArgs),
+    Dashboard(dashboard::DashboardArgs),
     Doctor(doctor::DoctorArgs),
     Drill(drill::DrillArgs),
     /// Prepare the monitoring of a cluster with Prometheus
@@ -115,7 +117,7 @@ enum Command {
     /// Enrol, replace, remove, drain and reboot nodes
     #[command(subcommand)]
     Node(node::NodeCommand),
-    /// Issue credentials to operators on other machines
+    /// Issue credentials to operators on other machines, and links to the page
     #[command(subcommand)]
     Operator(operator::OperatorCommand),
     /// Show and renew the certificates of Kubernetes and etcd
@@ -159,6 +161,7 @@ impl Cli {
             Command::Upgrade(args) => Box::pin(args.run()).await,
             Command::Verify(args) => args.run().await,
             Command::Status(args) => args.run().await,
+            Command::Dashboard(args) => Box::pin(args.run()).await,
             Command::Doctor(args) => args.run().await,
             Command::Drill(args) => Box::pin(args.run()).await,
             Command::Metrics(args) => args.run(),

@@ -1,4 +1,4 @@
-//! `quorate operator`: issues credentials to operators on other machines.
+//! `quorate operator`: issues credentials to operators on other machines, and links to the page.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
@@ -10,10 +10,12 @@ use super::args::{duration, operator_name};
 use super::{CliError, Exit, SiteArgs};
 use crate::site::{OperatorCredentials, SiteError};
 use crate::ui;
+use crate::web::{TeamLink, issue_team_link};
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum OperatorCommand {
     Issue(IssueArgs),
+    Link(LinkArgs),
 }
 
 /// Issue credentials that an operator can use with --credentials on another machine
@@ -41,13 +43,72 @@ pub(super) struct IssueArgs {
     site: SiteArgs,
 }
 
+/// Print a link with which a person opens the page of `quorate serve --web`
+///
+/// The link is valid once, for a day at most. The role viewer shows the state, the runs and the
+/// plan; operator also logs and the findings of doctor; admin also audit logs. The link grants no
+/// access to the nodes.
+#[derive(Debug, clap::Args)]
+pub(super) struct LinkArgs {
+    /// Name of the person, by which `quorate trust deny operator` ends the access
+    #[arg(value_parser = operator_name)]
+    name: OperatorName,
+    /// Grant this role: viewer, operator or admin
+    #[arg(long, default_value = "viewer")]
+    role: Role,
+    /// End the access after this duration, at most 90d
+    #[arg(long = "for", visible_alias = "ttl", value_name = "TIME", default_value = "8h", value_parser = duration)]
+    lifetime: Duration,
+    #[command(flatten)]
+    site: SiteArgs,
+}
+
 impl OperatorCommand {
     pub(super) fn run(&self) -> Result<Exit, CliError> {
-        let Self::Issue(issue) = self;
-        let (value, text) = issue.run(SystemTime::now())?;
-        ui::print_error_verbatim(&text);
-        issue.site.output.print_result(&value, String::new);
+        match self {
+            Self::Issue(issue) => {
+                let (value, text) = issue.run(SystemTime::now())?;
+                ui::print_error_verbatim(&text);
+                issue.site.output.print_result(&value, String::new);
+            }
+            Self::Link(link) => link.run(SystemTime::now())?,
+        }
         Ok(Exit::Success)
+    }
+}
+
+impl LinkArgs {
+    fn run(&self, now: SystemTime) -> Result<(), CliError> {
+        let Self { name, role, lifetime, site } = self;
+        if let Some(until) = site.site()?.denied_until(name, now)? {
+            let message = format!("{name} is denied until {} UTC", ui::utc_s(until));
+            return Err(
+                CliError::message(Exit::Failed, message).hint("use another name until then")
+            );
+        }
+        let TeamLink { url, open_until_s, expires_s, certificate } =
+            issue_team_link(&site.state, name, *role, *lifetime, now)?;
+        let self_signed = certificate.as_ref().map(|digest| {
+            let digest = digest.as_str();
+            format!("The browser warns of the certificate: its SHA-256 has to be {digest}.\n")
+        });
+        ui::print_error_verbatim(&format!(
+            "issued a link for {name}: role {role}, access until {} UTC\n\
+             It can be opened once, until {} UTC: transfer it over a secure channel.\n{}",
+            ui::utc_s(expires_s),
+            ui::utc_s(open_until_s),
+            self_signed.unwrap_or_default(),
+        ));
+        let value = json!({
+            "name": name,
+            "role": role,
+            "link": url.expose(),
+            "open_until_s": open_until_s,
+            "expires_s": expires_s,
+            "certificate_sha256": certificate,
+        });
+        site.output.print_data(&value, url.expose());
+        Ok(())
     }
 }
 
