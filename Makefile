@@ -4,7 +4,7 @@
 # everything again.
 CARGO_FLAGS := --locked --workspace
 FAST := $(CARGO_FLAGS) --profile fast
-LAB := tests/lab/lab
+LAB_COMMAND := tests/lab/lab
 PROMETHEUS := $(abspath tests/lab/prometheus)
 BIN := target/debug
 RESTORES := $(foreach etcd,stacked external,$(foreach test,backup_replaces_later_changes survivor_is_enough \
@@ -13,10 +13,12 @@ RESTORES := $(foreach etcd,stacked external,$(foreach test,backup_replaces_later
 	external_common_repository_is_enough)
 # The lab's nodes install the agent as people do, by apt.
 LAB_ENV = QUORATE_BIN=$(abspath $(BIN)) QUORATE_AGENT=$(abspath $(BIN)/quorate-agent.deb)
+# Runs the script of tests/web that WEB_SCRIPT names, against a simulated cluster.
+IN_CHROMIUM := cargo test $(CARGO_FLAGS) --test all web::browser -- --ignored --nocapture
 # Removes the nodes also if the command fails. KEEP=1 leaves them.
-DOWN_AFTER = $(if $(KEEP),,trap '$(LAB) down' EXIT;)
+DOWN_AFTER = $(if $(KEEP),,trap '$(LAB_COMMAND) down' EXIT;)
 
-.PHONY: help build test check test-all fmt lint doc deny units unit schema cases lab lab-test crash-matrix topologies doctor-matrix drill-matrix monitoring-test rules demo demo-down bench-bringup bench-failover bench-etcd bench-overhead bench-upgrade upgrade-chain restore-matrix bench-backup bench-apply bench-agent bench-storm bench-storm-lab bench-enrol bench-fleet sim fuzz packages packages-check release agent-deb vm-test
+.PHONY: help build test check test-all fmt lint doc deny units unit schema cases lab lab-test crash-matrix topologies doctor-matrix drill-matrix monitoring-test rules demo demo-down web-test web-shots bench-page bench-bringup bench-failover bench-etcd bench-overhead bench-upgrade upgrade-chain restore-matrix bench-backup bench-apply bench-agent bench-storm bench-storm-lab bench-enrol bench-fleet sim fuzz packages packages-check release agent-deb vm-test
 
 help:
 	@sed -n 's/^## /\n/p; s/^\([a-z-]*\):.*## /  \1\t/p' $(MAKEFILE_LIST) | tail -n +2 | expand -t 20
@@ -29,15 +31,18 @@ build: ## quorate and quorate-agent, quick to build, in target/debug
 test: ## unit tests, the simulation, and the programs over mutual TLS (Rust and a C compiler)
 	cargo test $(CARGO_FLAGS)
 
-check: fmt lint doc units rules ## formatting, clippy, shellcheck, rustdoc, systemd units and alerting rules
+check: fmt lint doc units rules ## formatting, clippy, shellcheck, Biome, rustdoc, systemd units and alerting rules
+
+web-test: ## the page in Chromium, which it installs; LAB=1 against real nodes (Debian)
+	$(if $(LAB),$(MAKE) lab STORY=web,WEB_SCRIPT=check $(IN_CHROMIUM))
 
 demo: ## six bare nodes become a cluster on this machine (root, Debian)
-	@$(LAB) why-not
+	@$(LAB_COMMAND) why-not
 	@$(MAKE) --no-print-directory --silent build
-	@QUORATE_BIN=$(abspath $(BIN)) CONTAINERD_2="$(CONTAINERD_2)" UPGRADES="$(UPGRADES)" tests/lab/demo
+	@QUORATE_BIN=$(abspath $(BIN)) CONTAINERD_2="$(CONTAINERD_2)" UPGRADES="$(UPGRADES)" tests/lab/demo page
 
-demo-down: ## ends the demo's nodes and removes their state
-	$(LAB) down
+demo-down: ## ends the demo's nodes and its page, and removes their state
+	tests/lab/demo down
 
 lab: agent-deb ## one story on real nodes: STORY=settings; KEEP=1 leaves the nodes (root, Debian)
 	$(LAB_ENV) tests/lab/play $(STORY)
@@ -62,6 +67,7 @@ fmt:
 lint:
 	cargo clippy $(CARGO_FLAGS) --all-targets -- -D warnings
 	@if command -v shellcheck >/dev/null; then tests/lab/lint; else echo "shellcheck is not installed: the scripts are not checked"; fi
+	@if command -v npm >/dev/null; then tests/web/run lint; else echo "npm is not installed: JavaScript and CSS are not checked"; fi
 
 doc: ## the documentation of the code with warnings as errors
 	RUSTDOCFLAGS="-D warnings" cargo doc $(CARGO_FLAGS) --no-deps --document-private-items
@@ -86,11 +92,14 @@ packages-check: ## the packages, lintian, rpmlint, the same bytes again, install
 	packaging/check
 
 test-all: export ALL := 1
-test-all: test sim check lab-test crash-matrix ## all tests, all stories and the whole crash matrix (root, Debian, hours)
+test-all: test sim check web-test lab-test crash-matrix ## all tests, all stories and the whole crash matrix (root, Debian, hours)
 
 deny: ## licences, sources and duplicate versions of all crates, with cargo-deny; `make test` checks the same with less
 	command -v cargo-deny >/dev/null || cargo install --locked cargo-deny
 	cargo deny --workspace check licenses sources bans
+
+web-shots: ## screenshots of the page at two widths, light and dark, in target/shots
+	SHOTS=$(abspath $(or $(SHOTS),target/shots)) WEB_SCRIPT=shots $(IN_CHROMIUM)
 
 schema: ## the fields, flags and feature gates of Kubernetes for `quorate spec check`, from its Go modules
 	go run tests/schema/main.go v1.30.14 v1.31.14 v1.32.13 v1.33.13 v1.34.4 v1.35.4 v1.36.3 v1.37.2 >target/kubernetes.txt
@@ -132,6 +141,8 @@ restore-matrix: agent-deb ## etcd is restored after each kind of loss, while eve
 
 # Those in the lab take the programs of `build`.
 bench-%: export CARGO_PROFILE_DEV_OPT_LEVEL := 1
+# It is within its limit without optimisation, and so uses the programs of `make test`.
+bench-page: export CARGO_PROFILE_DEV_OPT_LEVEL := 0
 
 bench-storm: ## an agent under a flood of connections and calls
 	cargo build $(FAST) --bin storm
@@ -147,6 +158,9 @@ bench-enrol: ## 1,000 machines enrol simultaneously with a coordinator that has 
 
 bench-fleet: ## a plan and an apply for 2,000 simulated nodes
 	cargo test $(FAST) --test all two_thousand -- --ignored --nocapture
+
+bench-page: ## the first paint of the page with 5,000 simulated nodes, and its delay behind a run
+	WEB_SCRIPT=bench $(IN_CHROMIUM)
 
 bench-bringup: agent-deb ## bring-up by quorate over bring-up by the documented sequence
 	$(DOWN_AFTER) $(LAB_ENV) tests/lab/bench-bringup
