@@ -13,6 +13,11 @@ async function firstPaint(tab, path) {
   return (await tab.page.waitForFunction(painted, { polling: 20 })).jsonValue();
 }
 
+function responseTime() {
+  const [{ requestStart, responseStart }] = performance.getEntriesByType("navigation");
+  return responseStart - requestStart;
+}
+
 function report(what, times) {
   const sorted = times.map(Math.round).sort((one, other) => one - other);
   const median = sorted[sorted.length >> 1];
@@ -24,6 +29,10 @@ function report(what, times) {
 await withBrowser(async (browser) => {
   const small = await Tab.open(browser, await stage("link"));
   await small.until("h1", /^Healthy$/);
+  // The same page with 11 nodes shows what the machine and Chromium take by themselves.
+  const baseline = [];
+  for (let round = 0; round < ROUNDS; round++) baseline.push(await firstPaint(small, "/"));
+  report("/, with 11 nodes", baseline);
   await small.go("/runs");
   const delays = [];
   for (let round = 0; round < ROUNDS; round++) {
@@ -55,12 +64,14 @@ await withBrowser(async (browser) => {
     ["/nodes?q=pool-4711", "[role=status]", /^1 of 5000 nodes$/],
     ["/nodes/pool-4711", "#facts", /room-c/],
   ]) {
-    const times = [];
+    const [times, responses] = [[], []];
     for (let round = 0; round < ROUNDS; round++) {
       times.push(await firstPaint(tab, path));
       await tab.until(selector, content);
+      responses.push(await tab.page.evaluate(responseTime));
     }
     medians.push(report(path, times));
+    report("  of that, from request to response", responses);
   }
   await tab.close();
   console.log(`first paint with 5,000 nodes: ${Math.max(...medians)} ms`);

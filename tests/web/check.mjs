@@ -95,15 +95,15 @@ await withBrowser(async (browser) => {
     const stranger = await Tab.open(browser, link);
     await stranger.until("h1", /has been used/);
     await stranger.isAccessible();
-    await page.bringToFront();
     await stranger.page.goto(await stage("expired-link"));
     await stranger.until("h1", /has expired/);
     assert.equal(await stranger.go("/nodes"), 401);
-    stranger.origin = stranger.origin.replace("127.0.0.1", "evil.test");
-    assert.equal(await stranger.go("/"), 421);
-    // Chromium warns that this origin is not trustworthy.
-    stranger.problems = stranger.problems.filter((line) => !line.includes("Cross-Origin-Opener-Policy"));
-    await stranger.close([401, 421]);
+    await stranger.close([401]);
+
+    const rebound = await Tab.open(browser, tab.origin.replace("127.0.0.1", "evil.test"));
+    await rebound.until("h1", /not served under this name/);
+    // Its console has Chromium's warning of an origin without TLS.
+    await rebound.page.browserContext().close();
   });
 
   await step("a viewer over TLS sees no logs, and a denial ends the open page", async () => {

@@ -83,7 +83,7 @@ try {
       await lab("kill", leader);
       await tab.until(".tile.bad", new RegExp(`^${leader} Unreachable`));
       await tab.until(".tile.leads", new RegExp(`^(${second}|${survivor}) Leader`));
-      await tab.until(".card .value", /^No failure$/);
+      await tab.until(".card .value", /^0 failures$/);
       await tab.until("#findings", new RegExp(leader));
       await tab.until("h1", /^Degraded$/);
       await tab.isAccessible();

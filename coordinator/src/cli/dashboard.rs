@@ -20,6 +20,7 @@ use super::serve::listen_at;
 use super::{CliError, ClusterArgs, Exit, SiteArgs};
 use crate::ui::{self, Output};
 use crate::web::{Access, Announcement, Dashboard, ReadSpec, TeamSettings, WebError};
+use crate::workflow::{Applied, Session};
 
 const LOOPBACK: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 7448);
 
@@ -42,11 +43,11 @@ pub(super) struct DashboardArgs {
 
 /// The flags that offer the page to a team.
 #[derive(Debug, Default, clap::Args)]
-#[command(next_help_heading = "The page for a team")]
 pub(super) struct WebArgs {
     /// Serve the read-only page at this address over TLS, such as 0.0.0.0:7448
     ///
-    /// People open it with links from `quorate operator link`.
+    /// People open it with links from `quorate operator link`. Without a cluster.yaml it uses the
+    /// specification that was last applied.
     #[arg(long, value_name = "ADDRESS:PORT")]
     web: Option<SocketAddr>,
     /// Accept this host name from browsers; links have the first one
@@ -153,17 +154,37 @@ fn open(link: &Secret) -> Option<Redirect> {
     Some(redirect)
 }
 
-#[expect(dead_code, reason = "`quorate serve` does not have the flags yet")]
+/// Opens the selected cluster or else, as the service does, the only one that was applied.
+fn open_for_team(site: &SiteArgs) -> Result<(Session, ReadSpec), CliError> {
+    if site.chosen_file().is_some() || site.file.exists() {
+        return Ok((site.open()?, reader(&site.file)));
+    }
+    let (state, clusters) = (site.state.clone(), Applied::clusters(&site.state)?);
+    let applied = match clusters.as_slice() {
+        [only] => Applied::read(&state, only)?,
+        _ => None,
+    };
+    let Some(applied) = applied else {
+        let count = crate::spec::plural(clusters.len(), "applied cluster");
+        return Err(CliError::message(Exit::Usage, "--web needs the specification of one cluster")
+            .because(format!("there is no cluster.yaml, and {} has {count}", state.display()))
+            .hint("select one with --file"));
+    };
+    let session = Session::open(applied.load()?, site.paths())?;
+    let cluster = session.loaded.spec.name.clone();
+    Ok((session, Box::new(move || Applied::read(&state, &cluster).ok()??.load().ok())))
+}
+
 impl WebArgs {
     /// Listens if `--web` is given, prints the address, and serves the page in the background.
     pub(super) fn serve(&self, site: &SiteArgs) -> Result<(), CliError> {
         let Some(address) = self.web else { return Ok(()) };
-        let session = site.open()?;
+        let (session, read) = open_for_team(site)?;
         let (listener, address) = bind(address, "--web")?;
         let certificate = self.web_cert.clone().zip(self.web_key.clone());
         let settings = TeamSettings { names: self.web_name.clone(), certificate };
         let access = Arc::new(Access::team(&site.state, address, settings)?);
-        let dashboard = Dashboard::start(session, reader(&site.file), site.paths())?;
+        let dashboard = Dashboard::start(session, read, site.paths())?;
         let Announcement { url, certificate } = access.announcement();
         site.output.print_result(&json!({ "web": url, "certificate_sha256": certificate }), || {
             format!("serving the page at {url}; `quorate operator link NAME` prints a link to it\n")

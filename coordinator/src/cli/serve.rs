@@ -8,13 +8,14 @@ use std::time::{Duration, SystemTime};
 use futures_util::{FutureExt as _, TryFutureExt as _};
 use quorate_proto::metrics::Readings;
 use quorate_proto::{ENROL_PORT, NodeName, in_one_line};
-use quorate_trust::{listen, serve_scrapes};
+use quorate_trust::listen;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::sync::watch;
 
+use super::dashboard::WebArgs;
 use super::terminal::Terminal;
 use super::{CliError, Exit, SiteArgs};
 use crate::metrics;
@@ -26,6 +27,7 @@ use crate::site::{Clock, EnrolEvent, FETCHED, Site, SiteError, serve_enrolment};
 use crate::spec::Loaded;
 use crate::store::seconds;
 use crate::ui::Output;
+use crate::web::serve_scrapes;
 use crate::workflow::{AutoJoin, Caller, Paths, Session};
 
 const ANYWHERE: SocketAddr = SocketAddr::new(IpAddr::V6(Ipv6Addr::UNSPECIFIED), ENROL_PORT);
@@ -53,6 +55,8 @@ pub(super) struct ServeArgs {
     join: bool,
     #[command(flatten)]
     upkeep: UpkeepArgs,
+    #[command(flatten)]
+    web: WebArgs,
     #[command(flatten)]
     site: SiteArgs,
 }
@@ -113,6 +117,7 @@ impl ServeArgs {
         if let Some(address) = self.metrics_listen {
             self.serve_metrics(address)?;
         }
+        self.web.serve(&self.site)?;
         let output = self.site.output;
         let terminal = Terminal::new(if output.is_structured() { output } else { Output::Plain });
         let caller = Caller { interrupts: signals()?, ..Caller::new(&terminal) };
@@ -164,7 +169,7 @@ impl ServeArgs {
             });
             readings.map(|readings| readings.unwrap_or_default().text()).boxed()
         };
-        tokio::spawn(serve_scrapes(listener, None, Box::new(collect)));
+        tokio::spawn(serve_scrapes(listener, Box::new(collect)));
         Ok(())
     }
 
@@ -279,6 +284,7 @@ mod tests {
             metrics_listen: None,
             join: false,
             upkeep: UpkeepArgs::default(),
+            web: WebArgs::default(),
         };
         let now = SystemTime::now();
         let clock: Clock = Arc::new(move || now);

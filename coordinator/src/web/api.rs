@@ -36,7 +36,8 @@ async fn look(app: &App) -> Result<Arc<Look>, Refusal> {
 }
 
 async fn examination(app: &App) -> Result<Arc<Examination>, Refusal> {
-    if app.live.has_run(&*look(app).await?) {
+    let look = look(app).await?;
+    if app.live.has_run(&look) {
         return Err(Refusal::busy("A run is active. The nodes are examined after it."));
     }
     let found = app.live.wait_for(PATIENCE, Live::current_examination).await;

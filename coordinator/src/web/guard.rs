@@ -65,8 +65,12 @@ pub(super) async fn guard(
 
 fn admit(app: &App, request: &mut Request) -> Result<(), Refusal> {
     let (access, path) = (&app.access, request.uri().path());
+    // They are the same everywhere, and the page of a refusal needs them.
+    if path.starts_with("/assets/") {
+        return Ok(());
+    }
     check_source(access, request)?;
-    if path == LOGIN || path.starts_with("/assets/") {
+    if path == LOGIN {
         return Ok(());
     }
     let name = access.cookie_name() + "=";

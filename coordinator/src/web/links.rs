@@ -111,9 +111,10 @@ pub fn issue_team_link(
     team.remove_expired(now);
     let credentials = team.site.issue_operator(name, role, lifetime, now)?.credentials;
     let expires_s = credentials.not_after().map_err(SiteError::Trust)?;
+    let policy = team.policy(Duration::ZERO)?;
     let grant = Grant {
         certificate: hex(&credentials.certificate().map_err(SiteError::Trust)?),
-        roots: roots(&*team.policy(Duration::ZERO)?).collect(),
+        roots: roots(&policy).collect(),
         open_until_s: expires_s.min(seconds(now + TEAM_LINK)),
     };
     let token = token()?;

@@ -1,9 +1,10 @@
 //! Links, hosts, origins, roles and limits.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use futures_util::future::join_all;
 use futures_util::{FutureExt as _, StreamExt as _, stream};
+use quorate::site::{Deny, Site};
 use quorate::web::serve_scrapes;
 use quorate_trust::Role;
 
@@ -202,4 +203,28 @@ fn programs_report_a_taken_or_wrong_address() {
     assert!(site.exits(1, "operator link alice").contains("--web"));
     // It calls no node before a link is opened.
     drop(site.until("dashboard --listen 127.0.0.1:0", "/login#"));
+}
+
+#[test]
+fn serve_offers_the_page_that_links_name() {
+    let site = LocalSite::empty();
+    site.exits(0, "init");
+    let serve = "serve --listen 127.0.0.1:0 --web";
+    assert!(site.exits(2, &format!("{serve} 127.0.0.1:0")).contains("--file"));
+    let spec = crate::house::root().join("tests/web/cluster.yaml");
+    std::fs::copy(spec, site.path("state/cluster.yaml")).unwrap();
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let printed = site.exits(1, &format!("{serve} {}", taken.local_addr().unwrap()));
+    assert!(printed.contains("in use") && printed.contains("--web"), "{printed}");
+    site.exits(2, &format!("{serve} 127.0.0.1:0 --web-name https://a.test"));
+
+    let _serving = site.until(&format!("{serve} 127.0.0.1:0"), "listening");
+    let link = site.report("operator link alice")["link"].as_str().unwrap().to_owned();
+    let client = Client::new(link.split_once("/login").unwrap().0, &site.path("state"));
+    // Without a denial the link would start a survey of the addresses in the specification.
+    Site::open(&site.path("state"))
+        .unwrap()
+        .deny(&Deny::Operators, None, SystemTime::now())
+        .unwrap();
+    assert_eq!(site.runtime.block_on(client.redeem(&link)).refusal(), "401 revoked");
 }

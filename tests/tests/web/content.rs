@@ -36,7 +36,7 @@ async fn page_works_without_quorum_and_api() {
         "{degraded}"
     );
     let degraded = viewer.until("/", "need the role operator").await;
-    assert!(degraded.contains("No failure") && !degraded.contains("machine-down"), "{degraded}");
+    assert!(degraded.contains("0 failures") && !degraded.contains("machine-down"), "{degraded}");
 
     stage.lose("cp-2");
     let down = admin.until("/", &verdict("Down")).await;

@@ -210,7 +210,14 @@ impl Fleet for StageFleet {
         let nodes = self.reach(node)?;
         let spec = &nodes.world.spec;
         let ports = probes.ports.iter().map(|at| (*at, nodes.port(at.ip()))).collect();
-        Ok(Evidence { ports, ..evidence_of(spec, spec.node(&nodes.original(node)).unwrap()) })
+        let mut evidence = evidence_of(spec, spec.node(&nodes.original(node)).unwrap());
+        let mut planes = spec.with_role(Role::ControlPlane);
+        if planes.all(|plane| nodes.world.answer_describe(&plane.name).nodes.is_none()) {
+            for readiness in evidence.endpoint.iter_mut().chain(&mut evidence.api_server) {
+                readiness.problem = Some("etcd failed".to_owned());
+            }
+        }
+        Ok(Evidence { ports, ..evidence })
     }
 
     async fn objects(&self, _: &NodeName) -> Result<Objects, FleetError> {

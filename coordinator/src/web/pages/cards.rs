@@ -60,7 +60,7 @@ fn tolerance(look: &Look) -> Card {
     let single = single.map(|node| format!(" The endpoint depends on {} alone.", node.name));
     let note = format!("{note} {leader} leads.{}", single.unwrap_or_default());
     match failures {
-        0 => Card::new(LABEL, Tone::Warn, "No failure", &note),
+        0 => Card::new(LABEL, Tone::Warn, "0 failures", &note),
         _ => Card::new(LABEL, Tone::Good, &plural(failures, "failure"), &note),
     }
 }

@@ -47,7 +47,8 @@ pub(super) struct Tile {
 pub(super) struct Workers {
     pub(super) zone: String,
     pub(super) all: usize,
-    pub(super) ready: usize,
+    /// The number that is ready; `None` if that is unknown of all.
+    pub(super) ready: Option<usize>,
     /// The tone, the start and the length of each part of a bar.
     pub(super) parts: Vec<(Tone, String, String)>,
 }
@@ -188,7 +189,7 @@ fn balancer(
     };
     let leads = look.status.virtual_ip.as_ref().map(|it| it.nodes.contains(&node.name));
     let note = match leads {
-        Some(true) => "has the address",
+        Some(true) => "active",
         Some(false) if found.unreachable.is_none() => "standby",
         Some(false) | None => "",
     };
@@ -212,6 +213,8 @@ impl Workers {
             parts.push((*tone, share(start, whole), share(length(count), whole)));
             start += length(count);
         }
-        Self { zone, all, ready: tones.get(&Tone::Good).copied().unwrap_or_default(), parts }
+        let is_known = tones.keys().any(|tone| *tone != Tone::Unknown);
+        let ready = is_known.then(|| tones.get(&Tone::Good).copied().unwrap_or_default());
+        Self { zone, all, ready, parts }
     }
 }

@@ -124,7 +124,7 @@ impl Doctor {
         if !sees_findings && report.is_some_and(|it| !it.is_healthy()) {
             result += " The details need the role operator.";
         }
-        let report = report.filter(|_| sees_findings);
+        let report = report.filter(|_| sees_findings && look.status.running.is_none());
         let findings = report.iter().flat_map(|it| &it.findings);
         let is_calm = findings.clone().all(|it| it.severity == Severity::Warning);
         let practices = report.iter().flat_map(|it| &it.practices);
