@@ -106,7 +106,7 @@ impl Nodes {
         let mut balancers = world.spec.with_role(Role::LoadBalancer);
         let holder =
             balancers.find(|it| !world.is_unreachable(&it.name)).filter(|it| it.name == *node);
-        let held = holder.and(world.spec.virtual_ip()).map(|it| it.address);
+        let held = holder.and_then(|_| world.spec.virtual_ip()).map(|it| it.address);
         facts.node = node.clone();
         facts.machine = Machine {
             machine_id: node.to_string(),
