@@ -141,7 +141,7 @@ restore-matrix: agent-deb ## etcd is restored after each kind of loss, while eve
 
 # Those in the lab take the programs of `build`.
 bench-%: export CARGO_PROFILE_DEV_OPT_LEVEL := 1
-# It is within its limit without optimisation, and so uses the programs of `make test`.
+# It uses the unoptimised program of `make test`, so that nothing is compiled again.
 bench-page: export CARGO_PROFILE_DEV_OPT_LEVEL := 0
 
 bench-storm: ## an agent under a flood of connections and calls
