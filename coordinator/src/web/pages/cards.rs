@@ -46,7 +46,10 @@ pub(super) fn of(look: &Look, examination: Option<&Examination>, now_ms: u64) ->
 fn tolerance(look: &Look) -> Card {
     const LABEL: &str = "Control plane tolerates";
     let Some(etcd) = &look.status.etcd else {
-        return Card::new(LABEL, Tone::Unknown, "Unknown", "No member of etcd answers.");
+        let is_managed = look.status.unmanaged_etcd.is_empty();
+        let why =
+            if is_managed { "No member of etcd answers." } else { "quorate does not manage etcd." };
+        return Card::new(LABEL, Tone::Unknown, "Unknown", why);
     };
     let (voters, healthy) =
         (etcd.count.voters, etcd.count.voters.saturating_sub(etcd.count.unhealthy));
