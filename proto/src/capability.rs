@@ -33,6 +33,7 @@ impl Capability {
         "0.2.0",
         "spec.kubeadm.files for the scheduler or the controller manager",
     );
+    pub const ADDONS: Self = Self::new("addons", "0.2.0", "spec.addons, Cilium and Calico");
     pub const ETCD_SPACE: Self = Self::new("etcd-space", "0.2.0", "`quorate etcd defrag`");
     /// Also compares the data of a restore with the quota.
     pub const RESUME: Self = Self::new("resume", "0.2.0", "a restore with the former settings");
@@ -66,6 +67,7 @@ impl Capability {
         Self::CONTAINERD_VERSION,
         Self::FREE_TEXT,
         Self::COMPONENT_FILES,
+        Self::ADDONS,
         Self::ETCD_SPACE,
         Self::RESUME,
         Self::SURVEY,
@@ -116,6 +118,7 @@ impl Capability {
             (_, Goal::Host(HostGoal::PackageSource(it))) if it.upstream.is_some() => {
                 Some(Self::UPSTREAM)
             }
+            (Kind::AddonInstalled | Kind::AddonReady | Kind::AddonRemoved, _) => Some(Self::ADDONS),
             (Kind::ClusterRemoved, _) => Some(Self::DESTROY),
             (Kind::AgentInstalled | Kind::AgentConfirmed, _) => Some(Self::AGENT_UPGRADE),
             (Kind::NodeRegistered, _) => Some(Self::NODE_REGISTRATION),

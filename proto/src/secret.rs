@@ -7,6 +7,8 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroize as _;
 
+use crate::goal::AddonContent;
+
 /// A text that is never printed, and is overwritten when dropped.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
@@ -54,13 +56,23 @@ pub struct JoinMaterial {
     /// `USER:PASSWORD` by the name of the registry.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub registry_credentials: BTreeMap<String, Secret>,
+    /// By the name of the add-on.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub addons: BTreeMap<String, AddonContent>,
 }
 
 impl JoinMaterial {
     /// Returns material with only a token and a certificate key.
     pub fn new(token: Secret, certificate_key: Secret) -> Self {
-        let registry_credentials = BTreeMap::new();
-        Self { token, certificate_key, ca_pem: None, backup_password: None, registry_credentials }
+        let (registry_credentials, addons) = (BTreeMap::new(), BTreeMap::new());
+        Self {
+            token,
+            certificate_key,
+            ca_pem: None,
+            backup_password: None,
+            registry_credentials,
+            addons,
+        }
     }
 
     /// Returns the first part of the token, which is in the name of its Secret. It is not secret.

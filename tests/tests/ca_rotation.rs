@@ -157,6 +157,7 @@ impl Nodes {
             ca_pem: ca.map(|ca| ca.pem),
             backup_password: None,
             registry_credentials: BTreeMap::new(),
+            addons: BTreeMap::new(),
         };
         let (events, _) = mpsc::unbounded_channel();
         let progress = Progress::new(events);

@@ -1,5 +1,6 @@
 //! The implementation of all goals: a folder for each family, with a module for each goal.
 
+mod addon;
 mod archive;
 mod balancer;
 mod cluster;

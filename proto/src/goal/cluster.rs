@@ -7,6 +7,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use super::addon::{Addon, AddonReadiness, AddonRemoval};
 use super::kubeadm::KubeNode;
 use crate::digest::Sha256;
 use crate::id::NodeName;
@@ -53,6 +54,10 @@ pub enum ClusterGoal {
     KubeletRequests(Vec<Kubelet>),
     /// The kubelet serves with a certificate that the cluster's authority has signed.
     KubeletServing(Kubelet),
+    AddonInstalled(Box<Addon>),
+    AddonReady(AddonReadiness),
+    /// Only on request of a person.
+    AddonRemoved(AddonRemoval),
 }
 
 /// Nodes can join with the join material of the operation.

@@ -1,5 +1,6 @@
 //! Goals: states that nodes have to reach, as plain data without commands.
 
+mod addon;
 mod arguments;
 mod balancer;
 mod cluster;
@@ -13,6 +14,10 @@ mod subnets;
 mod table;
 mod validate;
 
+pub use addon::{
+    Addon, AddonContent, AddonObject, AddonReadiness, AddonRemoval, AddonSource, AddonStage, Chart,
+    ChartOrigin, Helm, HelmArchive, ObjectId,
+};
 pub use arguments::Arguments;
 pub use balancer::{
     Backend, BalancerGoal, BalancerProgram, HealthCheck, LoadBalancer, Selinux, VirtualIp,
@@ -106,8 +111,17 @@ impl Goal {
     /// Returns after how many seconds an operation is reported as slow.
     pub fn deadline_s(&self) -> u64 {
         let usual = self.traits().deadline.as_secs();
-        let Self::Cluster(ClusterGoal::NodeDrained(drain)) = self else { return usual };
-        usual.max(drain.evictions.timeout_s)
+        usual.max(match self {
+            Self::Cluster(ClusterGoal::NodeDrained(drain)) => drain.evictions.timeout_s,
+            Self::Cluster(ClusterGoal::AddonInstalled(addon)) => addon.timeout_s,
+            Self::Cluster(ClusterGoal::AddonReady(addon)) => addon.timeout_s,
+            Self::Host(_)
+            | Self::Runtime(_)
+            | Self::Balancer(_)
+            | Self::Etcd(_)
+            | Self::Kubeadm(..)
+            | Self::Cluster(_) => 0,
+        })
     }
 
     /// Returns whether Kubernetes brings the goal about, so that `apply` only waits.
@@ -164,7 +178,8 @@ impl Goal {
     /// Returns whether the goal creates a bootstrap token in the cluster. Goals of nodes only use
     /// one.
     pub fn creates_token(&self) -> bool {
-        matches!(self, Self::Cluster(_)) && self.material() != Material::None
+        matches!(self, Self::Cluster(_))
+            && matches!(self.material(), Material::Token | Material::TokenAndCertificates)
     }
 
     /// Returns whether a later step of the same run reverts the goal, even if it fails.

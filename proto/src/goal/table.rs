@@ -55,6 +55,8 @@ pub enum Interruption {
     Fault,
     /// The static pods beside those of kubeadm.
     FurtherPods,
+    /// The pods of an add-on.
+    Addon,
 }
 
 impl Interruption {
@@ -72,6 +74,7 @@ impl fmt::Display for Interruption {
             Self::Kubelet => "restarts the kubelet",
             Self::KubeProxy => "restarts kube-proxy and CoreDNS if they change",
             Self::Network => "restarts the network plugin if its manifest changes",
+            Self::Addon => "replaces the pods of the add-on that change",
             Self::Machine => "reboots",
             Self::FurtherPods => "restarts the static pods whose manifest changes",
             Self::Fault => "injects a fault",
@@ -100,6 +103,8 @@ pub enum Material {
     BackupPassword,
     /// The user names and passwords for registries.
     RegistryCredentials,
+    /// The values, files and Secrets of one add-on.
+    AddonContent,
 }
 
 /// How long a goal has to be satisfied.
@@ -518,6 +523,17 @@ table! {
             => text("installing {the network plugin}", "{the network plugin} is installed")
                 .by_hand("kubectl get daemonset -A")
                 .within_s(600).interrupts(Interruption::Network);
+        AddonInstalled "addon-installed" named |addon| addon.name.as_str(),
+            => text("installing add-on {}", "add-on {} is installed")
+                .by_hand("kubectl -n kube-system get configmap quorate-addon-{} -o yaml")
+                .within_s(600).with(Material::AddonContent).interrupts(Interruption::Addon);
+        AddonReady "addon-ready" named |addon| addon.name.as_str(),
+            => text("waiting for add-on {}", "add-on {} is ready")
+                .by_hand("kubectl get daemonset,deployment,statefulset -A").awaited();
+        AddonRemoved "addon-removed" named |addon| addon.name.as_str(),
+            => text("uninstalling add-on {}", "add-on {} is uninstalled")
+                .by_hand("kubectl -n kube-system get configmap")
+                .within_s(600).interrupts(Interruption::Addon);
         NodesReady "nodes-ready"
             => text("waiting for nodes to be Ready", "all nodes are Ready")
                 .by_hand("kubectl get nodes").within_s(360).awaited();

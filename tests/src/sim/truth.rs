@@ -277,7 +277,8 @@ impl SimCluster {
                     Material::None
                     | Material::CertificateKey
                     | Material::BackupPassword
-                    | Material::RegistryCredentials => !signs || self.api_answers(),
+                    | Material::RegistryCredentials
+                    | Material::AddonContent => !signs || self.api_answers(),
                     Material::Token | Material::TokenAndCertificates => self.may_join(material),
                 };
                 if !admitted {

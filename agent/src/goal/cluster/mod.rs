@@ -23,13 +23,14 @@ mod pod_network;
 mod removed_apis;
 mod rollout;
 mod secrets_encrypted;
-mod system_pods;
+pub(super) mod system_pods;
 #[cfg(test)]
 pub(super) mod tests;
 mod volumes;
 
 use quorate_proto::goal::ClusterGoal;
 
+use super::addon::{installed, ready, removed};
 use super::modules;
 
 modules!(ClusterGoal {
@@ -39,6 +40,9 @@ modules!(ClusterGoal {
     ClusterGoal::BootstrapToken(offer) => bootstrap_token(offer),
     ClusterGoal::BootstrapTokenDeleted(node) => bootstrap_token_deleted(node),
     ClusterGoal::Network(manifest) => network(manifest),
+    ClusterGoal::AddonInstalled(addon) => installed(addon),
+    ClusterGoal::AddonReady(addon) => ready(addon),
+    ClusterGoal::AddonRemoved(addon) => removed(addon),
     ClusterGoal::NodesReady(nodes) => nodes_ready(nodes),
     ClusterGoal::SystemPodsReady => system_pods(),
     ClusterGoal::EndpointReady(node) => endpoint(node),

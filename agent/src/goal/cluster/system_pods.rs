@@ -34,7 +34,7 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>) -> Result<()> {
 }
 
 /// Returns why a workload lacks more pods than there are nodes that are not Ready.
-fn shortcoming(workload: &Workload, not_ready: usize) -> Option<String> {
+pub(in crate::goal) fn shortcoming(workload: &Workload, not_ready: usize) -> Option<String> {
     let Workload { kind, strategy, is_observed, desired, updated, ready, .. } = *workload;
     if !is_observed || (updated + not_ready < desired && strategy != Strategy::Manual) {
         return Some("not rolled out yet".to_owned());

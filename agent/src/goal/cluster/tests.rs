@@ -15,6 +15,7 @@ use crate::host::fake::cluster::Cluster;
 use crate::host::progress::Progress;
 use crate::kubeadm::{BOOTSTRAP_CONF, CA, ETCD_DATA, sample};
 
+mod addons;
 mod ca_rotation;
 mod dns_spread;
 mod edits;
@@ -56,6 +57,7 @@ fn object(host: &FakeHost, path: &str) -> Value {
 pub(in crate::goal) fn ordered() -> Vec<Goal> {
     let mut goals = init_goals();
     goals.push(Goal::Etcd(EtcdGoal::EtcdHealthy(sample::node(Entry::Init))));
+    goals.extend(addons::goals());
     goals.extend(removal_goals());
     goals.extend(scheduling::cordoning());
     goals.extend(scheduling::draining());

@@ -7,6 +7,7 @@ pub mod apt;
 pub mod cluster;
 pub mod etcd;
 pub mod haproxy;
+mod helm;
 pub mod images;
 mod kernel;
 pub mod network;
@@ -202,6 +203,9 @@ impl State {
             source: io::ErrorKind::NotFound.into(),
         };
         let args: Vec<&str> = command.args.iter().map(String::as_str).collect();
+        if command.program.starts_with(helm::PROGRAM) {
+            return helm::run(self, &command.program, &args);
+        }
         if !self.apt.has_program(&command.program) {
             return Err(missing());
         }

@@ -165,6 +165,7 @@ fn is_list(path: &str) -> bool {
         "configmaps",
         "daemonsets",
         "deployments",
+        "statefulsets",
         "clusterrolebindings",
         "poddisruptionbudgets",
     ];

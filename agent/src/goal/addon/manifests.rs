@@ -1,0 +1,206 @@
+//! Applies and prunes the objects of an add-on's manifests, by server-side apply.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use kube::ResourceExt as _;
+use kube::api::{DeleteParams, DynamicObject, Patch};
+use quorate_proto::goal::{Addon, AddonContent, AddonObject, ObjectId};
+use quorate_proto::{ActivityKind, Drift, Finding};
+use serde_json::json;
+
+use super::record::Record;
+use crate::goal::merge::{self, Owner};
+use crate::goal::{Work, wait};
+use crate::host::{Host, HostError, Result};
+use crate::kubernetes::kinds::{Kinds, Located};
+use crate::kubernetes::{by_quorate, unless_gone};
+
+/// The annotation with the name of the add-on that has applied an object last.
+const OWNER: &str = "quorate.dev/addon";
+/// Their deletion would take data with it, also of others.
+const KEPT: [&str; 4] =
+    ["CustomResourceDefinition", "Namespace", "PersistentVolume", "PersistentVolumeClaim"];
+
+/// Returns what `apply` and `prune` would do. `changes` are the differences of the inputs.
+pub(super) async fn differences(
+    host: &dyn Host,
+    addon: &Addon,
+    objects: &[AddonObject],
+    record: Option<&Record>,
+    changes: Vec<Drift>,
+) -> Result<Vec<Drift>> {
+    let mut kinds = Kinds::new(host, &addon.namespace).await?;
+    let mut drifts = Vec::new();
+    for object in objects {
+        let what = object.id.to_string();
+        let is_changed = changes.iter().any(|change| change.what == what);
+        let located = kinds.locate(&object.id).await?;
+        let found = match &located {
+            Some(located) => located.api.get_metadata_opt(&object.id.name).await?,
+            None => None,
+        };
+        match located.zip(found) {
+            // A Job may be deleted when it has ended.
+            None if record.is_none() || (object.id.kind == "Job" && !is_changed) => {}
+            None => drifts.push(Drift::new(what, "missing", "present")),
+            Some((_, found)) if found.annotations().get(OWNER) != Some(&addon.name) => {
+                drifts.push(Drift::new(what, "installed by others", AS_WRITTEN).foreign());
+            }
+            Some((located, _)) if is_changed => {
+                drifts.extend(Box::pin(changed_fields(&located, addon, object)).await?);
+            }
+            Some(_) => {}
+        }
+    }
+    let kept = Vec::from_iter(objects.iter().map(|it| it.id.clone()));
+    if let Some(record) = record {
+        let surplus = surplus(&mut kinds, &addon.name, record, &kept).await?;
+        drifts.extend(surplus.iter().map(|(id, _)| deletion(id)));
+    }
+    // The record follows the manifests also if no object changes.
+    Ok(if drifts.is_empty() { changes } else { drifts })
+}
+
+const AS_WRITTEN: &str = "as in the manifest";
+
+pub(super) fn deletion(id: &ObjectId) -> Drift {
+    Drift::new(id.to_string(), "present", "deleted")
+}
+
+/// Returns the fields that an object changes. Every role may send any manifest for a check, so it
+/// shows no value.
+async fn changed_fields(at: &Located, addon: &Addon, object: &AddonObject) -> Result<Vec<Drift>> {
+    let title = object.id.to_string();
+    let whole = || vec![Drift::new(&title, "different", AS_WRITTEN)];
+    let Some(json) = object.content.as_ref().filter(|_| object.id.kind != "Secret") else {
+        return Ok(whole());
+    };
+    let (wanted, dry_run) = (owned(at, addon, &object.id, json)?, by_quorate().force().dry_run());
+    let found = at.api.get(&object.id.name).await?;
+    let wanted = match at.api.patch(&object.id.name, &dry_run, &Patch::Apply(wanted)).await {
+        Ok(wanted) => wanted,
+        // It may need another object of the same change.
+        Err(kube::Error::Api(_)) => return Ok(whole()),
+        Err(unknown) => return Err(unknown.into()),
+    };
+    let fields = |it: DynamicObject| {
+        let metadata = json!({"labels": it.labels(), "annotations": it.annotations()});
+        let mut fields = it.data;
+        fields.as_object_mut().map(|fields| fields.insert("metadata".to_owned(), metadata));
+        fields
+    };
+    let (found, wanted) = (fields(found), fields(wanted));
+    let owner = |path: &[String]| if path == ["status"] { Owner::Other } else { Owner::Quorate };
+    let merged = merge::three_way(&found, &found, &wanted, &owner);
+    Ok(merged.drifts(&title).map(|it| Drift::new(it.what, "different", AS_WRITTEN)).collect())
+}
+
+/// Applies the objects in order. One that the API server cannot take yet is repeated: its kind or
+/// its webhook may belong to an earlier add-on, whose pods are still starting.
+pub(super) async fn apply(
+    host: &dyn Host,
+    work: &Work<'_>,
+    addon: &Addon,
+    objects: &[AddonObject],
+    content: &AddonContent,
+) -> Result<()> {
+    let mut kinds = Kinds::new(host, &addon.namespace).await?;
+    let limit = Duration::from_secs(addon.timeout_s);
+    let in_default = |it: &AddonObject| it.id.kind == "Namespace" && it.id.name == addon.namespace;
+    if !objects.iter().any(in_default) {
+        kinds.create_namespace().await?;
+    }
+    for (number, AddonObject { id, content: json }) in (1..).zip(objects) {
+        let text = format!("applying {id}, {number} of {}", objects.len());
+        work.progress.doing(ActivityKind::Own, text);
+        let secret = content.secrets.get(&id.to_string()).map(|secret| secret.expose());
+        let json = json.as_deref().or(secret).unwrap_or_default();
+        if let Finding::Drifted(_) = attempt(&mut kinds, addon, id, json).await? {
+            let again = async || {
+                attempt(&mut Kinds::new(host, &addon.namespace).await?, addon, id, json).await
+            };
+            wait::until(again, host, work, &format!("the API server takes {id}"), limit).await?;
+            kinds = Kinds::new(host, &addon.namespace).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Applies an object, or returns why that is not possible yet.
+async fn attempt(kinds: &mut Kinds, addon: &Addon, id: &ObjectId, json: &str) -> Result<Finding> {
+    let not_yet = |what: String, found: &str| Finding::from_drifts([Drift::new(what, found, "")]);
+    let Some(at) = kinds.locate(id).await? else {
+        let kind = format!("the kind {} of {}", id.kind, id.api_version);
+        return Ok(not_yet(kind, "no CustomResourceDefinition has it"));
+    };
+    let object = Patch::Apply(owned(&at, addon, id, json)?);
+    match at.api.patch(&id.name, &by_quorate().force().validation_strict(), &object).await {
+        Ok(_) => Ok(Finding::Satisfied),
+        Err(kube::Error::Api(status)) if status.message.contains("failed calling webhook") => {
+            Ok(not_yet(id.to_string(), &status.message))
+        }
+        // The API server reports an unknown field with the status 500.
+        Err(kube::Error::Api(status)) if status.code < 500 || status.message.contains("patch") => {
+            Err(HostError::Refused(format!(
+                "the API server rejected {id} of add-on {}: {}. Correct its manifest, then run the \
+                 same command again",
+                addon.name, status.message
+            )))
+        }
+        Err(unknown) => Err(unknown.into()),
+    }
+}
+
+/// Returns an object with its namespace and the mark of its add-on.
+fn owned(at: &Located, addon: &Addon, id: &ObjectId, json: &str) -> Result<Box<DynamicObject>> {
+    // The error could quote a Secret.
+    let object: Option<Box<DynamicObject>> = serde_json::from_str(json).ok();
+    let mut object = object.ok_or_else(|| {
+        HostError::Refused(format!("the metadata of {id} are invalid: quote labels such as \"1\""))
+    })?;
+    object.metadata.namespace.clone_from(&at.namespace);
+    object.annotations_mut().insert(OWNER.to_owned(), addon.name.clone());
+    Ok(object)
+}
+
+/// Deletes the objects of a record that are not to be kept.
+pub(super) async fn prune(
+    host: &dyn Host,
+    work: &Work<'_>,
+    name: &str,
+    record: &Record,
+    kept: &[ObjectId],
+) -> Result<()> {
+    let mut kinds = Kinds::new(host, &record.namespace).await?;
+    for (id, at) in surplus(&mut kinds, name, record, kept).await? {
+        work.progress.doing(ActivityKind::Own, format!("deleting {id}"));
+        unless_gone(at.api.delete(&id.name, &DeleteParams::background()).await)?;
+    }
+    Ok(())
+}
+
+/// Returns the objects that `prune` deletes, the last one first.
+pub(super) async fn surplus(
+    kinds: &mut Kinds,
+    name: &str,
+    record: &Record,
+    kept: &[ObjectId],
+) -> Result<Vec<(ObjectId, Located)>> {
+    // The same object may have another apiVersion now, or a namespace that it had by default.
+    let mut places = BTreeSet::new();
+    for id in kept {
+        places.extend(kinds.locate(id).await?.map(|at| at.identity));
+    }
+    let mut surplus = Vec::new();
+    for id in record.objects.iter().rev().filter(|id| !KEPT.contains(&id.kind.as_str())) {
+        let Some(at) = kinds.locate(id).await? else { continue };
+        if places.insert(at.identity.clone())
+            && let Some(found) = at.api.get_metadata_opt(&id.name).await?
+            && found.annotations().get(OWNER).is_some_and(|owner| owner == name)
+        {
+            surplus.push((id.clone(), at));
+        }
+    }
+    Ok(surplus)
+}

@@ -1,0 +1,227 @@
+//! Manifests and charts of cluster.yaml.
+
+use quorate_proto::Drift;
+use quorate_proto::goal::{
+    Addon, AddonContent, AddonObject, AddonReadiness, AddonRemoval, AddonSource, AddonStage, Chart,
+    ChartOrigin, Helm, ObjectId,
+};
+
+use super::*;
+
+const WEB: &str = "/apis/apps/v1/namespaces/shop/deployments/web";
+const SETTINGS: &str = "/api/v1/namespaces/shop/configmaps/settings";
+const PASSWORD: &str = "/api/v1/namespaces/shop/secrets/password";
+const REVISION: &str = "/api/v1/namespaces/shop/secrets/sh.helm.release.v1.web.v";
+
+pub(super) fn goals() -> Vec<Goal> {
+    let ready = AddonReadiness { name: "web".to_owned(), timeout_s: 60 };
+    vec![installed(chart("1")), Goal::Cluster(ClusterGoal::AddonReady(ready)), removed()]
+}
+
+fn helm() -> Helm {
+    Helm { version: "v4.2.0".parse().unwrap(), archives: [].into() }
+}
+
+fn addon(source: AddonSource, values: Vec<(String, String)>) -> Addon {
+    let (name, namespace) = ("web".to_owned(), "shop".to_owned());
+    let (stage, operands) = (AddonStage::Last, Vec::new());
+    Addon { name, namespace, source, values, stage, timeout_s: 60, wait: true, operands }
+}
+
+fn chart(replicas: &str) -> Addon {
+    let origin = ChartOrigin::Sent("chart".to_owned());
+    let chart = Chart { helm: helm(), origin, take_ownership: false };
+    addon(AddonSource::Chart(chart), vec![("values.replicas".to_owned(), replicas.to_owned())])
+}
+
+fn manifests(objects: &[(&str, &str, Value)]) -> Addon {
+    let (mut all, mut values) = (Vec::new(), Vec::new());
+    for (kind, name, data) in objects {
+        let api_version = if *kind == "Widget" { "example.org/v1" } else { "v1" }.to_owned();
+        let json = json!({"apiVersion": api_version, "kind": kind, "metadata": {"name": name}, "data": data});
+        let (kind, name) = ((*kind).to_owned(), (*name).to_owned());
+        let id = ObjectId { api_version, kind, namespace: None, name };
+        values.push((id.to_string(), data.to_string()));
+        all.push(AddonObject { content: (id.kind != "Secret").then(|| json.to_string()), id });
+    }
+    addon(AddonSource::Manifests(all), values)
+}
+
+fn settings(colour: &str) -> (&str, &str, Value) {
+    ("ConfigMap", "settings", json!({"colour": colour}))
+}
+
+fn installed(addon: Addon) -> Goal {
+    Goal::Cluster(ClusterGoal::AddonInstalled(Box::new(addon)))
+}
+
+fn removed() -> Goal {
+    let removal = AddonRemoval { name: "web".to_owned(), helm: helm(), timeout_s: 60 };
+    Goal::Cluster(ClusterGoal::AddonRemoved(removal))
+}
+
+fn with_values(values: &str) -> JoinMaterial {
+    let secret = |text: &str| Secret::new(text.to_owned());
+    let password = r#"{"apiVersion":"v1","kind":"Secret","metadata":{"name":"password"}}"#;
+    let content = AddonContent {
+        values: vec![secret(values)],
+        files: [("chart/Chart.yaml".to_owned(), secret("e30="))].into(),
+        secrets: [("Secret password".to_owned(), secret(password))].into(),
+    };
+    JoinMaterial { addons: [("web".to_owned(), content)].into(), ..sample::material() }
+}
+
+async fn cluster() -> FakeHost {
+    let host = initialised().await;
+    let kinds = [("ConfigMap", true), ("Secret", true), ("PersistentVolume", false)];
+    let resources = kinds.map(|(kind, namespaced)| {
+        let name = format!("{}s", kind.to_lowercase());
+        json!({"kind": kind, "name": name, "namespaced": namespaced})
+    });
+    edit(&host, "/api/v1", |it| *it = json!({"groupVersion": "v1", "resources": resources}));
+    host
+}
+
+async fn install(addon: Addon, host: &FakeHost) {
+    bring_up(&[installed(addon)], host, &with_values("")).await;
+}
+
+async fn drifts(addon: Addon, host: &FakeHost) -> Vec<Drift> {
+    let finding = check(&installed(addon), host).await;
+    let Finding::Drifted(drifts) = finding else { panic!("{finding:?}") };
+    drifts
+}
+
+#[tokio::test]
+async fn chart_is_installed_changed_and_uninstalled() {
+    let host = cluster().await;
+    assert!(!check(&installed(chart("1")), &host).await.is_in_use());
+    bring_up(&goals()[..2], &host, &with_values("path: '{dir}'")).await;
+    assert_eq!(object(&host, WEB)["metadata"]["annotations"]["values"], "path: '{dir}'");
+    assert!(!host.history().concat().contains("{dir}"));
+    assert_eq!(drifts(chart("2"), &host).await, [Drift::new("values.replicas", "1", "2").in_use()]);
+    install(chart("2"), &host).await;
+    bring_up(&[removed()], &host, &with_values("")).await;
+    assert_eq!(object(&host, WEB), Value::Null);
+}
+
+#[tokio::test]
+async fn interrupted_installation_is_completed() {
+    for addon in [chart("1"), manifests(&[settings("red")])] {
+        for changes in 0.. {
+            let host = cluster().await;
+            host.interrupt_after(changes);
+            let ended = apply(&installed(addon.clone()), &host, &with_values("")).await;
+            host.revive();
+            install(addon.clone(), &host).await;
+            if ended.is_ok() {
+                break;
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn failed_upgrade_differs_from_former_inputs() {
+    let host = cluster().await;
+    install(chart("1"), &host).await;
+    apply(&installed(chart("2")), &host, &with_values("fail: hook")).await.unwrap_err();
+    assert_eq!(drifts(chart("1"), &host).await[0].found, "partly installed");
+}
+
+#[tokio::test]
+async fn only_own_pending_revision_is_removed() {
+    let host = cluster().await;
+    install(chart("1"), &host).await;
+    let leave_pending = |revision: u8| {
+        edit(&host, &format!("{REVISION}{revision}"), |it| {
+            it["metadata"]["labels"]["status"] = "pending-upgrade".into();
+        });
+    };
+    apply(&installed(chart("2")), &host, &with_values("fail: hook")).await.unwrap_err();
+    leave_pending(2);
+    install(chart("2"), &host).await;
+
+    leave_pending(2);
+    let refused = apply(&installed(chart("3")), &host, &with_values("")).await;
+    assert!(matches!(refused, Err(HostError::Refused(_))), "{refused:?}");
+    assert_ne!(object(&host, &format!("{REVISION}2")), Value::Null);
+}
+
+#[tokio::test]
+async fn release_of_others_is_announced_and_kept() {
+    let host = cluster().await;
+    let labels = json!({"owner": "helm", "name": "web", "version": "1", "status": "deployed"});
+    edit(&host, &format!("{REVISION}1"), |it| *it = json!({"metadata": {"labels": labels}}));
+    assert!(drifts(chart("1"), &host).await.iter().any(|drift| drift.foreign && drift.in_use));
+    assert_satisfied(&removed(), &host).await;
+}
+
+#[tokio::test]
+async fn unready_workload_fails_the_installation() {
+    let host = cluster().await;
+    install(chart("1"), &host).await;
+    edit(&host, WEB, |it| it["status"] = json!({"updatedReplicas": 1}));
+    let waited = apply(&goals()[1], &host, &with_values("")).await;
+    assert!(matches!(waited, Err(HostError::WaitTimeout(_))), "{waited:?}");
+}
+
+#[tokio::test]
+async fn plan_names_changed_fields_and_deletions() {
+    let host = cluster().await;
+    let volume = ("PersistentVolume", "data", Value::Null);
+    install(manifests(&[settings("red"), ("Secret", "password", Value::Null), volume]), &host)
+        .await;
+    assert_ne!(object(&host, PASSWORD), Value::Null);
+    let found = drifts(manifests(&[settings("blue")]), &host).await;
+    let found = Vec::from_iter(found.iter().map(|it| [it.what.as_str(), &it.wanted]));
+    let changed = ["colour in ConfigMap settings", "as in the manifest"];
+    assert_eq!(found, [changed, ["Secret password", "deleted"]]);
+
+    install(manifests(&[settings("blue")]), &host).await;
+    assert_eq!(object(&host, SETTINGS)["data"]["colour"], "blue");
+    assert_eq!(object(&host, PASSWORD), Value::Null);
+    assert_ne!(object(&host, "/api/v1/persistentvolumes/data"), Value::Null);
+}
+
+#[tokio::test]
+async fn object_of_another_addon_is_not_deleted() {
+    let host = cluster().await;
+    install(manifests(&[settings("red")]), &host).await;
+    edit(&host, SETTINGS, |it| it["metadata"]["annotations"]["quorate.dev/addon"] = "new".into());
+    bring_up(&[removed()], &host, &with_values("")).await;
+    assert_ne!(object(&host, SETTINGS), Value::Null);
+}
+
+#[tokio::test]
+async fn edit_stays_and_deleted_object_returns() {
+    let host = cluster().await;
+    let addon = manifests(&[settings("red")]);
+    install(addon.clone(), &host).await;
+    edit(&host, SETTINGS, |it| it["data"]["colour"] = "green".into());
+    assert_satisfied(&installed(addon.clone()), &host).await;
+    host.state().cluster.shared().objects.remove(SETTINGS);
+    assert_eq!(drifts(addon, &host).await[0].found, "missing");
+}
+
+#[tokio::test]
+async fn unknown_kind_is_awaited() {
+    let host = cluster().await;
+    let goal = installed(manifests(&[("Widget", "one", Value::Null)]));
+    let waited = apply(&goal, &host, &with_values("")).await;
+    assert!(matches!(&waited, Err(HostError::WaitTimeout(why)) if why.contains("Widget")));
+}
+
+#[tokio::test]
+async fn second_place_and_second_network_are_refused() {
+    let host = cluster().await;
+    install(chart("1"), &host).await;
+    bring_up(&[Goal::Cluster(ClusterGoal::Network(flannel()))], &host, &sample::material()).await;
+    for other in [
+        Addon { namespace: "other".to_owned(), ..chart("1") },
+        manifests(&[settings("red")]),
+        Addon { stage: AddonStage::Network, ..chart("1") },
+    ] {
+        assert!(matches!(check(&installed(other), &host).await, Finding::Refused { .. }));
+    }
+}

@@ -1,0 +1,81 @@
+//! Finds objects of any kind, by the discovery of the API server.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::Namespace;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::APIResource;
+use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ObjectMeta, PostParams};
+use kube::{Api, Client};
+use quorate_proto::goal::ObjectId;
+
+use crate::host::{ApiServer, Host, HostError, Result};
+
+/// The kinds of the API server. It is asked once for each group and version.
+pub(crate) struct Kinds {
+    client: Client,
+    /// That of objects without one.
+    namespace: String,
+    known: BTreeMap<String, Vec<APIResource>>,
+}
+
+/// The place of an object in the API.
+pub(crate) struct Located {
+    pub api: Api<DynamicObject>,
+    /// `None` for a kind without namespaces.
+    pub namespace: Option<String>,
+    /// The same for all versions of its kind.
+    pub identity: String,
+}
+
+impl Kinds {
+    pub(crate) async fn new(host: &dyn Host, namespace: &str) -> Result<Self> {
+        let client = host.client(&ApiServer::Own).await?;
+        Ok(Self { client, namespace: namespace.to_owned(), known: BTreeMap::new() })
+    }
+
+    /// Returns `None` if the API server does not have the kind.
+    pub(crate) async fn locate(&mut self, id: &ObjectId) -> Result<Option<Located>> {
+        let (group, version) = id.api_version.split_once('/').unwrap_or(("", &id.api_version));
+        let namespace = id.namespace.clone().unwrap_or_else(|| self.namespace.clone());
+        // These characters would change the path of a request.
+        if [group, version, &namespace, &id.name].iter().any(|it| it.contains(['/', '?', '#', '%']))
+        {
+            return Err(HostError::Refused(format!("{id} is not a valid name of an object")));
+        }
+        if !self.known.contains_key(&id.api_version) {
+            let listed = if group.is_empty() {
+                self.client.list_core_api_resources(version).await
+            } else {
+                self.client.list_api_group_resources(&id.api_version).await
+            };
+            let resources = match listed {
+                Err(kube::Error::Api(status)) if status.code == 404 => Vec::new(),
+                listed => listed?.resources,
+            };
+            self.known.insert(id.api_version.clone(), resources);
+        }
+        let mut resources = self.known.get(&id.api_version).into_iter().flatten();
+        let found = resources.find(|it| it.kind == id.kind && !it.name.contains('/'));
+        let Some(APIResource { name: plural, namespaced, .. }) = found else { return Ok(None) };
+        let kind = GroupVersionKind::gvk(group, version, &id.kind);
+        let resource = ApiResource::from_gvk_with_plural(&kind, plural);
+        let namespace = namespaced.then_some(namespace);
+        let api = match &namespace {
+            Some(namespace) => Api::namespaced_with(self.client.clone(), namespace, &resource),
+            None => Api::all_with(self.client.clone(), &resource),
+        };
+        let identity = format!("{group} {plural} {namespace:?} {}", id.name);
+        Ok(Some(Located { api, namespace, identity }))
+    }
+
+    /// Creates the namespace of objects without one, unless it exists.
+    pub(crate) async fn create_namespace(&self) -> Result<()> {
+        let all: Api<Namespace> = Api::all(self.client.clone());
+        if all.get_metadata_opt(&self.namespace).await?.is_none() {
+            let metadata = ObjectMeta { name: Some(self.namespace.clone()), ..Default::default() };
+            all.create(&PostParams::default(), &Namespace { metadata, ..Default::default() })
+                .await?;
+        }
+        Ok(())
+    }
+}

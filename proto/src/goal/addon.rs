@@ -1,0 +1,165 @@
+//! Add-ons: manifests and Helm charts that cluster.yaml names.
+//!
+//! Plans and logs contain goals, so a goal has only digests of all that may be secret. The rest is
+//! its [`AddonContent`], which is sent with the operation.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::digest::Sha256;
+use crate::secret::Secret;
+use crate::version::Version;
+
+/// An add-on is installed with these inputs.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Addon {
+    /// Also the name of its release in Helm.
+    pub name: String,
+    /// Of the release, and of objects without a namespace.
+    pub namespace: String,
+    pub source: AddonSource,
+    /// All inputs by name, each as a short text or a digest. The cluster records them, and a plan
+    /// shows their differences.
+    pub values: Vec<(String, String)>,
+    pub stage: AddonStage,
+    /// How many seconds its pods and hooks may take.
+    pub timeout_s: u64,
+    /// Whether a run waits for its workloads.
+    pub wait: bool,
+    /// Workloads that its operator creates.
+    pub operands: Vec<ObjectId>,
+}
+
+/// When an add-on is installed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum AddonStage {
+    /// As the network plugin, before nodes are Ready.
+    Network,
+    /// Also before nodes are Ready, as a cloud controller manager.
+    Bootstrap,
+    /// When the cluster works.
+    Last,
+}
+
+/// What an add-on consists of.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum AddonSource {
+    /// In the order in which they are applied.
+    Manifests(Vec<AddonObject>),
+    Chart(Chart),
+}
+
+/// An object of a manifest.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AddonObject {
+    pub id: ObjectId,
+    /// JSON; `None` for a Secret.
+    pub content: Option<String>,
+}
+
+/// Identifies an object of any kind.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct ObjectId {
+    pub api_version: String,
+    pub kind: String,
+    /// `None` for the namespace of the add-on, and for kinds without namespaces.
+    pub namespace: Option<String>,
+    pub name: String,
+}
+
+impl fmt::Display for ObjectId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.namespace {
+            Some(namespace) => write!(f, "{} {namespace}/{}", self.kind, self.name),
+            None => write!(f, "{} {}", self.kind, self.name),
+        }
+    }
+}
+
+/// A chart, and the Helm that installs it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Chart {
+    pub helm: Helm,
+    pub origin: ChartOrigin,
+    /// The flag `--take-ownership` of Helm.
+    pub take_ownership: bool,
+}
+
+/// Where a control plane gets a chart.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+pub enum ChartOrigin {
+    /// Helm fetches it. Without a repository, `chart` is a reference with `oci://`.
+    Remote { chart: String, repo: Option<String>, version: String },
+    /// The archive in a bundle.
+    Archive { url: String, sha256: Sha256 },
+    /// This folder or archive among the files of the [`AddonContent`].
+    Sent(String),
+}
+
+/// A release of Helm.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Helm {
+    pub version: Version,
+    /// By architecture, such as `amd64`.
+    pub archives: BTreeMap<String, HelmArchive>,
+}
+
+impl Default for Helm {
+    fn default() -> Self {
+        Self { version: Version { major: 4, minor: 2, patch: 0 }, archives: BTreeMap::new() }
+    }
+}
+
+/// The archive of a release of Helm for one architecture.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct HelmArchive {
+    pub url: String,
+    /// `None` for the digest that is published beside it.
+    pub sha256: Option<Sha256>,
+}
+
+impl HelmArchive {
+    /// Returns the URL of the published digest.
+    pub fn digest_url(&self) -> String {
+        format!("{}.sha256sum", self.url)
+    }
+}
+
+/// The parts of an add-on that are in no goal.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct AddonContent {
+    /// Files of values for Helm. Later ones override earlier ones.
+    pub values: Vec<Secret>,
+    /// The files of a local chart by their paths, in Base64.
+    pub files: BTreeMap<String, Secret>,
+    /// Secrets as JSON, by the text of their [`ObjectId`].
+    pub secrets: BTreeMap<String, Secret>,
+}
+
+/// An add-on is not installed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AddonRemoval {
+    pub name: String,
+    pub helm: Helm,
+    pub timeout_s: u64,
+}
+
+/// The workloads of an installed add-on are ready.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AddonReadiness {
+    pub name: String,
+    pub timeout_s: u64,
+}
