@@ -1,5 +1,6 @@
 //! Tests of desired steps and plans, with different specifications.
 
+mod addons;
 mod custom;
 mod edges;
 mod kubelets;

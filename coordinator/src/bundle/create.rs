@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use super::packages::{self, Key};
 use super::programs::{digest, fetch, files, make_folder, write};
-use super::{BundleError, ETCD, INDEX, Index, failed, images, needs};
+use super::{BundleError, ETCD, INDEX, Index, addons, failed, images, needs};
 use crate::spec::{Architecture, ClusterSpec};
 
 /// The sources of packages beside those of the specification.
@@ -72,7 +72,8 @@ fn collect(parts: &Parts<'_>) -> Result<Index, BundleError> {
     [content, scratch].into_iter().try_for_each(|folder| make_folder(folder))?;
     let key = Key::create(scratch)?;
     let kubeadm = packages::collect(parts, &key)?;
-    let images = images::collect(parts, &kubeadm)?;
+    let addon_images = addons::collect(parts)?;
+    let images = images::collect(parts, &kubeadm, &addon_images)?;
     if let Some(release) = &spec.external_etcd {
         (parts.notify)(&format!("fetching etcd {}", release.version));
         fetch(&release.url, &release.sha256, &content.join(ETCD))?;
@@ -82,7 +83,7 @@ fn collect(parts: &Parts<'_>) -> Result<Index, BundleError> {
     let sums: String = digests.iter().map(|(digest, path)| format!("{digest}  {path}\n")).collect();
     write(&content.join("SHA256SUMS"), sums)?;
     let files: BTreeMap<_, _> = digests.into_iter().map(|(digest, path)| (path, digest)).collect();
-    let index = Index { needs: needs(spec), key: key.public()?, images, files };
+    let index = Index { needs: needs(spec), key: key.public()?, images, files, addon_images };
     write(&content.join(INDEX), index.text())?;
     Ok(index)
 }

@@ -15,13 +15,14 @@ use crate::procedure::further_images;
 pub(super) fn collect(
     parts: &Parts<'_>,
     kubeadm: &Path,
+    of_addons: &BTreeSet<String>,
 ) -> Result<BTreeMap<String, BTreeSet<String>>, BundleError> {
     let spec = parts.spec;
     let mut list = Command::new(kubeadm);
     list.args(["config", "images", "list", &format!("--kubernetes-version={}", spec.version)]);
     list.args(spec.kubeadm.image_repository.iter().map(|it| format!("--image-repository={it}")));
     let listed = run("kubeadm", &mut list)?;
-    let mut needed = further_images(spec);
+    let mut needed = &further_images(spec) | of_addons;
     needed.extend(
         String::from_utf8_lossy(&listed)
             .lines()

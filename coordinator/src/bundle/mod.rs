@@ -3,6 +3,7 @@
 //! Unpacked, it is a set of ordinary repositories and archives, which any web server can offer.
 //! Nodes verify them with the key and the digests in the index, which stays with cluster.yaml.
 
+mod addons;
 mod create;
 mod images;
 mod packages;
@@ -14,6 +15,7 @@ use std::io;
 
 pub(crate) use create::{Options, create};
 use quorate_proto::Sha256;
+use quorate_proto::goal::ChartOrigin;
 use serde::{Deserialize, Serialize};
 pub(crate) use serve::Content;
 
@@ -25,6 +27,12 @@ pub(crate) const INDEX: &str = "bundle.json";
 pub(crate) const DEB: &str = "deb/";
 pub(crate) const RPM: &str = "rpm/";
 pub(crate) const ETCD: &str = "etcd.tar.gz";
+pub(crate) const HELM: &str = "helm.tar.gz";
+
+/// Returns the path of an add-on's chart in a bundle.
+pub(crate) fn chart_path(addon: &str) -> String {
+    format!("charts/{addon}.tgz")
+}
 
 /// The list of a bundle's content.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +44,9 @@ pub(crate) struct Index {
     /// The names of the images in each archive.
     pub(crate) images: BTreeMap<String, BTreeSet<String>>,
     pub(crate) files: BTreeMap<String, Sha256>,
+    /// The images that were found in add-ons. Nodes have no registry to pull them from.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) addon_images: BTreeSet<String>,
 }
 
 impl Index {
@@ -65,13 +76,21 @@ pub(crate) fn needs(spec: &ClusterSpec) -> BTreeSet<String> {
         Some(version) => format!("package {name} {version}"),
         None => format!("package {name}"),
     });
-    let images = further_images(spec).into_iter().map(|name| format!("image {name}"));
+    let images = further_images(spec).into_iter().chain(addons::images_of_manifests(spec));
+    let images = images.map(|name| format!("image {name}"));
     let repository = spec.kubeadm.image_repository.iter().map(|it| format!("images of {it}"));
     let dns = &spec.custom.kubeadm.dns.image;
     let repository = repository
         .chain(dns.repository.iter().chain(&dns.tag).map(|it| format!("CoreDNS of {it}")));
     let etcd = spec.external_etcd.iter().map(|it| format!("etcd {} ({})", it.version, it.sha256));
-    packages.chain(images).chain(repository).chain(etcd).collect()
+    let helm = spec.addons.charts().map(|_| format!("Helm {}", spec.addons.helm.version));
+    let charts = spec.addons.charts().map(|(addon, chart, _)| match &chart.origin {
+        ChartOrigin::Remote { chart, version, .. } => {
+            format!("chart {chart} {version} of {}", addon.name)
+        }
+        ChartOrigin::Archive { .. } | ChartOrigin::Sent(_) => format!("images of {}", addon.name),
+    });
+    packages.chain(images).chain(repository).chain(etcd).chain(helm).chain(charts).collect()
 }
 
 /// Why a bundle cannot be created or served.
@@ -87,6 +106,8 @@ pub(crate) enum BundleError {
         "{url} has the SHA-256 {found}, but cluster.yaml has {wanted}\nhint: correct one of them"
     )]
     Digest { url: String, found: Sha256, wanted: Sha256 },
+    #[error("the digest of Helm for this machine is unknown\nhint: write it into spec.helm.sha256")]
+    NoHelm,
     #[error("{0} is not a complete bundle\nhint: copy it again, or run `quorate bundle create`")]
     Incomplete(String),
     #[error(

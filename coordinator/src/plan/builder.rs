@@ -141,7 +141,9 @@ impl StepsBuilder {
 
     /// Returns the steps so far that use join material.
     pub(crate) fn using_material(&self) -> Vec<StepId> {
-        let is_for_joins = |step: &&Step| step.goal.material() != Material::RegistryCredentials;
+        let is_for_joins = |step: &&Step| {
+            !matches!(step.goal.material(), Material::RegistryCredentials | Material::AddonContent)
+        };
         let users = self.steps.iter().filter(|step| step.needs_material()).filter(is_for_joins);
         users.map(|step| step.id.clone()).collect()
     }

@@ -40,7 +40,7 @@ fn has_component(step: &Step, observed: &Observed) -> bool {
         None | Some(Interruption::Balancer) => false,
         Some(Interruption::Etcd) => facts.kubernetes.etcd_data,
         Some(Interruption::ControlPlane | Interruption::Controllers) => runs_api_server(facts),
-        Some(Interruption::KubeProxy | Interruption::Network) => {
+        Some(Interruption::KubeProxy | Interruption::Network | Interruption::Addon) => {
             facts.kubernetes.in_force.kubelet_node.is_some()
         }
         Some(_) => true,

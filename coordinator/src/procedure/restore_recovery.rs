@@ -15,7 +15,7 @@ use crate::plan::{Blocked, ClusterState, DesiredSteps, Observed, PendingStep, Pl
 use crate::spec::{ClusterSpec, Role, first_few};
 
 /// The goals that restart running components for other settings or versions.
-const RESTARTS: [Kind; 7] = [
+const RESTARTS: [Kind; 9] = [
     Kind::StaticPods,
     Kind::EtcdMember,
     Kind::KubeletStarted,
@@ -23,10 +23,12 @@ const RESTARTS: [Kind; 7] = [
     Kind::ContainerdVersion,
     Kind::Addons,
     Kind::Network,
+    Kind::AddonInstalled,
+    Kind::AddonRemoved,
 ];
 /// The goals that wait for pods, also for those on lost nodes.
-const OF_PODS: [Kind; 4] =
-    [Kind::SystemPodsReady, Kind::PodNetwork, Kind::DnsSpread, Kind::ClusterDns];
+const OF_PODS: [Kind; 5] =
+    [Kind::SystemPodsReady, Kind::PodNetwork, Kind::DnsSpread, Kind::ClusterDns, Kind::AddonReady];
 
 /// A run after etcd has got the data of a restore.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

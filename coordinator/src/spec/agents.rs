@@ -87,6 +87,8 @@ fn parts(spec: &ClusterSpec, has_bundle: bool) -> Vec<(&'static str, Value)> {
         (source("spec.packages"), json!([&spec.packages.repository, values(&own.bundles.own)])),
         (source("spec.images"), json!([&spec.images, values(&own.images.own)])),
         (source("spec.etcd"), json!([&spec.external_etcd, values(&own.etcd.own)])),
+        ("spec.helm", json!(spec.addons.helm)),
+        (super::addons::PATH, json!(Vec::from_iter(spec.addons.goals()))),
         ("spec.proxy", json!(spec.proxy)),
         ("spec.registries", json!(spec.registries.hosts)),
         ("spec.backup", json!(spec.backups)),

@@ -1,8 +1,11 @@
-//! Replaces the sources of packages, images and etcd by a bundle.
+//! Replaces the sources of packages, images, etcd, Helm and charts by a bundle.
 
 use std::path::Path;
 
-use quorate_proto::goal::{Archive, DebRepository, PackageSource, Proxy, RpmRepository};
+use quorate_proto::goal::{
+    AddonSource, Archive, ChartOrigin, DebRepository, HelmArchive, PackageSource, Proxy,
+    RpmRepository,
+};
 use quorate_proto::stored;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -64,6 +67,14 @@ pub(super) fn with(
     let (architecture, first) = all.first()?;
     spec.packages.clone_from(&first.packages);
     spec.images.clone_from(&first.images);
+    spec.addons.clone_from(&first.addons);
+    spec.addons.helm.archives =
+        all.iter().flat_map(|(_, it)| it.addons.helm.archives.clone()).collect();
+    for (addon, _) in &mut spec.addons.installed {
+        if let AddonSource::Chart(chart) = &mut addon.source {
+            chart.helm.clone_from(&spec.addons.helm);
+        }
+    }
     spec.external_etcd =
         all.iter().find_map(|(_, it)| it.external_etcd.clone()).or(spec.external_etcd);
     *spec.architectures = Architectures::default();
@@ -126,6 +137,18 @@ fn with_one(
         index.images.iter().map(|(path, it)| (path, it.clone())).filter_map(archive).collect();
     if let Some((release, (url, _))) = spec.external_etcd.as_mut().zip(file(bundle::ETCD)) {
         release.url = url;
+    }
+    let helm = file(bundle::HELM).map(|(url, it)| HelmArchive { url, sha256: Some(it) });
+    let architecture = index.architecture().map(|it| it.to_string());
+    spec.addons.helm.archives = architecture.zip(helm).into_iter().collect();
+    spec.addons.images.extend(index.addon_images.iter().cloned());
+    for (addon, _) in &mut spec.addons.installed {
+        if let AddonSource::Chart(chart) = &mut addon.source
+            && matches!(chart.origin, ChartOrigin::Remote { .. })
+            && let Some((url, sha256)) = file(&bundle::chart_path(&addon.name))
+        {
+            chart.origin = ChartOrigin::Archive { url, sha256 };
+        }
     }
     Some((index.architecture(), spec))
 }

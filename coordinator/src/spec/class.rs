@@ -159,6 +159,13 @@ pub const FIELDS: &[Field] = &[
     field("spec.proxy", Rolling, "containerd restarts; containers keep running"),
     field("spec.registries", Free, "containerd reads them at each pull"),
     field("spec.bundle", Free, "applies to later downloads"),
+    field(
+        "spec.addons",
+        Rolling,
+        "pods are replaced as their workloads say; a removed entry stays",
+    ),
+    field("spec.addons[].namespace", Procedure, "uninstall the add-on first"),
+    field("spec.helm", Free, "applies to later changes of charts"),
     field("spec.joins", Free, "applies to later joins"),
     field("spec.updates", Free, "applies to later changes"),
     field("spec.maintenance", Free, "the service uses it from the next `apply` on"),

@@ -13,6 +13,7 @@ use quorate_proto::{NodeName, Secret, Version};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::addons::Addons;
 use super::architecture::Architectures;
 use super::components::Settings;
 use super::custom::Custom;
@@ -33,6 +34,7 @@ pub struct ClusterSpec {
     pub api_port: u16,
     pub network: Network,
     pub plugin: Plugin,
+    pub addons: Addons,
     /// `None` if etcd runs on the control planes, or quorate does not manage it.
     pub external_etcd: Option<EtcdRelease>,
     /// `None` if another endpoint is provided.
@@ -117,6 +119,8 @@ pub enum Plugin {
         /// Whether it is flannel with the backend vxlan.
         has_vxlan: bool,
     },
+    /// The add-on with this name.
+    Addon(String),
     /// None: the operator installs one.
     None,
 }

@@ -39,12 +39,8 @@ pub(super) fn read_specification(path: &Path) -> Result<String, ReadError> {
     })
 }
 
-/// `is_harmless` gets the part of a line before a byte that is not UTF-8.
-fn read_with(
-    path: &Path,
-    limit: usize,
-    is_harmless: fn(&str) -> bool,
-) -> Result<String, ReadError> {
+/// Returns a file of at most so many bytes.
+pub(super) fn read_bytes(path: &Path, limit: usize) -> Result<Vec<u8>, ReadError> {
     let shown = || path.display().to_string();
     let mut bytes = Vec::new();
     let most = u64::try_from(limit).unwrap_or(u64::MAX).saturating_add(1);
@@ -52,6 +48,17 @@ fn read_with(
     if read.map_err(|source| ReadError::Io { path: shown(), source })? > limit {
         return Err(ReadError::Large { path: shown(), limit });
     }
+    Ok(bytes)
+}
+
+/// `is_harmless` gets the part of a line before a byte that is not UTF-8.
+fn read_with(
+    path: &Path,
+    limit: usize,
+    is_harmless: fn(&str) -> bool,
+) -> Result<String, ReadError> {
+    let shown = || path.display().to_string();
+    let bytes = read_bytes(path, limit)?;
     if let Some(text) = utf_16(&bytes) {
         return Ok(text);
     }

@@ -4,6 +4,7 @@
 //! Required fields are an `Option`, so that the rest of a file can be checked without them: `shape`
 //! reports missing fields.
 
+pub(super) mod addons;
 pub(super) mod etcd;
 pub(super) mod images;
 pub(super) mod kubeadm;
@@ -16,6 +17,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
+use self::addons::{Addon, Helm, PluginChart};
 use self::etcd::Etcd;
 use self::images::Images;
 use self::packages::{Containerd, Packages};
@@ -112,6 +114,11 @@ pub(super) struct Spec {
     pub(super) registries: BTreeMap<String, Registry>,
     /// Nodes fetch everything from a bundle of `quorate bundle create`. Default: none.
     pub(super) bundle: Option<Bundle>,
+    /// Manifests and Helm charts, which are installed in this order.
+    #[serde(default)]
+    pub(super) addons: Vec<Addon>,
+    #[serde(default)]
+    pub(super) helm: Helm,
     #[serde(default)]
     pub(super) joins: Joins,
     #[serde(default)]
@@ -166,13 +173,10 @@ pub(super) struct Network {
     pub(super) plugin: Option<Plugin>,
 }
 
-/// The network plugin: flannel, your own manifest, or none if you install one yourself.
+/// The network plugin: flannel, Cilium, Calico, an add-on, your own manifest, or none if you
+/// install one yourself.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(untagged)]
-#[schemars(extend("x-hints" = {
-    "calico": "use its manifest: plugin: {manifest: {file: calico.yaml}}",
-    "cilium": "use its manifest: plugin: {manifest: {file: cilium.yaml}}",
-}))]
 pub(super) enum Plugin {
     Named(PluginName),
     Set(PluginSettings),
@@ -182,6 +186,8 @@ pub(super) enum Plugin {
 #[serde(rename_all = "kebab-case")]
 pub(super) enum PluginName {
     Flannel,
+    Cilium,
+    Calico,
     None,
 }
 
@@ -189,7 +195,10 @@ pub(super) enum PluginName {
 #[serde(rename_all = "kebab-case")]
 pub(super) enum PluginSettings {
     Flannel(Flannel),
+    Cilium(Box<PluginChart>),
+    Calico(Box<PluginChart>),
     Manifest(ManifestFile),
+    Addon(AddonName),
 }
 
 /// flannel, installed from the manifest of quorate.
@@ -214,6 +223,10 @@ pub(super) enum FlannelBackend {
     Vxlan,
     HostGw,
 }
+
+/// The name of an entry of addons.
+#[derive(Debug, Deserialize, JsonSchema)]
+pub(super) struct AddonName(pub(super) String);
 
 /// Your own manifest.
 #[derive(Debug, Deserialize, JsonSchema)]

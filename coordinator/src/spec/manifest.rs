@@ -32,7 +32,7 @@ pub(super) fn check(
     for object in &objects {
         if let Some(text) = object.pointer("/data/net-conf.json").and_then(Value::as_str) {
             flannel(&serde_json::from_str(text).unwrap_or_default(), &subnets, path, report);
-            needs_node_subnets(kubeadm, report);
+            needs_node_subnets("flannel", kubeadm, report);
         }
         for pool in pools(object) {
             let same_family =
@@ -66,13 +66,14 @@ pub(super) fn check(
     }
 }
 
-/// Reports a controller manager that gives Nodes no podCIDR, without which flannel exits.
-pub(super) fn needs_node_subnets(kubeadm: &Kubeadm, report: &mut Report) {
+/// Reports a controller manager that gives Nodes no podCIDR, without which the plugin fails.
+pub(super) fn needs_node_subnets(plugin: &str, kubeadm: &Kubeadm, report: &mut Report) {
     const FLAG: &str = "allocate-node-cidrs";
     if kubeadm.extra_args.controller_manager.get(FLAG).and_then(boolean) == Some(false) {
         let path = format!("{EXTRA_ARGS}.controllerManager.{FLAG}");
         let hint = "remove the flag, or use a plugin that assigns addresses itself";
-        report.error(&path, "flannel needs the podCIDR that this flag gives to each Node", hint);
+        let message = format!("{plugin} needs the podCIDR that this flag gives to each Node");
+        report.error(&path, message, hint);
     }
 }
 

@@ -4,6 +4,7 @@
 //! against the JSON schema (`schema`, `shape`) and becomes a `file::File`; the checks, one module
 //! per topic, turn that into a [`ClusterSpec`]. All problems are reported together.
 
+mod addons;
 mod adopted;
 mod agents;
 mod api_server_files;
@@ -54,6 +55,8 @@ mod yaml;
 
 use std::path::Path;
 
+pub use addons::Addons;
+pub(crate) use addons::images_in;
 pub(crate) use adopted::adopted_with;
 pub use adopted::{Adopted, Existing, ExistingNode, adopted, obstacle};
 pub(crate) use architecture::Architecture;
@@ -236,6 +239,15 @@ fn cluster(
         report.default("spec.firewall", "open");
     }
     let ((network, plugin), serving) = (network?, serving?);
+    let around = addons::Around {
+        network: &network,
+        plugin: &plugin,
+        endpoint: &serving.endpoint,
+        kubeadm: &kubeadm,
+        nodes: all.iter().filter(|node| node.has_kubelet()).count(),
+        folder,
+    };
+    let addons = addons::addons(file, &around, report);
     let spec = ClusterSpec {
         name: name?,
         version: version?,
@@ -243,6 +255,7 @@ fn cluster(
         api_port: serving.api_port,
         network,
         plugin,
+        addons,
         external_etcd,
         load_balancer: serving.load_balancer,
         nodes: nodes.into_iter().map(|(node, _)| node).collect(),

@@ -1,4 +1,4 @@
-//! The network plugin: flannel with the manifest of quorate, or a manifest of the user.
+//! The network plugin: flannel with the manifest of quorate, a manifest of the user, or an add-on.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -42,6 +42,13 @@ pub(super) fn plugin(
             flannel(&file::Flannel::default(), around, report)
         }
         file::Plugin::Set(PluginSettings::Flannel(settings)) => flannel(settings, around, report),
+        file::Plugin::Named(PluginName::Cilium) | file::Plugin::Set(PluginSettings::Cilium(_)) => {
+            Some(Plugin::Addon("cilium".to_owned()))
+        }
+        file::Plugin::Named(PluginName::Calico) | file::Plugin::Set(PluginSettings::Calico(_)) => {
+            Some(Plugin::Addon("calico".to_owned()))
+        }
+        file::Plugin::Set(PluginSettings::Addon(name)) => Some(Plugin::Addon(name.0.clone())),
         file::Plugin::Set(PluginSettings::Manifest(manifest)) => own(manifest, around, report),
     }
 }
@@ -54,7 +61,7 @@ fn flannel(file: &file::Flannel, around: &PluginInputs<'_>, report: &mut Report)
     images::image(&path("image"), &image, report);
     images::image(&cni_path, &cni, report);
     let backend = backend(file, report);
-    manifest::needs_node_subnets(around.kubeadm, report);
+    manifest::needs_node_subnets("flannel", around.kubeadm, report);
     let (pods, endpoint) = (around.pods?, around.endpoint?);
     let mut network = match (pods.first, pods.second) {
         (IpNet::V4(first), None) => json!({"Network": first}),

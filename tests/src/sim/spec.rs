@@ -5,8 +5,8 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::{IpNet, Ipv4Net};
 use quorate::spec::{
-    ClusterSpec, Kubeadm, LoadBalancer, Network, NodeSpec, PackageSettings, Plugin, Registries,
-    Role,
+    Addons, ClusterSpec, Kubeadm, LoadBalancer, Network, NodeSpec, PackageSettings, Plugin,
+    Registries, Role,
 };
 use quorate_proto::goal::{
     ApiServerFiles, BalancerProgram, Containerd, Endpoint, EtcdRelease, HealthCheck, Manifest,
@@ -39,6 +39,7 @@ pub fn sample(planes: u8, workers: u16) -> ClusterSpec {
         external_etcd: None,
         architectures: Box::default(),
         plugin: Plugin::Manifest { manifest, images: BTreeSet::new(), has_vxlan: true },
+        addons: Addons::default(),
         load_balancer: Some(LoadBalancer {
             program: BalancerProgram::Haproxy(HealthCheck::Readyz),
             virtual_ip: None,

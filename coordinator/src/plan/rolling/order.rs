@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 
-use quorate_proto::goal::{Interruption, Kind};
+use quorate_proto::goal::{AddonStage, ClusterGoal, Interruption, Kind};
 use quorate_proto::{Goal, NodeFacts, NodeName, StepId};
 
 use super::{
@@ -224,6 +224,13 @@ enum Phase {
     AfterApiServers,
     /// Add-ons restart their pods only on nodes whose kubelets reach the API.
     AfterKubelets,
+    /// The add-ons that need a working cluster.
+    Last,
+}
+
+fn needs_working_cluster(goal: &Goal) -> bool {
+    goal.kind() == Kind::AddonRemoved
+        || matches!(goal, Goal::Cluster(ClusterGoal::AddonInstalled(it)) if it.stage == AddonStage::Last)
 }
 
 /// Returns whether a step needs working API servers, or changes a component that may not be newer
@@ -264,8 +271,10 @@ fn disruptions(steps: &[PendingStep], observed: &Observed) -> Vec<Disruption> {
     for (at, pending @ PendingStep { step, .. }) in steps.iter().enumerate() {
         let node = step.removes().or_else(|| interrupted_node(pending, observed));
         let node = node.or_else(|| has_failed(step).then_some(&step.id.node));
-        let is_addon = matches!(step.goal.kind(), Kind::Addons | Kind::Network);
+        let is_addon =
+            matches!(step.goal.kind(), Kind::Addons | Kind::Network | Kind::AddonInstalled);
         let own = match node {
+            Some(_) if needs_working_cluster(&step.goal) => Phase::Last,
             Some(_) if is_addon && rolls_identities => Phase::AfterKubelets,
             Some(_) if follows_api_servers(pending) => Phase::AfterApiServers,
             _ => Phase::First,

@@ -1,7 +1,7 @@
-//! The network plugin, CoreDNS and kube-proxy.
+//! The network plugin, CoreDNS, kube-proxy, and the add-ons of cluster.yaml.
 
 use quorate_proto::StepId;
-use quorate_proto::goal::ClusterGoal;
+use quorate_proto::goal::{Addon, AddonReadiness, AddonRemoval, AddonStage, ClusterGoal};
 
 use super::{ClusterSteps, ControlPlanes};
 use crate::spec::Plugin;
@@ -20,8 +20,38 @@ impl ClusterSteps<'_> {
         if let Plugin::Manifest { manifest, .. } = &self.spec.plugin {
             steps.push(self.on_primary(ClusterGoal::Network(manifest.clone()), access));
         }
+        // They may need each other to become ready, so none waits for the pods of an earlier one.
+        for addon in self.spec.addons.goals().filter(|it| it.stage != AddonStage::Last) {
+            steps.push(self.install_addon(addon, &[access, &steps].concat()));
+        }
         let after = [access, &self.upgraded(planes), after].concat();
         steps.push(self.on_primary(ClusterGoal::Addons(self.kube(self.primary)), &after));
         steps
+    }
+
+    /// Adds the add-ons that need a working cluster, each after those before it are ready. Then
+    /// uninstalls those for which cluster.yaml asks that, the last one first.
+    pub(crate) fn complete_addons(&mut self, verified: &StepId) {
+        let addons = &self.spec.addons;
+        let (last, early): (Vec<&Addon>, Vec<&Addon>) =
+            addons.goals().partition(|it| it.stage == AddonStage::Last);
+        let mut after = vec![verified.clone()];
+        for addon in early.into_iter().chain(last) {
+            if addon.stage == AddonStage::Last {
+                after.push(self.install_addon(addon, &after));
+            }
+            if addon.wait {
+                let ready = AddonReadiness { name: addon.name.clone(), timeout_s: addon.timeout_s };
+                after.push(self.on_primary(ClusterGoal::AddonReady(ready), &after));
+            }
+        }
+        for (name, timeout_s) in addons.uninstalled.iter().rev().cloned() {
+            let removal = AddonRemoval { name, helm: addons.helm.clone(), timeout_s };
+            after.push(self.on_primary(ClusterGoal::AddonRemoved(removal), &after));
+        }
+    }
+
+    fn install_addon(&mut self, addon: &Addon, after: &[StepId]) -> StepId {
+        self.on_primary(ClusterGoal::AddonInstalled(Box::new(addon.clone())), after)
     }
 }

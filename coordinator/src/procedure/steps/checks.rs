@@ -21,6 +21,7 @@ impl ClusterSteps<'_> {
         self.check_etcd(planes);
         let nodes = self.check_nodes(planes, workers, network);
         let dns = self.check_dns(network, nodes);
+        self.complete_addons(&dns);
         self.drain_backends(balancers, planes);
         self.check_balancers(balancers, planes);
         Ok(dns)

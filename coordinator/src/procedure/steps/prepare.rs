@@ -123,6 +123,7 @@ fn inspection(spec: &ClusterSpec, node: &NodeSpec) -> Goal {
             .filter(|path| !path.is_empty()),
         plugin: match &spec.plugin {
             Plugin::Manifest { manifest, .. } => Some(manifest.name.clone()),
+            Plugin::Addon(name) => Some(name.clone()),
             Plugin::None => None,
         },
         fixed_flags: fixed_flags.map(|(name, value)| (name.to_owned(), value)).into(),
@@ -297,8 +298,9 @@ pub(crate) fn further_images(spec: &ClusterSpec) -> BTreeSet<String> {
 fn images_of_all(spec: &ClusterSpec) -> BTreeSet<String> {
     let mut names = match &spec.plugin {
         Plugin::Manifest { images, .. } => images.clone(),
-        Plugin::None => BTreeSet::new(),
+        Plugin::Addon(_) | Plugin::None => BTreeSet::new(),
     };
+    names.extend(spec.addons.images.iter().cloned());
     names.insert(spec.containerd.sandbox_image.clone());
     names
 }

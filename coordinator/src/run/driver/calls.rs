@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorate_proto::goal::Material;
+use quorate_proto::goal::{ClusterGoal, Material};
 use quorate_proto::redact::Lines;
 use quorate_proto::{Event, Goal, JoinMaterial, NodeName, Redactor, Secret, Term, wire};
 use tokio::sync::OnceCell;
@@ -177,6 +177,11 @@ impl Orders {
         if goal.material() == Material::RegistryCredentials {
             let registry_credentials = self.material.registry_credentials.clone();
             return Ok(Some(JoinMaterial { registry_credentials, ..empty }));
+        }
+        if let Goal::Cluster(ClusterGoal::AddonInstalled(addon)) = goal {
+            let own = self.material.addons.get_key_value(&addon.name);
+            let addons = own.map(|(name, content)| (name.clone(), content.clone()));
+            return Ok(Some(JoinMaterial { addons: addons.into_iter().collect(), ..empty }));
         }
         // The goal that creates the token runs on a control plane.
         let joins = !goal.is_of_one_run() && goal.material() != Material::CertificateKey;

@@ -128,6 +128,7 @@ async fn carry_out(
     let control_planes = spec.with_role(Role::ControlPlane).map(|node| node.name.clone());
     let mut material = material::mint(request.backup_password.clone())?;
     material.registry_credentials.clone_from(&spec.registries.credentials);
+    material.addons = spec.addons.contents();
     let mut calls = Calls::new(Arc::clone(fleet), material, control_planes.collect());
     let target = Target { spec: spec.clone(), planner: Box::new(procedure.clone()) };
     let elapsed_ms = || u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);

@@ -46,10 +46,11 @@ pub(super) fn kubelet(settings: &Settings<'_>, spec: &file::Spec, report: &mut R
             settings.warn(one, &format!("{one} needs {other}"), "set both, or none", report);
         }
     }
-    if settings.text("cloud-provider") == "external" {
+    let has_controller = spec.addons.iter().any(|addon| addon.bootstrap == Some(true));
+    if settings.text("cloud-provider") == "external" && !has_controller {
         let message = "nodes stay tainted as uninitialized, and CoreDNS pending, until a cloud \
                        controller manager runs";
-        let hint = "on a new cluster, add it to the manifest of spec.network.plugin";
+        let hint = "add it to spec.addons, with bootstrap: true";
         settings.warn("cloud-provider", message, hint, report);
     }
     let swaps = settings.text("memorySwap.swapBehavior") == "LimitedSwap";

@@ -10,7 +10,7 @@ metadata: {nme: lab}
 spec:
   kubernetes: {version: v1.20.1}
   endpoint: {port: 70000}
-  network: {podSubnet: 10.0.0.0/8, serviceSubnet: 10.96.0.0/12, plugin: calico}
+  network: {podSubnet: 10.0.0.0/8, serviceSubnet: 10.96.0.0/12, plugin: weave}
   etcd: external
   loadBalancer: {haproxy: {healthCheck: ping}}
   nodes:
@@ -81,8 +81,7 @@ fn structure_is_checked() {
         (with("  containerd: {systemdCgroup: 1}\n"), "spec.containerd.systemdCgroup"),
         (swapped("{flannel: {}}", "weave"), "spec.network.plugin"),
         (swapped("{flannel: {}}", "{weave: {}}"), "spec.network.plugin"),
-        (swapped("{flannel: {}}", "calico"), "spec.network.plugin"),
-        (swapped("{flannel: {}}", "{cilium: {}}"), "spec.network.plugin"),
+        (swapped("{flannel: {}}", "{cilium: {mtu: 1}}"), "spec.network.plugin.cilium.mtu"),
         (swapped("{flannel: {}}", "{flannel: {mtu: 1}}"), "spec.network.plugin.flannel.mtu"),
         (swapped("[worker]", "[wroker]"), "spec.nodes[2].roles[0]"),
         (swapped("[worker]", "worker"), "spec.nodes[2].roles"),

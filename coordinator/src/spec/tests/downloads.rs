@@ -52,6 +52,7 @@ fn password_of_a_registry_is_not_printed() {
 fn bundle_replaces_sources_of_its_specification() {
     let folder = folder();
     let index = Index {
+        addon_images: [].into(),
         needs: needs(&parsed(GOOD).unwrap().spec),
         key: KEY.to_owned(),
         images: BTreeMap::from([("images/a.tar".to_owned(), ["pause:3".to_owned()].into())]),

@@ -1,5 +1,6 @@
 //! Tests of whole specifications: shared functions.
 
+mod addons;
 mod bad;
 mod components;
 mod custom;
@@ -55,8 +56,13 @@ fn folder() -> tempfile::TempDir {
         ),
         ("audit policy.yaml", "kind: Policy\n"),
         ("encryption.yaml", "kind: EncryptionConfiguration\n"),
-    ] {
-        fs::write(folder.path().join(name), text).unwrap();
+    ]
+    .into_iter()
+    .chain(addons::FILES)
+    {
+        let path = folder.path().join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, text).unwrap();
     }
     folder
 }

@@ -1,0 +1,116 @@
+//! Fetches Helm and the charts of add-ons, and finds the images that add-ons use.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use quorate_proto::Sha256;
+use quorate_proto::goal::{Addon, AddonContent, AddonSource, ChartOrigin};
+use serde_json::Value;
+
+use super::create::Parts;
+use super::programs::{fetch, files, make_folder, run, write};
+use super::{BundleError, HELM, chart_path, failed};
+use crate::spec::{Architecture, ClusterSpec, document, images_in};
+
+/// Returns the images in the objects of manifests.
+pub(super) fn images_of_manifests(spec: &ClusterSpec) -> BTreeSet<String> {
+    let objects = spec.addons.goals().flat_map(|addon| match &addon.source {
+        AddonSource::Manifests(objects) => objects.as_slice(),
+        AddonSource::Chart(_) => &[],
+    });
+    let objects = objects.filter_map(|it| serde_json::from_str::<Value>(it.content.as_ref()?).ok());
+    objects.flat_map(|object| images_in(&object)).collect()
+}
+
+/// Adds Helm and the charts to the bundle, and returns the images of all add-ons.
+pub(super) fn collect(parts: &Parts<'_>) -> Result<BTreeSet<String>, BundleError> {
+    let mut images = images_of_manifests(parts.spec);
+    if parts.spec.addons.charts().next().is_none() {
+        return Ok(images);
+    }
+    let helm = helm(parts)?;
+    for (addon, chart, content) in parts.spec.addons.charts() {
+        (parts.notify)(&format!("fetching the chart of {}", addon.name));
+        let folder = parts.scratch.join("charts").join(&addon.name);
+        let path = match &chart.origin {
+            ChartOrigin::Remote { chart, repo, version } => {
+                make_folder(&folder)?;
+                let mut pull = command(&helm, parts);
+                pull.args(["pull", chart, "--version", version, "--destination"]).arg(&folder);
+                run("helm", pull.args(repo.iter().flat_map(|repo| ["--repo", repo])))?;
+                let pulled = folder.join(files(&folder)?.concat());
+                let path = parts.content.join(chart_path(&addon.name));
+                write(&path, fs::read(&pulled).map_err(failed("read", &pulled))?)?;
+                path
+            }
+            ChartOrigin::Sent(path) => {
+                for (name, encoded) in &content.files {
+                    write(
+                        &folder.join(name),
+                        STANDARD.decode(encoded.expose()).unwrap_or_default(),
+                    )?;
+                }
+                folder.join(path)
+            }
+            // A bundle is created from the specification without its bundle.
+            ChartOrigin::Archive { .. } => continue,
+        };
+        images.extend(rendered_images(&helm, parts, addon, &path, content)?);
+    }
+    Ok(images)
+}
+
+/// Fetches the archive of Helm, and returns the path of the program in it.
+fn helm(parts: &Parts<'_>) -> Result<PathBuf, BundleError> {
+    let helm = &parts.spec.addons.helm;
+    let architecture = Architecture::parse(std::env::consts::ARCH).map(|it| it.to_string());
+    let source = architecture.and_then(|it| helm.archives.get(&it)).ok_or(BundleError::NoHelm)?;
+    (parts.notify)(&format!("fetching Helm {}", helm.version));
+    let published = || {
+        let options = ["--fail", "--silent", "--show-error", "--location", "--proto", "=https"];
+        let text = run("curl", Command::new("curl").args(options).arg(source.digest_url()))?;
+        let digest = String::from_utf8_lossy(&text).split_whitespace().next().map(str::to_owned);
+        digest.and_then(|digest| Sha256::try_from(digest).ok()).ok_or(BundleError::NoHelm)
+    };
+    let archive = parts.content.join(HELM);
+    fetch(&source.url, &source.sha256.clone().map_or_else(published, Ok)?, &archive)?;
+    let mut unpack = Command::new("tar");
+    unpack.args(["--extract", "--gzip", "--file"]).arg(&archive).current_dir(&parts.scratch);
+    run("tar", unpack.args(["--strip-components=1", "--wildcards", "*/helm"]))?;
+    Ok(parts.scratch.join("helm"))
+}
+
+fn command(helm: &Path, parts: &Parts<'_>) -> Command {
+    let mut command = Command::new(helm);
+    command.env("HELM_CACHE_HOME", parts.scratch.join("helm-cache"));
+    command
+}
+
+fn rendered_images(
+    helm: &Path,
+    parts: &Parts<'_>,
+    addon: &Addon,
+    chart: &Path,
+    content: &AddonContent,
+) -> Result<BTreeSet<String>, BundleError> {
+    // Values may be secret, and only the owner can enter this folder.
+    let private = parts.scratch.join(format!("values-{}", addon.name));
+    fs::DirBuilder::new().mode(0o700).create(&private).map_err(failed("create", &private))?;
+    let mut template = command(helm, parts);
+    template.args(["template", &addon.name]).arg(chart).arg("--skip-tests");
+    template.arg(format!("--namespace={}", addon.namespace));
+    template.arg(format!("--kube-version={}", parts.spec.version));
+    for (number, values) in content.values.iter().enumerate() {
+        let path = private.join(format!("{number}.yaml"));
+        write(&path, values.expose())?;
+        template.arg("--values").arg(path);
+    }
+    let rendered = run("helm", &mut template)?;
+    let rendered = String::from_utf8_lossy(&rendered);
+    Ok(rendered.split("\n---\n").flat_map(|text| images_in(&document(text))).collect())
+}

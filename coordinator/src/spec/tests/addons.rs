@@ -1,0 +1,135 @@
+//! Add-ons, and the network plugins that are charts.
+
+use quorate_proto::goal::{Addon, AddonSource, AddonStage};
+use serde_json::json;
+
+use super::*;
+
+const MANIFEST: &str = "\
+apiVersion: example.org/v1
+kind: Widget
+metadata: {name: one}
+---
+apiVersion: v1
+kind: List
+items:
+- {apiVersion: v1, kind: Secret, metadata: {name: key}, stringData: {key: hunter2}}
+- {apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {name: widgets}}
+";
+
+pub(super) const FILES: [(&str, &str); 4] = [
+    ("widgets.yaml", MANIFEST),
+    ("private.yaml", "key: hunter2\n"),
+    ("web/Chart.yaml", "{apiVersion: v2, name: web, version: 1.0.0}\n"),
+    ("web/templates/web.yaml", "{{ .Values.text }}\n"),
+];
+
+fn listed(entries: &str) -> String {
+    with(&format!("  addons: [{entries}]\n"))
+}
+
+fn goals(text: &str) -> Vec<Addon> {
+    parsed(text).unwrap().spec.addons.goals().cloned().collect()
+}
+
+fn input(addon: &Addon, name: &str) -> Value {
+    let (_, text) = addon.values.iter().find(|(key, _)| key == name).expect(name);
+    serde_json::from_str(text).unwrap_or_else(|_| text.as_str().into())
+}
+
+#[test]
+fn definitions_come_before_their_objects() {
+    let addons = goals(&listed("{name: widgets, manifests: [widgets.yaml]}"));
+    let AddonSource::Manifests(objects) = &addons[0].source else { panic!("{addons:?}") };
+    let kinds = Vec::from_iter(objects.iter().map(|it| it.id.kind.as_str()));
+    assert_eq!(kinds, ["CustomResourceDefinition", "Widget", "Secret"]);
+}
+
+#[test]
+fn secrets_are_sent_and_in_no_goal() {
+    let chart = "{name: web, chart: web, valuesFiles: [private.yaml], values: {password: hunter2}}";
+    let text = listed(&format!("{{name: widgets, manifests: [widgets.yaml]}}, {chart}"));
+    let addons = parsed(&text).unwrap().spec.addons;
+    assert!(!json!(Vec::from_iter(addons.goals())).to_string().contains("hunter2"));
+    assert_eq!(json!(addons.contents()).to_string().matches("hunter2").count(), 3);
+}
+
+#[test]
+fn values_reach_helm_as_written() {
+    let values = "{a: {b: '1', c: 1, d: null, e: \"x\\ny\"}, list: [{k: v}], empty: {}}";
+    let addons = parsed(&listed(&format!("{{name: web, chart: web, values: {values}}}")));
+    let content = addons.unwrap().spec.addons.contents().remove("web").unwrap();
+    let sent: Value = serde_json::from_str(content.values[0].expose()).unwrap();
+    let a = json!({"b": "1", "c": 1, "d": null, "e": "x\ny"});
+    assert_eq!(sent, json!({"a": a, "list": [{"k": "v"}], "empty": {}}));
+    assert_eq!(
+        Vec::from_iter(content.files.keys()),
+        ["chart/Chart.yaml", "chart/templates/web.yaml"]
+    );
+}
+
+#[test]
+fn cilium_follows_the_specification() {
+    let cilium = goals(&swapped("{flannel: {}}", "cilium")).remove(0);
+    assert_eq!((cilium.stage, cilium.namespace.as_str()), (AddonStage::Network, "kube-system"));
+    assert_eq!(input(&cilium, "values.kubeProxyReplacement"), false);
+    assert_eq!(input(&cilium, "values.k8sServiceHost"), "10.0.0.10");
+
+    let text =
+        dual_stack().replace("{flannel: {}}", "{cilium: {values: {operator: {replicas: 3}}}}");
+    let cilium = goals(&format!("{text}  kubeadm: {{kubeProxy: false}}\n")).remove(0);
+    assert_eq!(input(&cilium, "values.kubeProxyReplacement"), true);
+    assert_eq!(input(&cilium, "values.ipv6.enabled"), true);
+    assert_eq!(input(&cilium, "values.operator.replicas"), 3);
+}
+
+#[test]
+fn calico_follows_the_specification() {
+    let network = |addon: &Addon, field: &str| {
+        input(addon, &format!("values.installation.calicoNetwork.{field}"))
+    };
+    let text = swapped("{flannel: {}}", "calico");
+    let calico = goals(&text).remove(0);
+    assert_eq!(network(&calico, "ipPools")[0]["cidr"], "10.244.0.0/16");
+    assert_eq!(network(&calico, "linuxDataplane"), "Iptables");
+
+    let calico = goals(&format!("{text}  kubeadm: {{kubeProxy: false}}\n")).remove(0);
+    assert_eq!(network(&calico, "linuxDataplane"), "BPF");
+    assert_eq!(input(&calico, "values.kubernetesServiceEndpoint.host"), "10.0.0.10");
+
+    let newer = goals(&swapped("{flannel: {}}", "{calico: {version: v3.32.1}}"));
+    assert_eq!(Vec::from_iter(newer.iter().map(|it| it.name.as_str())), ["calico-crds", "calico"]);
+}
+
+#[test]
+fn any_addon_can_be_the_network() {
+    let text = listed("{name: web, chart: web}").replace("{flannel: {}}", "{addon: web}");
+    assert_eq!(goals(&text)[0].stage, AddonStage::Network);
+}
+
+#[test]
+fn addons_are_checked() {
+    let one = |fields: &str| listed(&format!("{{name: web, {fields}}}"));
+    let widgets = "manifests: [widgets.yaml]";
+    let cases = [
+        (one("namespace: web"), "spec.addons[0]"),
+        (one("chart: missing"), "spec.addons[0].chart"),
+        (one("chart: private.yaml"), "spec.addons[0].chart"),
+        (one("chart: web, version: 1.0.0"), "spec.addons[0].version"),
+        (one("chart: web, repo: 'https://example.org', version: ^1.0"), "spec.addons[0].version"),
+        (one("chart: a/web, repo: 'https://example.org', version: 1.0.0"), "spec.addons[0].repo"),
+        (one("chart: 'oci://me:pw@example.org/web', version: 1.0.0"), "spec.addons[0].chart"),
+        (one("chart: web, valuesFiles: [no-objects.yaml]"), "spec.addons[0].valuesFiles[0]"),
+        (one("chart: web, timeout: 0s"), "spec.addons[0].timeout"),
+        (one("chart: web, namespace: Web_1"), "spec.addons[0].namespace"),
+        (one("manifests: [private.yaml]"), "spec.addons[0].manifests[0]"),
+        (one(&format!("{widgets}, values: {{a: 1}}")), "spec.addons[0].values"),
+        (listed("{name: web, chart: web}, {name: web, chart: web}"), "spec.addons[1].name"),
+        (swapped("{flannel: {}}", "{addon: web}"), "spec.network.plugin.addon"),
+        (with("  helm: {version: v3.19.0}\n"), "spec.helm.version"),
+        (with("  helm: {mirror: 'http://example.org'}\n"), "spec.helm.mirror"),
+    ];
+    assert_snapshot!(messages(Severity::Error, &cases));
+    let twice = listed(&format!("{{name: a, {widgets}}}, {{name: b, {widgets}}}"));
+    assert_eq!(parsed(&twice).unwrap_err().0[0].path, "spec.addons[1].manifests[0]");
+}

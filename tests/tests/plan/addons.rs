@@ -1,0 +1,61 @@
+//! The order of add-ons.
+
+use std::fs;
+
+use quorate::spec::{ClusterSpec, parse};
+
+use super::{applied, assert_order, in_use, missing, running_cluster};
+
+const ADDONS: &str = "\
+apiVersion: quorate.dev/v1alpha1
+kind: Cluster
+metadata: {name: lab}
+spec:
+  kubernetes: {version: v1.35.4}
+  endpoint: {host: 10.0.0.11}
+  network: {plugin: cilium}
+  nodes: [{name: cp-1, address: 10.0.0.11, roles: [control-plane]}]
+  addons:
+  - {name: first, chart: chart}
+  - {name: cloud, chart: chart, bootstrap: true}
+  - {name: former, uninstall: true}
+  - {name: second, chart: chart}
+";
+
+fn with_addons(spec: &ClusterSpec) -> ClusterSpec {
+    let folder = tempfile::tempdir().unwrap();
+    fs::create_dir(folder.path().join("chart")).unwrap();
+    fs::write(folder.path().join("chart/Chart.yaml"), "name: chart\n").unwrap();
+    let ClusterSpec { addons, plugin, .. } = parse(ADDONS, "", folder.path()).unwrap().spec;
+    ClusterSpec { addons, plugin, ..spec.clone() }
+}
+
+#[test]
+fn nodes_need_only_the_bootstrap_addons() {
+    let (world, observed) = running_cluster(3, 2);
+    let order = [
+        "cp-1/addon-installed:cilium",
+        "cp-1/addon-installed:cloud",
+        "cp-1/nodes-ready",
+        "cp-1/addon-ready:cloud",
+        "cp-1/addon-installed:first",
+        "cp-1/addon-ready:first",
+        "cp-1/addon-installed:second",
+        "cp-1/addon-removed:former",
+    ];
+    let plan = applied(&with_addons(&world.spec), &observed, &order.map(|it| (it, missing())));
+    assert_order(&plan.unwrap(), &order);
+}
+
+#[test]
+fn changed_addon_follows_the_restarts_of_nodes() {
+    let (world, observed) = running_cluster(3, 2);
+    let changes =
+        ["/static-pods", "/kubelet-started", "/addon-installed:cilium", "/addon-installed:first"];
+    let mut differing = Vec::from(changes.map(|it| (it, in_use())));
+    differing.push(("/nodes-ready", missing()));
+    let plan = applied(&with_addons(&world.spec), &observed, &differing).unwrap();
+    for earlier in ["cp-3/static-pods", "worker-2/kubelet-started", "cp-1/addon-installed:cilium"] {
+        assert_order(&plan, &[earlier, "cp-1/addon-installed:first"]);
+    }
+}
