@@ -26,18 +26,20 @@ rm -rf /var/lib/quorate-executor/hooks /var/lib/quorate-executor/additions/certi
   /var/lib/quorate-executor/additions/static-pods
 
 # What kubeadm leaves behind.
-for link in cni0 flannel.1 flannel-v6.1 kube-ipvs0; do
+for link in cni0 flannel.1 flannel-v6.1 kube-ipvs0 cilium_host cilium_vxlan vxlan.calico vxlan-v6.calico; do
   if [ -e "/sys/class/net/$link" ]; then ip link delete "$link"; fi
 done
 for family in iptables ip6tables; do
   if command -v "$family-save" >/dev/null; then
-    rules=$("$family-save" | grep -v -e KUBE- -e FLANNEL- -e CNI- || true)
+    rules=$("$family-save" | grep -v -e KUBE- -e FLANNEL- -e CNI- -e CILIUM -e cali- || true)
     printf '%s\n' "$rules" | "$family-restore"
   fi
 done
 if command -v nft >/dev/null; then
   for family in ip ip6; do nft delete table "$family" kube-proxy 2>/dev/null || true; done
 fi
+# Without their pins, the kernel detaches the BPF programs of Cilium.
+rm -rf /sys/fs/bpf/cilium /run/cilium/state /etc/cni/net.d/*cilium* /etc/cni/net.d/*calico*
 rm -rf /etc/cni/net.d/*flannel* /var/lib/cni /run/flannel /etc/kubernetes/files /etc/kubernetes/rendered
 
 grep -ls '^# Written by quorate' /etc/containerd/certs.d/*/hosts.toml | xargs -r rm
