@@ -12,7 +12,7 @@ etcd_of() {
     local tag
     tag=$(image_tag "$1" etcd)
     case $tag in
-    3.5.15-*) echo v3.5.16 ;;
+    3.5.1[256]-*) echo v3.5.21 ;;
     3.5.24-*) echo v3.5.36 ;;
     3.6.[46]-*) echo v3.6.5 ;;
     *) echo "v${tag%-*}" ;;
