@@ -14,6 +14,7 @@ mod bring_up;
 mod ca_rotation;
 mod cases;
 mod certs;
+mod cilium;
 mod cluster;
 mod company;
 mod crash;

@@ -1,0 +1,83 @@
+//! Cilium replaces kube-proxy, and enforces a NetworkPolicy.
+
+use std::fs;
+use std::time::Duration;
+
+use crate::cluster::{Cluster, lab, until};
+
+const IMAGE: &str = "quay.io/cilium/cilium:v1.20.5";
+const NODES: [&str; 3] = ["lb-1", "cp-1", "worker-1"];
+/// Cilium sets them, and the nodes share them with the lab's machine.
+const OF_THE_MACHINE: &str = "kernel/unprivileged_bpf_disabled kernel/timer_migration";
+const LIMIT: Duration = Duration::from_mins(2);
+
+#[test]
+#[ignore = "needs the lab"]
+fn network_policy_blocks() {
+    let cluster = Cluster::kept().unwrap_or_else(specified);
+    cluster.must(&["apply"]);
+    cluster.is_as_specified();
+    cluster.lab.write_kubeconfig(&cluster.spec());
+    assert!(!cluster.typed("get daemonset --all-namespaces").contains("kube-proxy"));
+
+    for name in ["allowed", "denied"] {
+        cluster.typed(&format!("run {name} --image={IMAGE} --command -- sleep 3600"));
+        cluster.typed(&format!("wait --for=condition=Ready --timeout=120s pod/{name}"));
+        await_connection(&cluster, name, true);
+    }
+    let policy = "{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: deny}, \
+                  spec: {podSelector: {matchLabels: {run: denied}}, policyTypes: [Egress]}}";
+    fs::write(cluster.lab.site.join("policy.yaml"), policy).unwrap();
+    cluster.edit(&[(
+        "  nodes:\n",
+        "  addons: [{name: policy, manifests: [policy.yaml]}]\n  nodes:\n",
+    )]);
+    cluster.must(&["apply"]);
+    await_connection(&cluster, "denied", false);
+    await_connection(&cluster, "allowed", true);
+
+    cluster.edit(&[("l7Proxy: false", "l7Proxy: false, bpf: {monitorAggregation: low}")]);
+    assert!(cluster.must(&["plan"]).contains("values.bpf.monitorAggregation"));
+    cluster.edit(&[("manifests: [policy.yaml]", "uninstall: true")]);
+    cluster.must(&["apply"]);
+    cluster.is_as_specified();
+    await_connection(&cluster, "denied", true);
+}
+
+fn specified() -> Cluster {
+    let lab = lab();
+    lab.lab(&["prepare"]);
+    let (helm, archives) = (lab.lab(&["helm"]), lab.lab(&["cilium"]));
+    let cluster = Cluster::bare(&NODES, &[]);
+    for node in &NODES[1..] {
+        let mask = "echo 0 >/run/${name#*/}; mount --bind /run/${name#*/} /proc/sys/$name";
+        // systemd shares all mounts of a machine, but not those of a container.
+        cluster.in_node(node, "mount --make-rshared /");
+        cluster.in_node(node, &format!("for name in {OF_THE_MACHINE}; do {mask}; done"));
+    }
+    let list = cluster.lab.site.join("images.yaml");
+    fs::write(&list, fs::read_to_string(&list).unwrap() + &archives).unwrap();
+    let plugin = format!(
+        "plugin:
+      cilium:
+        repo: http://10.77.0.1:8080/cilium
+        images: ['{IMAGE}', 'quay.io/cilium/operator-generic:v1.20.5']
+        values: {{l7Proxy: false, envoy: {{enabled: false}}, hubble: {{enabled: false}},
+                 endpointHealthChecking: {{enabled: false}}}}"
+    );
+    let sample = fs::read_to_string(cluster.spec()).unwrap();
+    let flannel = sample.lines().find(|line| line.trim_start().starts_with("plugin:")).unwrap();
+    cluster.edit(&[
+        (flannel.trim_start(), &plugin),
+        ("  kubeadm:\n", &format!("  helm: {helm}  kubeadm:\n    kubeProxy: false\n")),
+    ]);
+    cluster
+}
+
+/// Waits until a pod does or does not reach the Service of CoreDNS.
+fn await_connection(cluster: &Cluster, pod: &str, is_expected: bool) {
+    let probe = "timeout 3 bash -c '</dev/tcp/10.96.0.10/53' && echo open || echo closed";
+    let is_open = || cluster.kubectl(&["exec", pod, "--", "bash", "-c", probe]).contains("open");
+    let found = until(LIMIT, || (is_open() == is_expected).then_some(()));
+    assert!(found.is_some(), "the connection of {pod} should be open: {is_expected}");
+}
