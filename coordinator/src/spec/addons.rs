@@ -140,6 +140,19 @@ pub(super) fn addons(spec: &file::Spec, around: &Around<'_>, report: &mut Report
     addons
 }
 
+/// Removes all add-ons from a file, also as its network plugin.
+pub(super) fn remove(spec: &mut file::Spec) {
+    use file::Plugin::{Named, Set};
+    use file::{PluginName as Name, PluginSettings as Settings};
+    spec.addons.clear();
+    if let Some(plugin) = spec.network.as_mut().and_then(|network| network.plugin.as_mut())
+        && let Named(Name::Cilium | Name::Calico)
+        | Set(Settings::Cilium(_) | Settings::Calico(_) | Settings::Addon(_)) = plugin
+    {
+        *plugin = Named(Name::None);
+    }
+}
+
 impl Entry {
     /// Returns the path of a field.
     fn at(&self, field: &str) -> String {

@@ -109,6 +109,8 @@ pub(crate) enum Variant {
     Version(Version),
     /// With the sources from which its bundle is created.
     WithoutBundle,
+    /// For work that installs no add-on, and so needs none of their files.
+    WithoutAddons,
 }
 
 /// Reads a variant of a specification.
@@ -131,7 +133,8 @@ pub fn parse(text: &str, source_name: &str, folder: &Path) -> Result<Loaded, Pro
     parse_as(text, source_name, folder, Variant::AsWritten)
 }
 
-fn parse_as(
+/// Reads a variant of a specification from a text.
+pub(crate) fn parse_as(
     text: &str,
     source_name: &str,
     folder: &Path,
@@ -153,6 +156,7 @@ fn parse_as(
             *packages = revision.map(|revision| format!("{plain}-{revision}"));
         }
         (Variant::WithoutBundle, Some(spec)) => spec.bundle = None,
+        (Variant::WithoutAddons, Some(spec)) => addons::remove(spec),
         (Variant::AsWritten, _) | (_, None) => {}
     }
     let spec = file.and_then(|mut file| {

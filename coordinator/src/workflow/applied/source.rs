@@ -1,4 +1,5 @@
-//! The text of a specification together with the files that it refers to.
+//! The text of a specification together with the files that it refers to. Those of add-ons are
+//! left out: they may be secret, and the service installs none.
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder};
@@ -16,7 +17,7 @@ use uuid::Uuid;
 
 use crate::bundle::INDEX;
 use crate::site::replace_private;
-use crate::spec::{self, ClusterSpec, Loaded};
+use crate::spec::{self, Addons, ClusterSpec, Loaded, Plugin, Variant};
 use crate::workflow::Problem;
 
 /// Replaces the credentials of a registry. No action of the service needs them.
@@ -89,7 +90,9 @@ impl Source {
         // No path may lead out of the temporary folder.
         let depth = self.files.keys().map(|path| path.matches("..").count()).max().unwrap_or(0);
         let folder = (0..depth).fold(root.clone(), |folder, _| folder.join("below"));
-        let loaded = self.unpack(&root, &folder).map(|text| spec::parse(&text, "applied", &folder));
+        let loaded = self.unpack(&root, &folder);
+        let loaded =
+            loaded.map(|text| spec::parse_as(&text, "applied", &folder, Variant::WithoutAddons));
         fs::remove_dir_all(&root).ok();
         let unusable = |why: String| {
             let problem = Problem::failed("cannot read the applied specification").because(why);
@@ -140,7 +143,8 @@ fn collect<'a>(key: &'a str, value: &'a Value, paths: &mut Vec<(&'a str, &'a str
         Value::Object(fields) => {
             // These have private keys, and paths on the nodes.
             let is_other = |name: &str| {
-                ["ssh", "nodes"].contains(&name) || (key == "kubeadm" && name != "files")
+                ["ssh", "nodes", "addons", "cilium", "calico"].contains(&name)
+                    || (key == "kubeadm" && name != "files")
             };
             for (name, value) in fields.iter().filter(|(name, _)| !is_other(name)) {
                 collect(name, value, paths);
@@ -165,6 +169,10 @@ fn replace_value(text: &str, old: &str, new: &str) -> String {
 }
 
 fn without_secrets(mut spec: ClusterSpec) -> ClusterSpec {
+    spec.addons = Addons::default();
+    if let Plugin::Addon(_) = spec.plugin {
+        spec.plugin = Plugin::None;
+    }
     spec.registries.credentials.clear();
     spec.registries.hosts.iter_mut().for_each(|host| host.credentials_of_s = None);
     spec.nodes.iter_mut().for_each(|node| node.ssh.identity_file = None);

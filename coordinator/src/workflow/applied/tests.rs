@@ -17,13 +17,15 @@ fn with_files() -> (TempDir, Loaded) {
     fs::create_dir(at("work")).unwrap();
     let text = format!(
         "{SPEC}  ssh: {{identityFile: id}}\n  kubeadm: {{files: [../policy.yaml]}}\n  \
-         registries: {{r.example: {{caFile: {}, credentialsFile: login}}}}\n",
+         registries: {{r.example: {{caFile: {}, credentialsFile: login}}}}\n  \
+         addons: [{{name: key, manifests: [key.yaml]}}]\n",
         at("ca.crt").display()
     );
     for (path, content) in [
         ("work/cluster.yaml", text.as_str()),
         ("work/id", "a private key"),
         ("work/login", "user:hunter2"),
+        ("work/key.yaml", "{apiVersion: v1, kind: Secret, metadata: {name: key}}"),
         ("policy.yaml", "kind: Policy\n"),
         ("ca.crt", AUTHORITY),
     ] {
@@ -51,6 +53,7 @@ fn later_edits_and_secrets_are_not_stored() {
     assert_eq!((spec.text, sha256), (loaded.spec.text.clone(), loaded.sha256));
     let document = fs::read_to_string(path(&state, cluster)).unwrap();
     let files = &serde_json::from_str::<serde_json::Value>(&document).unwrap()["source"]["files"];
+    assert_eq!(files.get("key.yaml"), None);
     assert_eq!((files.get("id"), files["login"].as_str()), (None, Some("bm9uZTpub25l")));
 }
 
