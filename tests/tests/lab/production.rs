@@ -1,4 +1,4 @@
-//! A hardened cluster with patches and pools is edited, upgraded, and loses its settings again.
+//! A hardened cluster with patches, pools and add-ons is edited, upgraded, and loses its settings again.
 //! `ONLY=edit,upgrade` plays some parts, on the running cluster if `KEEP=1` has kept one. Each part
 //! needs those before it. `ONLY=adopt` plays the adoption of another cluster.
 //!
@@ -7,6 +7,7 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use quorate_tests::lab::{FIRST, Lab, NEXT_MINOR, text};
@@ -63,6 +64,10 @@ const KUBEADM: &str = "  hardening: cis
     encryptionAlgorithm: ECDSA-P256
     dns: {replicas: 3, resources: {limits: {memory: 200Mi}}}
 ";
+const ADDONS: &str = "  addons:
+  - {name: shop, namespace: kube-system, chart: addons/shop, valuesFiles: [private.yaml], values: {replicas: 2}}
+  - {name: widgets, namespace: kube-system, manifests: [addons/widgets.yaml]}
+";
 const STORAGE: &str = ", sysctls: {net.ipv4.tcp_keepalive_time: 601}, packages: [jq]";
 
 #[test]
@@ -82,6 +87,8 @@ fn hardened_cluster_keeps_its_settings() {
 }
 
 fn brought_up() -> Cluster {
+    lab().lab(&["prepare"]);
+    let addons = format!("  helm: {}{ADDONS}  nodes:\n", lab().lab(&["helm"]));
     let cluster = Cluster::bare(&[&["lb-1"], &CONTROL_PLANES[..], &WORKERS].concat(), &[]);
     // Files of each node hide the parameters of this machine. The executor has its own mounts.
     let hide = format!(
@@ -96,7 +103,11 @@ fn brought_up() -> Cluster {
     fs::create_dir_all(site.join("patches")).unwrap();
     fs::write(site.join("patches/kube-apiserver0+strategic.yaml"), API_SERVER).unwrap();
     fs::write(site.join("beacon.yaml"), BEACON).unwrap();
+    fs::write(site.join("private.yaml"), "password: open-sesame\n").unwrap();
+    let samples = concat!(env!("CARGO_MANIFEST_DIR"), "/lab/addons");
+    assert!(Command::new("cp").args(["-r", samples]).arg(site).status().unwrap().success());
     cluster.edit(&[
+        ("  nodes:\n", &addons),
         ("  kubeadm:\n", KUBEADM),
         // Only /var/lib/etcd is on the disk of this machine, and not in an overlay.
         ("etcd: stacked", "etcd: {local: {dataDir: /var/lib/etcd/own}}"),
@@ -210,6 +221,10 @@ fn has_settings(cluster: &Cluster, edits: usize) {
     ] {
         expect(cluster, "deployment/coredns", path, of(values));
     }
+    expect(cluster, "deployment/shop", ".status.readyReplicas", of(["2", "3"]));
+    expect(cluster, "secret/shop", ".data.password", "b3Blbi1zZXNhbWU=");
+    expect(cluster, "widget/one", ".size", of(["small", "large"]));
+    expect(cluster, "configmap/widgets", ".data.folder", "{dir}");
     expect(cluster, "node/worker-1", ".status.capacity.pods", "110");
     expect(cluster, "node/worker-2", ".status.capacity.pods", of(["41", "42"]));
     assert_eq!(cluster.in_node("worker-1", &format!("cat {KEEPALIVE}")).trim(), of(["601", "602"]));
@@ -231,6 +246,8 @@ fn each_setting_is_edited(cluster: &Cluster) {
     )
     .unwrap();
     fs::write(site.join("beacon.yaml"), BEACON.replace("colour: red", "colour: blue")).unwrap();
+    let widgets = site.join("addons/widgets.yaml");
+    fs::write(&widgets, fs::read_to_string(&widgets).unwrap().replace("small", "large")).unwrap();
     cluster.edit(&[
         ("shift: early", "shift: late"),
         ("value: slow", "value: fast"),
@@ -239,6 +256,7 @@ fn each_setting_is_edited(cluster: &Cluster) {
         ("value: '110'", "value: '120'"),
         ("4800h", "7200h"),
         ("replicas: 3", "replicas: 1"),
+        ("{replicas: 2}", "{replicas: 3}"),
         ("200Mi", "210Mi"),
         ("maxPods: 41", "maxPods: 42"),
         ("time: 601", "time: 602"),
@@ -247,7 +265,9 @@ fn each_setting_is_edited(cluster: &Cluster) {
     let plan = cluster.must(&["plan", "--full"]);
     apply(cluster, "apply");
     has_settings(cluster, 1);
-    for value in ["220m", "blue", "fast", "late", "602"] {
+    for value in
+        ["220m", "blue", "fast", "late", "602", "values.replicas: 2 -> 3", "size in Widget one"]
+    {
         assert!(plan.contains(value), "the plan does not show {value}");
     }
 }
@@ -268,8 +288,13 @@ fn removed_settings_are_undone(cluster: &Cluster) {
         (&STORAGE.replace("601", "602"), ""),
         (" kubeletConfiguration: {maxPods: 42},", ""),
         ("hardening: cis", "encryption: {}"),
+        ("name: shop,", "name: shop, uninstall: true,"),
+        ("name: widgets,", "name: widgets, uninstall: true,"),
     ]);
     apply(cluster, "apply");
+    for object in ["deployment/shop", "widget/one", "configmap/widgets"] {
+        expect(cluster, object, ".metadata.name", "");
+    }
     for node in CONTROL_PLANES {
         let traces =
             format!("grep -l -e shift -e disk: -e GOGC -e profiling -e beacon {MANIFESTS}/*");
