@@ -10,7 +10,7 @@ use std::path::Path;
 
 pub(crate) use manifests::images_in;
 use quorate_proto::goal::{
-    Addon, AddonContent, AddonSource, AddonStage, Chart, Endpoint, Helm, ObjectId,
+    Addon, AddonContent, AddonSource, AddonStage, Chart, Endpoint, Helm, ObjectId, Subnets,
 };
 use quorate_proto::{Sha256, parse_duration};
 use serde_json::Value;
@@ -60,6 +60,8 @@ impl Addons {
 /// The other parts of the specification that add-ons depend on.
 pub(super) struct Around<'a> {
     pub(super) network: &'a Network,
+    /// `None` if the network plugin alone knows them.
+    pub(super) pods: Option<Subnets>,
     pub(super) plugin: &'a Plugin,
     pub(super) endpoint: &'a Endpoint,
     pub(super) kubeadm: &'a Kubeadm,

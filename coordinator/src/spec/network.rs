@@ -76,11 +76,13 @@ pub(super) fn network(
             file.plugin,
             None | Some(
                 file::Plugin::Named(file::PluginName::None)
-                    | file::Plugin::Set(file::PluginSettings::Manifest(_))
+                    | file::Plugin::Set(
+                        file::PluginSettings::Manifest(_) | file::PluginSettings::Addon(_)
+                    )
             )
         );
         if !is_own {
-            let hint = "write a subnet, or use plugin: none or your own manifest";
+            let hint = "write a subnet, or use plugin: none, an add-on or your own manifest";
             report.error(POD, "this network plugin needs the subnet of pods", hint);
         }
         return Some(Network { pod_subnet: service, service_subnet: service, dns_domain });

@@ -28,7 +28,7 @@ pub(super) fn read(
     for (at, name) in entry.file.manifests.iter().enumerate() {
         let path = entry.at(&format!("manifests[{at}]"));
         let documents = documents(&around.folder.join(name), &path, report)?;
-        manifest::check(&documents, Some(around.network.pod_subnet), around.kubeadm, &path, report);
+        manifest::check(&documents, around.pods, around.kubeadm, &path, report);
         for document in documents {
             let Some(id) = id_of(&document) else {
                 let message =
