@@ -60,16 +60,21 @@ impl Source {
         let document = spec::document(&loaded.spec.text);
         let mut paths = Vec::new();
         collect("spec", document.get("spec").unwrap_or(&Value::Null), &mut paths);
-        let content = |(key, path): (&str, &str)| {
+        let paths = paths.into_iter().flat_map(|(key, path)| {
+            let paths = if key == "directory" { listed(&folder, path) } else { vec![path.into()] };
+            paths.into_iter().map(move |path| (key, path))
+        });
+        let content = |(key, path): (&str, String)| {
             let content = match key {
+                "directory" if path.ends_with('/') => Vec::new(),
                 "credentialsFile" => NO_CREDENTIALS.into(),
-                _ => fs::read(folder.join(path)).ok()?,
+                _ => fs::read(folder.join(&path)).ok()?,
             };
-            Some((path.to_owned(), BASE64_STANDARD.encode(content)))
+            Some((path, BASE64_STANDARD.encode(content)))
         };
         let source = Self {
             text: loaded.spec.text.clone(),
-            files: paths.into_iter().filter_map(content).collect(),
+            files: paths.filter_map(content).collect(),
             folder: folder.to_string_lossy().into_owned(),
         };
         let copy = source.load()?.spec;
@@ -120,8 +125,14 @@ impl Source {
         }
         for (path, content) in &self.files {
             let copy = folder.join(path.trim_start_matches('/'));
-            fs::create_dir_all(copy.parent().unwrap_or(folder))?;
-            replace_private(&copy, BASE64_STANDARD.decode(content).map_err(io::Error::other)?)?;
+            let directory = path.strip_suffix('/');
+            if directory.is_some() {
+                fs::create_dir_all(&copy)?;
+            } else {
+                fs::create_dir_all(copy.parent().unwrap_or(folder))?;
+                replace_private(&copy, BASE64_STANDARD.decode(content).map_err(io::Error::other)?)?;
+            }
+            let path = directory.unwrap_or(path);
             if path.starts_with('/') {
                 text = replace_value(&text, path, &copy.to_string_lossy());
             }
@@ -130,21 +141,35 @@ impl Source {
     }
 }
 
+/// Returns the path of a directory with a slash at its end, and those of its files.
+fn listed(folder: &Path, directory: &str) -> Vec<String> {
+    // The comparison with the original notices a file that is missing.
+    let entries = fs::read_dir(folder.join(directory)).into_iter().flatten().flatten();
+    let names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
+    names.chain([String::new()]).map(|name| format!("{directory}/{name}")).collect()
+}
+
 /// Adds the paths of the files that a part of the specification refers to, each with its key.
 fn collect<'a>(key: &'a str, value: &'a Value, paths: &mut Vec<(&'a str, &'a str)>) {
     if key == "bundle" && value.is_object() {
         paths.push((key, INDEX));
     }
     match value {
-        Value::String(path) if key.ends_with("File") || ["file", "files"].contains(&key) => {
+        Value::String(path)
+            if key.ends_with("File") || ["file", "files", "directory"].contains(&key) =>
+        {
             paths.push((key, path));
         }
         Value::Array(items) => items.iter().for_each(|item| collect(key, item, paths)),
         Value::Object(fields) => {
-            // These have private keys, and paths on the nodes.
-            let is_other = |name: &str| {
-                ["ssh", "nodes", "addons", "cilium", "calico"].contains(&name)
-                    || (key == "kubeadm" && name != "files")
+            // These have secrets, paths on the nodes, and keys that users choose.
+            let is_other = |name: &str| match key {
+                "spec" => ["ssh", "nodes", "etcd", "addons"].contains(&name),
+                "plugin" => name != "manifest",
+                "kubeadm" => !["files", "patches", "staticPods"].contains(&name),
+                "patches" => name != "directory",
+                "staticPods" => name != "file",
+                _ => false,
             };
             for (name, value) in fields.iter().filter(|(name, _)| !is_other(name)) {
                 collect(name, value, paths);
@@ -170,6 +195,7 @@ fn replace_value(text: &str, old: &str, new: &str) -> String {
 
 fn without_secrets(mut spec: ClusterSpec) -> ClusterSpec {
     spec.addons = Addons::default();
+    spec.kubeadm.patches.directory = None;
     if let Plugin::Addon(_) = spec.plugin {
         spec.plugin = Plugin::None;
     }

@@ -14,15 +14,16 @@ const AUTHORITY: &str = "-----BEGIN CERTIFICATE-----\n";
 fn with_files() -> (TempDir, Loaded) {
     let outer = tempfile::tempdir().unwrap();
     let at = |path: &str| outer.path().join(path);
-    fs::create_dir(at("work")).unwrap();
+    fs::create_dir_all(at("work/patches")).unwrap();
     let text = format!(
-        "{SPEC}  ssh: {{identityFile: id}}\n  kubeadm: {{files: [../policy.yaml]}}\n  \
+        "{SPEC}  ssh: {{identityFile: id}}\n  kubeadm: {{files: [../policy.yaml], patches: {{directory: patches}}}}\n  \
          registries: {{r.example: {{caFile: {}, credentialsFile: login}}}}\n  \
          addons: [{{name: key, manifests: [key.yaml]}}]\n",
         at("ca.crt").display()
     );
     for (path, content) in [
         ("work/cluster.yaml", text.as_str()),
+        ("work/patches/etcd.yaml", "metadata: {labels: {disk: fast}}"),
         ("work/id", "a private key"),
         ("work/login", "user:hunter2"),
         ("work/key.yaml", "{apiVersion: v1, kind: Secret, metadata: {name: key}}"),
@@ -54,6 +55,7 @@ fn later_edits_and_secrets_are_not_stored() {
     let document = fs::read_to_string(path(&state, cluster)).unwrap();
     let files = &serde_json::from_str::<serde_json::Value>(&document).unwrap()["source"]["files"];
     assert_eq!(files.get("key.yaml"), None);
+    assert_eq!(spec.custom, loaded.spec.custom);
     assert_eq!((files.get("id"), files["login"].as_str()), (None, Some("bm9uZTpub25l")));
 }
 
