@@ -38,6 +38,7 @@ pub fn runs(runs: &[PastRun], now_ms: u64) -> String {
             "run": stored.id,
             "term": stored.term,
             "cluster": state.cluster,
+            "purpose": state.title.purpose,
             "spec_sha256": stored.spec_sha256,
             "started_ms": stored.started_ms,
             "took_ms": run.took_ms(now_ms),
