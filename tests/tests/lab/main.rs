@@ -48,6 +48,7 @@ mod rpm;
 mod runbook;
 mod runbooks;
 mod server;
+mod service;
 mod settings;
 mod sources;
 mod survey;
