@@ -70,3 +70,26 @@ fn bundle_replaces_sources_of_its_specification() {
     let newer = parse(&text.replace("v1.35.4", "v1.35.5"), "cluster.yaml", folder.path());
     assert_snapshot!(newer.unwrap_err().0[0].message);
 }
+
+#[test]
+fn bundle_replaces_sources_of_addons() {
+    let folder = folder();
+    let chart = "  addons: [{name: web, chart: 'oci://example.org/web', version: 1.0.0}]\n";
+    let index = Index {
+        addon_images: ["example.org/web:1".to_owned()].into(),
+        needs: needs(&parsed(&with(chart)).unwrap().spec),
+        key: KEY.to_owned(),
+        images: BTreeMap::new(),
+        files: ["deb/kubeadm_1_amd64.deb", "helm.tar.gz", "charts/web.tgz"]
+            .map(|it| (it.into(), DIGEST.to_owned().try_into().unwrap()))
+            .into(),
+    };
+    fs::write(folder.path().join(INDEX), index.text()).unwrap();
+    let text = with(&format!("{chart}  bundle: {{url: 'http://host/'}}\n"));
+    let addons = parse(&text, "cluster.yaml", folder.path()).unwrap().spec.addons;
+    let chart = serde_json::json!(addons.charts().next().unwrap().1);
+    assert_eq!(chart["origin"]["archive"]["url"], "http://host/charts/web.tgz");
+    assert_eq!(chart["helm"]["archives"]["amd64"]["url"], "http://host/helm.tar.gz");
+    assert_eq!(addons.images, index.addon_images);
+    assert!(parse(&text.replace("1.0.0", "1.0.1"), "cluster.yaml", folder.path()).is_err());
+}
