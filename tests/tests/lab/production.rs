@@ -90,10 +90,13 @@ fn brought_up() -> Cluster {
     lab().lab(&["prepare"]);
     let addons = format!("  helm: {}{ADDONS}  nodes:\n", lab().lab(&["helm"]));
     let cluster = Cluster::bare(&[&["lb-1"], &CONTROL_PLANES[..], &WORKERS].concat(), &[]);
-    // Files of each node hide the parameters of this machine. The executor has its own mounts.
+    // Files of each node hide the parameters of this machine. The executor has its own /proc.
     let hide = format!(
-        "set -e; for name in {}; do file=/run/kernel-${{name//\\//-}}; echo 0 >$file; \
-         mount --bind $file /proc/sys/$name; done; systemctl try-restart quorate-executor",
+        "set -e; unit=/run/systemd/system/quorate-executor.service.d; mkdir -p $unit; \
+         echo [Service] >$unit/lab.conf; for name in {}; do file=/run/kernel-${{name//\\//-}}; \
+         echo 0 >$file; mount --bind $file /proc/sys/$name; \
+         echo BindPaths=$file:/proc/sys/$name >>$unit/lab.conf; done; \
+         systemctl daemon-reload; systemctl try-restart quorate-executor",
         SHARED.join(" ")
     );
     for node in [&CONTROL_PLANES[..], &WORKERS].concat() {
