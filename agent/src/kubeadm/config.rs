@@ -71,8 +71,21 @@ pub(super) fn of_dry_run(node: &KubeNode, certificates: &str, patches: &str) -> 
     let mut documents = init_documents(node, None);
     let [init, cluster, ..] = &mut documents;
     merge(init, &patches_below(patches, &node.cluster));
-    merge(cluster, &json!({"certificatesDir": certificates}));
+    move_certificates(cluster, certificates);
     yaml(&documents)
+}
+
+/// Gives a ClusterConfiguration another folder for certificates. The files for an external etcd
+/// follow: kubeadm adds a volume for those outside of that folder.
+pub(super) fn move_certificates(cluster: &mut Value, folder: &str) {
+    merge(cluster, &json!({"certificatesDir": folder}));
+    for field in ["caFile", "certFile", "keyFile"] {
+        if let Some(Value::String(path)) = cluster.pointer_mut(&format!("/etcd/external/{field}"))
+            && let Some(below) = path.strip_prefix(super::PKI).filter(|it| it.starts_with('/'))
+        {
+            *path = format!("{folder}{below}");
+        }
+    }
 }
 
 fn patches_below(parent: &str, cluster: &Cluster) -> Value {

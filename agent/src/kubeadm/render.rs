@@ -114,10 +114,10 @@ pub(crate) async fn stored_pods(
         "localAPIEndpoint": {"advertiseAddress": address, "bindPort": port},
         "nodeRegistration": {"name": name, "criSocket": "unix:///run/containerd/containerd.sock"},
     });
-    let mut cluster = stored.as_object().cloned().unwrap_or_default();
-    cluster.insert("certificatesDir".to_owned(), NO_CERTIFICATES.into());
+    let mut cluster = stored.clone();
+    config::move_certificates(&mut cluster, NO_CERTIFICATES);
     let _one = ONE_AT_A_TIME.lock().await;
-    let folder = dry_run(host, format!("{init}\n---\n{}\n", Value::from(cluster))).await?;
+    let folder = dry_run(host, format!("{init}\n---\n{cluster}\n")).await?;
     let mut pods = BTreeMap::new();
     for component in manifest::COMPONENTS {
         let text = host.text(&format!("{folder}/{component}.yaml")).await?;

@@ -185,3 +185,12 @@ fn kubeadm_accepts_every_document() {
         assert!(validate.status.success() && !output.contains("unknown field"), "{output}");
     }
 }
+
+#[test]
+fn files_of_external_etcd_follow_the_certificates() {
+    let files = json!({"caFile": "/etc/kubernetes/pki/etcd/ca.crt", "keyFile": "/etc/etcd/key"});
+    let mut cluster = json!({"etcd": {"external": files}});
+    move_certificates(&mut cluster, "/other");
+    let moved = json!({"caFile": "/other/etcd/ca.crt", "keyFile": "/etc/etcd/key"});
+    assert_eq!(cluster["etcd"]["external"], moved);
+}
