@@ -130,7 +130,10 @@ impl Judge<'_> {
         let status = CertificatesStatus::of(self.spec, self.observed, self.now_ms());
         let renewable =
             status.certificates.iter().filter(|it| !it.is_authority() && !it.is_of_kubelet());
-        let first = renewable.min_by_key(|it| it.expires_s).filter(|it| it.days_left < RENEW_DAYS);
+        // With a shorter validity, agents renew in its last third.
+        let validity_s = self.spec.custom.kubeadm.certificates.validity_s.unwrap_or(i64::MAX);
+        let days = RENEW_DAYS.min(validity_s / DAY_S * 3 / 10);
+        let first = renewable.min_by_key(|it| it.expires_s).filter(|it| it.days_left < days);
         let reason =
             first.map(|it| format!("{} on {} expires on {}", it.path, it.node, day(it.expires_s)));
         self.due(Duty::Certificates, reason, || self.renewal())

@@ -13,7 +13,9 @@ pub(super) fn servers(spec: &ClusterSpec, observed: &Observed) -> Result<(), Str
     let servers = || spec.nodes.iter().filter(|node| node.main_role() != Role::Worker);
     servers().try_for_each(|node| answers(node, observed).map(drop))?;
     observed.all_facts().try_for_each(is_settled)?;
-    etcd(spec, observed)?;
+    if spec.manages_etcd() {
+        etcd(spec, observed)?;
+    }
     let list = observed.node_list().map_err(|why| why.to_string())?;
     spec.with_role(Role::ControlPlane).try_for_each(|node| {
         if answers(node, observed)?.nodes.is_none() {
