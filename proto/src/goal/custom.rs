@@ -40,7 +40,8 @@ impl Customisation {
     /// Returns the part that a node without a control plane needs.
     pub fn of_kubelet(&self) -> Self {
         let patches = self.patches.iter().filter(|patch| patch.target == Patch::KUBELET);
-        Self { patches: patches.cloned().collect(), ..Self::default() }
+        let without_pod_subnet = self.without_pod_subnet;
+        Self { patches: patches.cloned().collect(), without_pod_subnet, ..Self::default() }
     }
 }
 
