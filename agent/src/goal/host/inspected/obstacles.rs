@@ -40,16 +40,16 @@ pub(super) async fn of_joined(host: &dyn Host, goal: &Inspection) -> Result<Vec<
     files.extend(kubelet_flags::DEFAULTS.map(str::to_owned));
     let mut found = flags(host, goal, files).await?;
     found.extend(repeated_pods(host).await?);
-    if goal.plugin.as_deref() == Some("flannel")
+    if let Some(plugin @ ("flannel" | "cilium" | "calico")) = goal.plugin.as_deref()
         && let Some(first) = cni_files(host).await?.first()
-        // flannel may be writing its own file.
-        && !first.contains("flannel")
+        // The plugin may be writing its own file.
+        && !first.contains(plugin)
     {
         let text = host.text(first).await?.unwrap_or_default();
         // Multus calls the plugin of the next file.
-        if !text.contains("flannel") && !text.contains("multus") {
+        if !text.contains(plugin) && !text.contains("multus") {
             found.push(format!(
-                "containerd connects pods by {first}, and not to flannel: run `mv {first} /root`"
+                "containerd connects pods by {first}, and not to {plugin}: run `mv {first} /root`"
             ));
         }
     }
