@@ -19,11 +19,15 @@ use crate::goal::{Work, archive};
 use crate::host::{ApiServer, Host, HostError, Result};
 use crate::kubernetes::{list, namespaced, unless_gone};
 
+/// A label with the revision that quorate makes. Later revisions of others inherit its value.
+const MARK: &str = "quorate.dev/revision";
+
 /// The newest revision of a release. Helm stores each in a Secret, whose labels have its state.
 pub(super) struct Release {
     secret: String,
     revision: u32,
     status: String,
+    is_own: bool,
 }
 
 impl Release {
@@ -33,7 +37,8 @@ impl Release {
         let all = list(secrets, selection, |secret| {
             let revision = secret.labels().get("version")?.parse().ok()?;
             let status = secret.labels().get("status")?.clone();
-            Some(Self { secret: secret.name_any(), revision, status })
+            let is_own = secret.labels().get(MARK) == secret.labels().get("version");
+            Some(Self { secret: secret.name_any(), revision, status, is_own })
         });
         Ok(all.await?.into_iter().max_by_key(|release| release.revision))
     }
@@ -53,19 +58,20 @@ pub(super) async fn differences(
     let Addon { name, namespace, .. } = addon;
     let what = format!("release {name} in {namespace}");
     let release = Release::read(host, name, namespace).await?;
+    if let Some(Release { status, .. }) =
+        release.as_ref().filter(|it| it.is_pending() && !it.is_own)
+    {
+        return Err(HostError::Refused(format!(
+            "the {what} is {status}, by a Helm that quorate has not started: wait for it, or run \
+             `helm rollback --namespace {namespace} {name}`"
+        )));
+    }
     if record.is_some_and(|record| record.is_changing) {
         return Ok(Vec::new());
     }
     let Some(release) = release else {
         return Ok(Vec::from_iter(record.map(|_| Drift::new(what, "missing", "deployed"))));
     };
-    if release.is_pending() {
-        return Err(HostError::Refused(format!(
-            "the {what} is {}, by a Helm that quorate has not started: wait for it, or run `helm \
-             rollback --namespace {namespace} {name}`",
-            release.status
-        )));
-    }
     let Some(record) = record.filter(|record| record.revision == Some(release.revision)) else {
         let found = format!("revision {}, by others", release.revision);
         return Ok(vec![Drift::new(what, found, WANTED).foreign()]);
@@ -91,11 +97,13 @@ pub(super) async fn install(
 ) -> Result<u32> {
     let Addon { name, namespace, .. } = addon;
     helm::install(host, work, &chart.helm).await?;
-    // The check has refused a change of others. One of quorate stays pending if its machine stops,
-    // and Helm would reject every further one.
-    if let Some(stopped) = Release::read(host, name, namespace).await?.filter(Release::is_pending) {
+    let newest = Release::read(host, name, namespace).await?;
+    let mut revision = newest.as_ref().map_or(1, |it| it.revision.saturating_add(1));
+    // A change stays pending if its machine stops, and Helm would reject every further one.
+    if let Some(stopped) = newest.filter(|it| it.is_pending() && it.is_own) {
         let secrets = namespaced::<Secret>(host, namespace).await?;
         unless_gone(secrets.delete(&stopped.secret, &DeleteParams::default()).await)?;
+        revision = stopped.revision;
     }
     // An interrupted operation may have left files of other inputs.
     let folder = format!("{FOLDER}/{}", Sha256::of(format!("{:?}", addon.values).as_bytes()));
@@ -122,6 +130,7 @@ pub(super) async fn install(
     // The three-way merge keeps fields that others have set, and has no conflicts with them.
     let flags = ["--create-namespace", "--reset-values", "--server-side=false", "--hide-notes"];
     args.extend(flags.map(str::to_owned));
+    args.push(format!("--labels={MARK}={revision}"));
     args.extend(chart.take_ownership.then(|| "--take-ownership".to_owned()));
     work.progress.doing(ActivityKind::Own, format!("helm upgrade --install {name}"));
     let limit = Duration::from_secs(addon.timeout_s);

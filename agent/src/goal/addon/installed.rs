@@ -50,7 +50,9 @@ pub(in crate::goal) async fn apply(host: &dyn Host, work: &Work<'_>, addon: &Add
         finding @ (Finding::Drifted(_) | Finding::Unknown { .. }) => finding.is_in_use(),
     };
     let content = content(work, addon)?;
-    let mut record = Record::read(host, &addon.name).await?.unwrap_or_else(|| empty(addon));
+    // Without a record, only objects of others can be running.
+    let first = || Record { is_of_others: is_running, ..empty(addon) };
+    let mut record = Record::read(host, &addon.name).await?.unwrap_or_else(first);
     record.is_changing = true;
     if let AddonSource::Manifests(objects) = &addon.source {
         // If the change stops halfway, a later one has to know all that it may have created.
@@ -92,6 +94,7 @@ fn empty(addon: &Addon) -> Record {
         objects: Vec::new(),
         operands: addon.operands.clone(),
         revision: None,
+        is_of_others: false,
         is_changing: false,
     }
 }

@@ -62,6 +62,7 @@ pub(super) async fn differences(
     Ok(if drifts.is_empty() { changes } else { drifts })
 }
 
+const SECRET_INVALID: &str = "`kubectl apply --server-side --dry-run=server` shows why";
 const AS_WRITTEN: &str = "as in the manifest";
 
 pub(super) fn deletion(id: &ObjectId) -> Drift {
@@ -142,10 +143,12 @@ async fn attempt(kinds: &mut Kinds, addon: &Addon, id: &ObjectId, json: &str) ->
         }
         // The API server reports an unknown field with the status 500.
         Err(kube::Error::Api(status)) if status.code < 500 || status.message.contains("patch") => {
+            // The message may quote a value.
+            let why = if id.kind == "Secret" { SECRET_INVALID } else { &status.message };
             Err(HostError::Refused(format!(
-                "the API server rejected {id} of add-on {}: {}. Correct its manifest, then run the \
+                "the API server rejected {id} of add-on {}: {why}. Correct its manifest, then run the \
                  same command again",
-                addon.name, status.message
+                addon.name
             )))
         }
         Err(unknown) => Err(unknown.into()),

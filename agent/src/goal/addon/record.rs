@@ -25,6 +25,8 @@ pub(super) struct Record {
     pub operands: Vec<ObjectId>,
     /// The revision of the release that quorate has made.
     pub revision: Option<u32>,
+    /// Others have made the release, and no change of quorate has succeeded yet.
+    pub is_of_others: bool,
     /// A change has begun, and has not ended.
     pub is_changing: bool,
 }

@@ -36,7 +36,8 @@ pub(in crate::goal) async fn apply(
     let Some(record) = Record::read(host, name).await? else { return Ok(()) };
     if !record.is_chart {
         manifests::prune(host, work, name, &record, &[]).await?;
-    } else if Release::read(host, name, &record.namespace).await?.is_some() {
+    } else if !record.is_of_others && Release::read(host, name, &record.namespace).await?.is_some()
+    {
         helm::install(host, work, helm).await?;
         work.progress.doing(ActivityKind::Own, format!("helm uninstall {name}"));
         let (args, limit) =

@@ -29,7 +29,9 @@ pub(super) fn run(state: &mut State, program: &str, args: &[&str]) -> Result<Out
     let revision = (former.len() + 1).to_string();
     let fails = values.iter().any(|text| text.contains("fail: hook"));
     let status = if fails { "failed" } else { "deployed" };
-    let labels = json!({"owner": "helm", "name": name, "version": revision, "status": status});
+    let (mark, value) = option("--labels=").find_map(|it| it.split_once('=')).unwrap_or_default();
+    let labels =
+        json!({"owner": "helm", "name": name, "version": revision, "status": status, mark: value});
     objects.insert(format!("{revisions}{revision}"), json!({"metadata": {"labels": labels}}));
     let metadata = json!({
         "labels": {"app.kubernetes.io/managed-by": "Helm"},

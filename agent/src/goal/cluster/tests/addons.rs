@@ -142,10 +142,14 @@ async fn only_own_pending_revision_is_removed() {
     leave_pending(2);
     install(chart("2"), &host).await;
 
-    leave_pending(2);
+    apply(&installed(chart("3")), &host, &with_values("fail: hook")).await.unwrap_err();
+    leave_pending(3);
+    edit(&host, &format!("{REVISION}3"), |it| {
+        it["metadata"]["labels"]["quorate.dev/revision"] = "2".into();
+    });
     let refused = apply(&installed(chart("3")), &host, &with_values("")).await;
     assert!(matches!(refused, Err(HostError::Refused(_))), "{refused:?}");
-    assert_ne!(object(&host, &format!("{REVISION}2")), Value::Null);
+    assert_ne!(object(&host, &format!("{REVISION}3")), Value::Null);
 }
 
 #[tokio::test]
@@ -155,6 +159,9 @@ async fn release_of_others_is_announced_and_kept() {
     edit(&host, &format!("{REVISION}1"), |it| *it = json!({"metadata": {"labels": labels}}));
     assert!(drifts(chart("1"), &host).await.iter().any(|drift| drift.foreign && drift.in_use));
     assert_satisfied(&removed(), &host).await;
+    apply(&installed(chart("1")), &host, &with_values("fail: hook")).await.unwrap_err();
+    bring_up(&[removed()], &host, &with_values("")).await;
+    assert_ne!(object(&host, &format!("{REVISION}1")), Value::Null);
 }
 
 #[tokio::test]
