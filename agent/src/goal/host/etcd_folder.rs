@@ -5,11 +5,16 @@
 use quorate_proto::goal::EtcdFolder;
 use quorate_proto::{Drift, Finding};
 
+use crate::backup::restore;
 use crate::goal::Work;
 use crate::host::{Host, HostError, Result};
 use crate::kubeadm::{etcd_folder, manifest};
 
 pub(super) async fn check(host: &dyn Host, goal: &EtcdFolder) -> Result<Finding> {
+    // A restore has its former data and manifests in the folder that it has recorded.
+    if restore::record(host).await?.is_some() && etcd_folder::recorded(host).await?.is_some() {
+        return Ok(Finding::Satisfied);
+    }
     if let Some(why) = objection(host, goal).await? {
         return Ok(Finding::Refused { why });
     }
