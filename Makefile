@@ -18,7 +18,7 @@ IN_CHROMIUM := cargo test $(CARGO_FLAGS) --test all web::browser -- --ignored --
 # Removes the nodes also if the command fails. KEEP=1 leaves them.
 DOWN_AFTER = $(if $(KEEP),,trap '$(LAB_COMMAND) down' EXIT;)
 
-.PHONY: help build test check test-all fmt lint doc deny units unit schema cases lab lab-test crash-matrix topologies doctor-matrix drill-matrix monitoring-test rules demo demo-down web-test web-shots bench-page bench-bringup bench-failover bench-etcd bench-overhead bench-upgrade upgrade-chain restore-matrix bench-backup bench-apply bench-agent bench-storm bench-storm-lab bench-enrol bench-fleet sim fuzz packages packages-check release agent-deb vm-test
+.PHONY: help build test check test-all fmt lint doc deny units unit schema cases lab lab-test crash-matrix topologies doctor-matrix cilium-test drill-matrix monitoring-test rules demo demo-down web-test web-shots bench-page bench-bringup bench-failover bench-etcd bench-overhead bench-upgrade upgrade-chain restore-matrix bench-backup bench-apply bench-agent bench-storm bench-storm-lab bench-enrol bench-fleet sim fuzz packages packages-check release agent-deb vm-test
 
 help:
 	@sed -n 's/^## /\n/p; s/^\([a-z-]*\):.*## /  \1\t/p' $(MAKEFILE_LIST) | tail -n +2 | expand -t 20
@@ -120,6 +120,9 @@ topologies: agent-deb ## clusters of different shapes and versions, each broken 
 
 doctor-matrix: agent-deb ## `quorate doctor` has to name the causes of provoked failures; ONLY=kubelet,VRRP for some (root, Debian, half an hour)
 	$(LAB_ENV) tests/lab/matrix doctor::matrix
+
+cilium-test: agent-deb ## Cilium, built from its Go module, replaces kube-proxy and enforces a NetworkPolicy (root, Debian, half an hour)
+	$(LAB_ENV) tests/lab/matrix cilium::
 
 drill-matrix: agent-deb ## each fault of `quorate drill`, also with a killed coordinator; ONLY=reboot for some (root, Debian, half an hour)
 	$(LAB_ENV) tests/lab/matrix drill::matrix

@@ -57,3 +57,4 @@ mod topologies;
 mod trust;
 mod upgrade;
 mod upgrade_chain;
+mod web;
