@@ -232,3 +232,14 @@ async fn second_place_and_second_network_are_refused() {
         assert!(matches!(check(&installed(other), &host).await, Finding::Refused { .. }));
     }
 }
+
+#[tokio::test]
+async fn record_of_version_1_is_read() {
+    let host = cluster().await;
+    install(chart("1"), &host).await;
+    let stored = include_str!("../../../../../tests/compat/addon-1/record.json");
+    edit(&host, "/api/v1/namespaces/kube-system/configmaps/quorate-addon-web", |it| {
+        it["data"]["record"] = stored.into();
+    });
+    assert_satisfied(&installed(chart("1")), &host).await;
+}
