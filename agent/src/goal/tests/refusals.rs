@@ -170,6 +170,7 @@ async fn kernel_features_count_as_modules() {
     let modules = ["overlay", "br_netfilter", "nf_nat"].map(str::to_owned).into();
     let goal = Goal::Host(HostGoal::KernelModules(KernelModules { modules }));
     apply(&goal, &host).await.unwrap();
-    assert_eq!(host.history(), ["writing /etc/modules-load.d/k8s.conf"]);
+    let record = "writing /var/lib/quorate-executor/additions/kernel-modules";
+    assert_eq!(host.history(), [record, "writing /etc/modules-load.d/k8s.conf"]);
     assert_eq!(of(&goal).check(&host).await.unwrap(), Finding::Satisfied);
 }
