@@ -1,11 +1,10 @@
 //! Certificates that were issued to operators, without their keys.
 
-use quorate_proto::RunId;
 use quorate_trust::{KeyDigest, OperatorName, Role};
 use rusqlite::{Row, params};
 use serde::Serialize;
 
-use super::{Store, StoreError, StoredEvent, as_text, int, invalid, natural, parsed};
+use super::{Store, StoreError, as_text, invalid, parsed};
 
 /// A certificate of an operator.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -41,27 +40,6 @@ impl Store {
 }
 
 /// The reads with which the page follows the runs of other processes.
-impl Store {
-    /// Returns a number that differs after each change by another connection.
-    pub(crate) fn data_version(&self) -> Result<i64, StoreError> {
-        Ok(self.connection.pragma_query_value(None, "data_version", |row| row.get(0))?)
-    }
-
-    /// Returns those of [`Self::milestones`] that follow the event with this number.
-    pub(crate) fn milestones_after(
-        &self,
-        run: &RunId,
-        seq: u64,
-    ) -> Result<Vec<StoredEvent>, StoreError> {
-        let sql = "SELECT seq, at_ms, event FROM events WHERE run = ? AND seq > ? \
-                   AND event NOT LIKE '{\"kind\":\"progress\",%,\"event\":{\"output\":%' ORDER BY seq";
-        self.select(sql, params![run.0, int(seq)], |row| {
-            let (seq, at_ms) = (row.get(0).map(natural)?, row.get(1).map(natural)?);
-            Ok(StoredEvent { seq, at_ms, json: row.get(2)? })
-        })
-    }
-}
-
 fn read(row: &Row<'_>) -> rusqlite::Result<StoredOperator> {
     let role = row.get::<_, String>(2)?;
     Ok(StoredOperator {

@@ -54,6 +54,25 @@ pub enum Durability {
 }
 
 impl Store {
+    /// Returns a number that differs after each change by another connection.
+    pub(crate) fn data_version(&self) -> Result<i64, StoreError> {
+        Ok(self.connection.pragma_query_value(None, "data_version", |row| row.get(0))?)
+    }
+
+    /// Returns those of [`Self::milestones`] that follow the event with this number.
+    pub(crate) fn milestones_after(
+        &self,
+        run: &RunId,
+        seq: u64,
+    ) -> Result<Vec<StoredEvent>, StoreError> {
+        let sql = "SELECT seq, at_ms, event FROM events WHERE run = ? AND seq > ? \
+                   AND event NOT LIKE '{\"kind\":\"progress\",%,\"event\":{\"output\":%' ORDER BY seq";
+        self.select(sql, params![run.0, int(seq)], |row| {
+            let (seq, at_ms) = (row.get(0).map(natural)?, row.get(1).map(natural)?);
+            Ok(StoredEvent { seq, at_ms, json: row.get(2)? })
+        })
+    }
+
     /// Returns the highest term of all runs in this state folder; 0 before the first.
     pub fn newest_term(&self) -> Result<u64, StoreError> {
         let sql = "SELECT coalesce(max(term), 0) FROM runs";
