@@ -1,4 +1,4 @@
-//! The fields of an object that patches set, as paths of [`merge`](super::merge). cluster.yaml
+//! The fields of an object that patches set, as paths of [`merge`]. cluster.yaml
 //! determines them, so an edit of one is drift.
 
 use quorate_proto::goal::{Customisation, PatchKind};
