@@ -57,7 +57,11 @@ impl Capability {
     pub const FURTHER_PODS: Self = Self::new("further-pods", "0.2.0", "spec.kubeadm.staticPods");
     pub const HARDENING: Self = Self::new("hardening", "0.2.0", "spec.hardening");
 
+    /// Writes the records among the goals that it is asked to watch.
+    pub const RECORDS: Self = Self::new("records", "0.2.0", "`quorate serve --maintain`");
+
     const ALL: &[Self] = &[
+        Self::RECORDS,
         Self::CUSTOMISATION,
         Self::POOL_PACKAGES,
         Self::FURTHER_PODS,

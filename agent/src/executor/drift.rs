@@ -5,10 +5,13 @@
 
 use std::time::Duration;
 
+use quorate_proto::goal::Lifetime;
 use quorate_proto::{Drift, DriftRecord, Finding, Goal, Redactor, in_one_line};
+use tokio::sync::mpsc;
 
 use crate::executor::ledger::{Ledger, LedgerError};
-use crate::goal;
+use crate::goal::{self, Work};
+use crate::host::progress::Progress;
 use crate::host::{Command, Host, Result, stored, within};
 use crate::node::drift::{RECORD, record};
 
@@ -26,16 +29,23 @@ async fn set_record(host: &dyn Host, drifted: Vec<String>) -> Result<DriftRecord
     Ok(record)
 }
 
-/// Stores the goals to check from now on, which a run has just found satisfied.
+/// Stores the goals to check from now on, which a run has just found satisfied. Records are written
+/// instead: they are no reason for a run, so one without other steps has left them.
 pub async fn watch(host: &dyn Host, goals: &[Goal]) -> Result<()> {
-    let text = serde_json::to_vec(goals).unwrap_or_default();
+    let is_record = |goal: &Goal| goal.traits().lifetime == Lifetime::Record;
+    let (records, goals): (Vec<Goal>, Vec<Goal>) = goals.iter().cloned().partition(is_record);
+    let progress = Progress::new(mpsc::unbounded_channel().0);
+    for record in &records {
+        goal::of(record).apply(host, &Work { progress: &progress, material: None }).await?;
+    }
+    let text = serde_json::to_vec(&goals).unwrap_or_default();
     if host.read(WATCHED).await?.is_none_or(|former| former != text) {
         host.write(WATCHED, &text, 0o600).await?;
     }
     if record(host).await?.is_some_and(|record| !record.drifted.is_empty()) {
         set_record(host, Vec::new()).await?;
     }
-    if let Err(error) = Box::pin(goal::record_bases(host, goals)).await {
+    if let Err(error) = Box::pin(goal::record_bases(host, &goals)).await {
         tracing::warn!("the next run records what kubeadm renders: {}", in_one_line(&error));
     }
     Ok(())
@@ -121,7 +131,7 @@ pub async fn check(
 
 #[cfg(test)]
 mod tests {
-    use quorate_proto::goal::{HostGoal, Sysctls};
+    use quorate_proto::goal::{ConfigFile, EtcdGoal, HostGoal, Sysctls};
     use quorate_proto::{OperationId, Term};
 
     use super::*;
@@ -151,6 +161,15 @@ mod tests {
         watch(&host, &GOALS).await.unwrap();
         watch(&host, &GOALS).await.unwrap();
         assert_eq!(host.changes(), 1);
+    }
+
+    #[tokio::test]
+    async fn record_is_written_and_not_watched() {
+        let host = FakeHost::bare();
+        let file = ConfigFile { name: "cluster.yaml".to_owned(), content: "# edited\n".to_owned() };
+        watch(&host, &[Goal::Etcd(EtcdGoal::SpecCopied(file))]).await.unwrap();
+        assert_eq!(host.state().text(crate::backup::SPEC), "# edited\n");
+        assert_eq!(watched(&host).await.unwrap(), []);
     }
 
     #[tokio::test]

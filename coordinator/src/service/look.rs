@@ -6,7 +6,7 @@ use std::slice;
 use std::time::SystemTime;
 
 use quorate_proto::goal::Kind;
-use quorate_proto::{Finding, RunId};
+use quorate_proto::{Capability, Finding, RunId};
 
 use super::Cluster;
 use super::due::Situation;
@@ -49,7 +49,7 @@ pub(super) async fn situation(
     let (kubelets_wait, other_settings) = match &desired {
         Ok(desired) => (
             differs(session, desired, Kind::KubeletRequests).await,
-            other_settings(session, desired, applied).await,
+            other_settings(session, desired, &observed, applied).await,
         ),
         Err(_) => {
             (None, Some("the applied specification does not fit: see `quorate plan`".to_owned()))
@@ -81,6 +81,7 @@ pub(super) fn other_run(observed: &Observed, own: &[StoredRun]) -> Option<(RunId
 async fn other_settings(
     session: &Session,
     desired: &DesiredSteps,
+    observed: &Observed,
     applied: &Applied,
 ) -> Option<String> {
     if applied.is_outdated {
@@ -89,6 +90,11 @@ async fn other_settings(
     // A removal gives the nodes the file with its pending edits.
     let has_other_file = applied.removed.is_empty()
         && differs(session, desired, Kind::SpecCopied).await == Some(true);
+    if has_other_file && observed.all_facts().any(|facts| !facts.supports(Capability::RECORDS)) {
+        let why = "the nodes have another cluster.yaml, which agents of 0.1.0 replace only beside a \
+                   change: run `quorate agent upgrade`, then `quorate apply`";
+        return Some(why.to_owned());
+    }
     match differs(session, desired, Kind::ClusterConfig).await {
         Some(false) if !has_other_file => None,
         Some(_) => Some(

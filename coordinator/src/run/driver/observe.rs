@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use futures_util::future::join_all;
-use quorate_proto::{Goal, NodeName, Term};
+use quorate_proto::goal::Lifetime;
+use quorate_proto::{Capability, Goal, NodeName, Term};
 use tokio::time::sleep;
 
 use crate::fleet::{Fleet, FleetError};
-use crate::plan::{Blocked, ClockOffset, Observation};
+use crate::plan::{Blocked, ClockOffset, Observation, Step};
 use crate::procedure::Procedure;
 use crate::run::machine::{Assessment, Checks, Survey};
 use crate::spec::ClusterSpec;
@@ -95,8 +96,8 @@ pub async fn check(
     Ok(checks)
 }
 
-/// Sends each node its goals of the specification, which it checks for drift from now on. Returns
-/// the calls that failed.
+/// Sends each node its goals of the specification, which it checks for drift from now on, and its
+/// records. Returns the calls that failed.
 pub async fn watch_for_drift(fleet: &Arc<dyn Fleet>, spec: &ClusterSpec) -> Vec<FleetError> {
     let observed = survey(fleet, spec, None).await.observed;
     let desired = match Procedure::BringUp.desired_steps(spec, &observed) {
@@ -107,7 +108,16 @@ pub async fn watch_for_drift(fleet: &Arc<dyn Fleet>, spec: &ClusterSpec) -> Vec<
             return observed.nodes.into_keys().map(failed).collect();
         }
     };
-    let calls = desired.lasting().into_iter().map(async |(node, steps)| {
+    let is_record = |step: &&Step| {
+        step.goal.traits().lifetime == Lifetime::Record
+            && observed.supports(&step.id.node, Capability::RECORDS)
+    };
+    let records = Vec::from_iter(desired.steps.iter().filter(is_record).cloned());
+    let mut of_nodes = desired.lasting();
+    for record in records {
+        of_nodes.entry(record.id.node.clone()).or_default().push(record);
+    }
+    let calls = of_nodes.into_iter().map(async |(node, steps)| {
         fleet.watch(&node, steps.into_iter().map(|step| step.goal).collect()).await.err()
     });
     join_all(calls).await.into_iter().flatten().collect()
