@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::WebError;
 use super::links::{read_document, write_document};
+use crate::site::folder;
 use crate::store::seconds;
 
 /// Apple's systems reject a certificate that is valid for more than 825 days.
@@ -46,6 +47,11 @@ impl Source {
             Self::Files { chain, key } => (read(chain)?, Secret::new(read(key)?)),
             Self::SelfSigned { file, names } => {
                 let SelfSigned { chain, key, .. } = SelfSigned::current(file, names, now)?;
+                // Clients such as curl need it without its key.
+                let public = file.with_extension("pem");
+                if read(&public).ok().as_ref() != Some(&chain) {
+                    folder::write_private(&public, &chain)?;
+                }
                 (chain, key)
             }
         };
@@ -99,6 +105,8 @@ mod tests {
         assert_eq!(digest("a.test", now + MARGIN), first);
         let renamed = digest("192.0.2.1", now);
         assert_ne!(renamed, first);
+        let public = CertificateDer::from_pem_file(folder.path().join("c.pem")).unwrap();
+        assert_eq!(Sha256::of(&public), renamed);
         assert_ne!(digest("192.0.2.1", now + LIFETIME - MARGIN), renamed);
     }
 
