@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use quorate_proto::{Event, NodeName, StepId};
 
 use super::parts::{Badge, Tone, clean};
+use crate::procedure::Title;
 use crate::run::{Fate, Outcome, PastRun, RunEvent, RunState, Stamped, short};
 use crate::store::{StoredEvent, StoredRun};
 
@@ -116,7 +117,7 @@ impl Timeline {
             id: stored.id.0.clone(),
             short: short(&stored.id).to_owned(),
             command: clean(&state.title.command),
-            purpose: state.title.purpose.as_deref().map(clean).unwrap_or_default(),
+            purpose: clean(beside_command(&state.title)),
             result: Badge { tone, word },
             started_ms: stored.started_ms,
             took_ms: self.run.took_ms(now_ms),
@@ -125,6 +126,20 @@ impl Timeline {
             failed: state.failed.len(),
             doing: doing.collect(),
         }
+    }
+}
+
+/// Returns the purpose of a run without the words that its command has.
+fn beside_command(title: &Title) -> &str {
+    let purpose = title.purpose.as_deref().unwrap_or_default();
+    let action = purpose.strip_prefix("to ").unwrap_or(purpose);
+    let (verb, rest) = action.split_once(' ').unwrap_or((action, ""));
+    if title.command.ends_with(action) {
+        ""
+    } else if rest.starts_with("to ") && title.command.split(' ').any(|word| word == verb) {
+        rest
+    } else {
+        purpose
     }
 }
 
@@ -147,5 +162,22 @@ fn ending(event: &RunEvent) -> Option<(&StepId, Tone, &'static str, &str)> {
         Some((step, Tone::Unknown, "Ended", "it belonged to another run"))
     } else {
         None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn purpose_does_not_repeat_the_command() {
+        for (command, purpose, shown) in [
+            ("quorate upgrade", "to upgrade to v1.35.4", "to v1.35.4"),
+            ("quorate node drain w-1", "to drain w-1", ""),
+            ("quorate apply", "to join w-1", "to join w-1"),
+        ] {
+            let (command, purpose) = (command.to_owned(), Some(purpose.to_owned()));
+            assert_eq!(beside_command(&Title { command, purpose, ..Title::default() }), shown);
+        }
     }
 }
