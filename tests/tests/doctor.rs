@@ -148,6 +148,21 @@ fn healthy_cluster_has_only_practices() {
 }
 
 #[test]
+fn only_pods_that_no_node_needs_are_peripheral() {
+    for (owner, is_peripheral) in [("ReplicaSet", true), ("DaemonSet", false)] {
+        let mut cluster = Examined::healthy();
+        cluster.gathered.objects.as_mut().unwrap().pods.push(PodObject {
+            name: "kube-system/broken".to_owned(),
+            node: "worker-1".to_owned(),
+            owner: owner.to_owned(),
+            problem: Some("CrashLoopBackOff".to_owned()),
+            ..PodObject::default()
+        });
+        assert_eq!(cluster.report().findings[0].is_peripheral, is_peripheral, "{owner}");
+    }
+}
+
+#[test]
 fn practice_of_a_lost_machine_is_unknown() {
     let mut cluster = Examined::healthy();
     assert_eq!(cluster.verdict(Practice::Disks), Verdict::Followed);

@@ -7,7 +7,7 @@ use quorate_proto::NodeName;
 use quorate_proto::diagnosis::{Cause, Severity};
 use serde::Serialize;
 
-use super::symptom::{Confidence, Symptom};
+use super::symptom::{Confidence, Part, Symptom};
 use crate::spec::{ClusterSpec, first_few};
 
 /// A cause that no other one explains, on all nodes that have it.
@@ -24,6 +24,9 @@ pub struct Finding {
     pub remedy: String,
     /// Its effects, worst first.
     pub explains: Vec<String>,
+    /// Whether it concerns only an add-on or a workload on which no node depends.
+    #[serde(skip)]
+    pub is_peripheral: bool,
 }
 
 /// Returns the causes, worst first.
@@ -96,6 +99,7 @@ impl Group<'_> {
             remedy: remedy.replace("NODE", node).replace("{}", &first.subject),
             nodes: nodes.into_iter().cloned().collect(),
             explains: explains.collect(),
+            is_peripheral: roots.iter().all(|it| it.part == Part::Addons),
             text,
         }
     }

@@ -36,8 +36,10 @@ impl Verdict {
             next: Text::of(next),
         };
         let report = examination.and_then(|it| it.report.as_ref());
-        let worst = report.and_then(|it| it.findings.first());
-        let is_at_least = |severity| worst.is_some_and(|it| it.severity >= severity);
+        let findings = report.map_or(&[][..], |it| &it.findings);
+        let degrades = |it: &&Finding| it.severity >= Severity::Error && !it.is_peripheral;
+        let degrading = findings.iter().find(degrades);
+        let worst = degrading.or_else(|| findings.first());
         let (found, remedy) = worst.map(|it| words(it, sees_findings)).unwrap_or_default();
         let lacking = lacking(look);
         // The status knows the repairs of machines and of etcd, doctor those of components.
@@ -66,7 +68,7 @@ impl Verdict {
                 None => (Tone::Bad, "Down"),
             };
             verdict(tone, title, why, next)
-        } else if is_at_least(Severity::Critical) {
+        } else if degrading.is_some_and(|it| it.severity == Severity::Critical) {
             verdict(Tone::Bad, "Down", &found, next)
         } else if let Some(run) = active {
             let title = if look.has_other_version() { "Upgrading" } else { "Changing" };
@@ -75,7 +77,7 @@ impl Verdict {
             verdict(tone, title, &why, &format!("wait for the end of run {}", run.short))
         } else if let Some(why) = lacking {
             verdict(Tone::Warn, "Degraded", &why, next)
-        } else if is_at_least(Severity::Error) {
+        } else if degrading.is_some() {
             verdict(Tone::Warn, "Degraded", &found, next)
         } else if look.rows.iter().any(|row| row.state.tone == Tone::Busy) {
             verdict(Tone::Busy, "Changing", &status.summary, &status.next)
