@@ -145,9 +145,9 @@ fn cluster(draft: &mut Draft, variables: &mut Variables) {
     }
     variables.retain(|name, value| name != "container_manager" || value != "containerd");
     let plugin = variables.get("kube_network_plugin").and_then(Value::as_str).unwrap_or("calico");
-    if plugin == "flannel" {
+    if ["calico", "cilium", "flannel"].contains(&plugin) {
+        draft.set("/network/plugin", plugin.into());
         variables.remove("kube_network_plugin");
-        draft.set("/network/plugin", "flannel".into());
     } else {
         draft.assume(format!("no network plugin: install {plugin}, or name its manifest"));
         draft.set("/network/plugin", "none".into());

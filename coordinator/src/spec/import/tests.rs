@@ -161,6 +161,18 @@ fn inventory_means_the_same_in_ini_and_yaml() {
 }
 
 #[test]
+fn plugin_of_an_inventory_is_kept() {
+    for (variable, plugin) in [("", "calico"), ("cilium", "cilium"), ("kube-ovn", "none")] {
+        let line = format!("kube_network_plugin: {variable}\n");
+        let variables =
+            format!("kube_version: 1.34.1\n{}", if variable.is_empty() { "" } else { &line });
+        let files = [("hosts", INI), ("group_vars/k8s_cluster/k8s-cluster.yml", &variables)];
+        let found = imported(&files, Import::default()).unwrap();
+        assert!(found.text.contains(&format!("plugin: {plugin}")), "{}", found.text);
+    }
+}
+
+#[test]
 fn other_file_is_rejected_with_its_line() {
     for (text, end) in [("[all]\na b='c\n", "a:2"), ("a: [\nb: c: d\n", "a:2"), ("a: b\n", "/a")] {
         let error = imported(&[("a", text)], Import::default()).unwrap_err();
