@@ -102,7 +102,8 @@ impl StatusArgs {
                 )),
             }
         }
-        self.cluster.output.print_result(&status, || certs_text::text(&status));
+        let policy = &spec.custom.kubeadm.certificates;
+        self.cluster.output.print_result(&status, || certs_text::text_for(&status, policy));
         Ok(self.strict.exit(status.unreachable.is_empty()))
     }
 }

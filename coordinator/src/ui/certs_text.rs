@@ -1,5 +1,7 @@
 //! The output of `quorate certs status`.
 
+use quorate_proto::goal::CertificatePolicy;
+
 use super::{plural, table, utc_s};
 use crate::spec::first_few;
 use crate::status::{AGENT, CertificateStatus, CertificatesStatus, ServedStatus};
@@ -18,6 +20,14 @@ const AGENT_WARNING_DAYS: i64 = 30;
 
 /// Returns one line per certificate, then what needs attention.
 pub fn text(status: &CertificatesStatus) -> String {
+    text_for(status, &CertificatePolicy::default())
+}
+
+/// Does the same for a cluster whose certificates may have a shorter validity.
+pub(crate) fn text_for(status: &CertificatesStatus, policy: &CertificatePolicy) -> String {
+    // Those are renewed in their last third.
+    let quarter = policy.validity_s.map(|seconds| seconds / 4 / 86_400);
+    let least = quarter.map_or(WARNING_DAYS, |days| days.min(WARNING_DAYS));
     let head = ["NODE", "CERTIFICATE", "EXPIRES (UTC)", "DAYS LEFT"].map(str::to_owned);
     let rows = status.certificates.iter().map(|held| {
         let CertificateStatus { node, path, expires_s, days_left } = held;
@@ -30,12 +40,13 @@ pub fn text(status: &CertificatesStatus) -> String {
         [node.to_string(), certificate, utc_s(*expires_s), days_left.to_string()]
     });
     let rows: Vec<[String; 4]> = std::iter::once(head).chain(rows).collect();
-    let late = status.certificates.iter().filter(|held| {
-        held.days_left < WARNING_DAYS && !held.is_authority() && !held.is_of_kubelet()
-    });
+    let late = status
+        .certificates
+        .iter()
+        .filter(|held| held.days_left < least && !held.is_authority() && !held.is_of_kubelet());
     let late = Some(late.count()).filter(|late| *late > 0).map(|late| {
         format!(
-            "\nwarning: {} with less than {WARNING_DAYS} days left\nhint: run `quorate certs renew`\n",
+            "\nwarning: {} with less than {least} days left\nhint: run `quorate certs renew`\n",
             plural(late, "certificate")
         )
     });
@@ -114,6 +125,17 @@ mod tests {
         let served = vec![served("kube-apiserver", 364), served(AGENT, 80)];
         let status = CertificatesStatus { certificates, served, unreachable: Vec::new() };
         assert_snapshot!(text(&status));
+    }
+
+    #[test]
+    fn warning_follows_a_shorter_validity() {
+        let policy = CertificatePolicy { validity_s: Some(60 * 86_400), ..Default::default() };
+        let warns = |days_left| {
+            let certificates = vec![held("cp-1", "pki/apiserver.crt", days_left)];
+            let status = CertificatesStatus { certificates, ..Default::default() };
+            text_for(&status, &policy).contains("warning")
+        };
+        assert_eq!([59, 15, 14].map(warns), [false, false, true]);
     }
 
     #[test]
