@@ -8,14 +8,14 @@ use std::process::Command;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use quorate_proto::Sha256;
-use quorate_proto::goal::{Addon, AddonContent, AddonSource, ChartOrigin};
+use quorate_proto::goal::{Addon, AddonContent, AddonSource, ChartOrigin, HelmArchive};
 use serde_json::Value;
+use serde_saphyr::{DuplicateKeyPolicy, Options};
 
 use super::create::Parts;
 use super::programs::{fetch, files, make_folder, run, write};
 use super::{BundleError, HELM, chart_path, failed};
-use crate::spec::{Architecture, ClusterSpec, document, images_in};
+use crate::spec::{Architecture, ClusterSpec, images_in};
 
 /// Returns the images in the objects of manifests.
 pub(super) fn images_of_manifests(spec: &ClusterSpec) -> BTreeSet<String> {
@@ -74,8 +74,7 @@ fn helm(parts: &Parts<'_>) -> Result<PathBuf, BundleError> {
     let published = || {
         let options = ["--fail", "--silent", "--show-error", "--location", "--proto", "=https"];
         let text = run("curl", Command::new("curl").args(options).arg(source.digest_url()))?;
-        let digest = String::from_utf8_lossy(&text).split_whitespace().next().map(str::to_owned);
-        digest.and_then(|digest| Sha256::try_from(digest).ok()).ok_or(BundleError::NoHelm)
+        HelmArchive::published_digest(&String::from_utf8_lossy(&text)).ok_or(BundleError::NoHelm)
     };
     let archive = parts.content.join(HELM);
     fetch(&source.url, &source.sha256.clone().map_or_else(published, Ok)?, &archive)?;
@@ -111,6 +110,32 @@ fn rendered_images(
         template.arg("--values").arg(path);
     }
     let rendered = run("helm", &mut template)?;
-    let rendered = String::from_utf8_lossy(&rendered);
-    Ok(rendered.split("\n---\n").flat_map(|text| images_in(&document(text))).collect())
+    images_of_documents(&String::from_utf8_lossy(&rendered))
+        .ok_or_else(|| BundleError::Unrendered(addon.name.clone()))
+}
+
+/// Returns `None` if a document cannot be read.
+fn images_of_documents(rendered: &str) -> Option<BTreeSet<String>> {
+    // Charts repeat keys, which Kubernetes accepts. One document at a time stays within the limits
+    // of the parser.
+    let read = |text| {
+        let mut options = Options::default();
+        options.duplicate_keys = DuplicateKeyPolicy::LastWins;
+        serde_saphyr::from_multiple_with_options::<Value>(text, options).ok()
+    };
+    let documents: Option<Vec<_>> = rendered.split("\n---\n").map(read).collect();
+    Some(documents?.iter().flatten().flat_map(images_in).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_image_is_missed_silently() {
+        let pod = "kind: Pod\nkind: Pod\nspec: {containers: [{image: a.test/b:1}]}";
+        let found = images_of_documents(&format!("# empty\n---\n{pod}\n"));
+        assert_eq!(found, Some(["a.test/b:1".to_owned()].into()));
+        assert_eq!(images_of_documents(&format!("a: [\n---\n{pod}\n")), None);
+    }
 }

@@ -108,6 +108,11 @@ pub(crate) enum BundleError {
     Digest { url: String, found: Sha256, wanted: Sha256 },
     #[error("the digest of Helm for this machine is unknown\nhint: write it into spec.helm.sha256")]
     NoHelm,
+    #[error(
+        "the images of add-on {0} are unknown: Helm has rendered a document that is not YAML\nhint: \
+         look for it with `helm template`"
+    )]
+    Unrendered(String),
     #[error("{0} is not a complete bundle\nhint: copy it again, or run `quorate bundle create`")]
     Incomplete(String),
     #[error(

@@ -133,6 +133,11 @@ impl HelmArchive {
     pub fn digest_url(&self) -> String {
         format!("{}.sha256sum", self.url)
     }
+
+    /// Returns the digest in the text at that URL.
+    pub fn published_digest(text: &str) -> Option<Sha256> {
+        Sha256::try_from(text.split_whitespace().next()?.to_owned()).ok()
+    }
 }
 
 /// The parts of an add-on that are in no goal.
