@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_proto::{ActivityKind, Sha256};
+use quorate_proto::{ActivityKind, Sha256, Version};
 
 use super::Work;
 use super::host::proxy;
@@ -12,6 +12,7 @@ use crate::host::{Command, Host, HostError, Profile, Result, Unit};
 const DEADLINE: Duration = Duration::from_secs(1800);
 
 const FOLDER: &str = "/var/lib/quorate-executor/archives";
+pub(super) const PROGRAMS: &str = "/usr/local/bin";
 
 /// Fetches an archive, checks its digest, and returns its path. The caller removes it.
 ///
@@ -48,4 +49,24 @@ pub(super) async fn fetch(
         "the archive {url} is damaged or another one: its SHA-256 is {found}, and cluster.yaml has \
          {sha256}. It was not used: replace the archive, or correct cluster.yaml"
     )))
+}
+
+/// Unpacks programs from the folder in a fetched archive, and removes it. The name of the first one
+/// gets the version, so that it replaces none that runs.
+pub(super) async fn unpack_programs(
+    host: &dyn Host,
+    work: &Work<'_>,
+    path: &str,
+    names: &[&str],
+    version: Version,
+) -> Result<()> {
+    let mut args = vec!["--extract", "--gzip", "--file", path, "--directory", PROGRAMS];
+    let rename = names.first().map(|name| format!("--transform=s|/{name}$|/{name}-{version}|"));
+    args.extend(rename.as_deref());
+    args.extend(["--no-same-owner", "--strip-components=1", "--wildcards"]);
+    let patterns = Vec::from_iter(names.iter().map(|name| format!("*/{name}")));
+    args.extend(patterns.iter().map(String::as_str));
+    let command = Command::new("tar", &args).within(DEADLINE);
+    host.run_unit(&Unit::new(Profile::Client, command), work.progress).await?;
+    host.remove(path).await
 }

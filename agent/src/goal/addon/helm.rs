@@ -5,14 +5,14 @@ use std::time::Duration;
 use quorate_proto::goal::{Helm, HelmArchive};
 use quorate_proto::{ActivityKind, Sha256};
 
+use crate::goal::Work;
+use crate::goal::archive::{self, PROGRAMS};
 use crate::goal::host::proxy;
-use crate::goal::{Work, archive};
 use crate::host::{Command, Host, HostError, Profile, Result, Unit};
 use crate::kubeadm::ADMIN_CONF;
 
 /// In memory: values may be secret. It is removed when Helm ends.
 pub(super) const FOLDER: &str = "/run/quorate/helm";
-const PROGRAMS: &str = "/usr/local/bin";
 /// For downloads and for requests to the API, which Helm's own timeout does not cover.
 const BESIDE_HOOKS: Duration = Duration::from_secs(600);
 
@@ -37,12 +37,7 @@ pub(super) async fn install(host: &dyn Host, work: &Work<'_>, helm: &Helm) -> Re
     })?;
     let path = archive::fetch(host, work, &source.url, &digest(host, source).await?).await?;
     work.progress.doing(ActivityKind::Own, format!("unpacking Helm {}", helm.version));
-    let rename = format!("--transform=s|/helm$|/helm-{}|", helm.version);
-    let mut args = vec!["--extract", "--gzip", "--file", &path, "--directory", PROGRAMS, &rename];
-    args.extend(["--no-same-owner", "--strip-components=1", "--wildcards", "*/helm"]);
-    let command = Command::new("tar", &args).within(BESIDE_HOOKS);
-    host.run_unit(&Unit::new(Profile::Client, command), work.progress).await?;
-    host.remove(&path).await?;
+    archive::unpack_programs(host, work, &path, &["helm"], helm.version).await?;
     if runs(host, helm).await? {
         return Ok(());
     }
@@ -68,9 +63,7 @@ async fn digest(host: &dyn Host, source: &HelmArchive) -> Result<Sha256> {
         ["--fail", "--silent", "--show-error", "--location", "--proto", "=https", "--url", &url];
     let mut command = Command::new("curl", &args);
     command.env = proxy::variables(host).await?;
-    let published = host.output_of(&command).await?;
-    let first = published.split_whitespace().next().unwrap_or_default().to_owned();
-    Sha256::try_from(first).map_err(|_text| {
+    HelmArchive::published_digest(&host.output_of(&command).await?).ok_or_else(|| {
         HostError::Refused(format!("{url} contains no digest: write it into spec.helm.sha256"))
     })
 }

@@ -2,23 +2,18 @@
 //!
 //! Each release has its own program, so that a running member keeps the one it was started with.
 
-use std::time::Duration;
-
 use quorate_proto::goal::EtcdRelease;
 use quorate_proto::{ActivityKind, Drift, Finding, Version};
 
 use super::etcd_member::external::REPLACEMENT;
-use crate::goal::{Work, archive};
+use crate::goal::Work;
+use crate::goal::archive::{self, PROGRAMS};
 use crate::host::{Command, Host, HostError, Profile, Result, Unit};
 use crate::kubeadm::external_etcd::used_version;
 
-const FOLDER: &str = "/usr/local/bin";
-/// Unpacking takes seconds on a slow disk.
-const DEADLINE: Duration = Duration::from_secs(120);
-
 /// Returns the path of the program of a release.
 pub(super) fn program(version: Version) -> String {
-    format!("{FOLDER}/etcd-{version}")
+    format!("{PROGRAMS}/etcd-{version}")
 }
 
 pub(super) async fn check(host: &dyn Host, goal: &EtcdRelease) -> Result<Finding> {
@@ -39,13 +34,7 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &EtcdRelease) 
     remove(host, work, unused(host, *wanted).await?).await?;
     let path = archive::fetch(host, work, url, sha256).await?;
     work.progress.doing(ActivityKind::Own, format!("unpacking etcd {wanted}"));
-    let rename = format!("--transform=s|/etcd$|/etcd-{wanted}|");
-    let mut args = vec!["--extract", "--gzip", "--file", &path, "--directory", FOLDER, &rename];
-    args.extend(["--no-same-owner", "--strip-components=1", "--wildcards"]);
-    args.extend(["*/etcd", "*/etcdctl", "*/etcdutl"]);
-    let command = Command::new("tar", &args).within(DEADLINE);
-    host.run_unit(&Unit::new(Profile::Client, command), work.progress).await?;
-    host.remove(&path).await?;
+    archive::unpack_programs(host, work, &path, &["etcd", "etcdctl", "etcdutl"], *wanted).await?;
     match installed(host, *wanted).await? {
         Some(found) if found == wanted.to_string() => Ok(()),
         found => {
@@ -68,7 +57,7 @@ async fn unused(host: &dyn Host, wanted: Version) -> Result<Vec<String>> {
         return Ok(Vec::new());
     }
     let used = used_version(host).await?;
-    let files = host.list(FOLDER).await?;
+    let files = host.list(PROGRAMS).await?;
     let versions = files.iter().filter_map(|file| file.strip_prefix("etcd-")?.parse().ok());
     let unused = versions.filter(|version| *version != wanted && Some(*version) != used);
     Ok(unused.map(program).collect())
@@ -81,7 +70,7 @@ async fn remove(host: &dyn Host, work: &Work<'_>, programs: Vec<String>) -> Resu
     }
     let args: Vec<&str> =
         ["--force", "--"].into_iter().chain(programs.iter().map(String::as_str)).collect();
-    let command = Command::new("rm", &args).within(DEADLINE);
+    let command = Command::new("rm", &args);
     host.run_unit(&Unit::new(Profile::Client, command), work.progress).await.map(drop)
 }
 
