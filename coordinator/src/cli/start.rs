@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::{ArgMatches, Command, CommandFactory as _, FromArgMatches as _, ValueEnum as _};
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
 use super::cluster::{OUTPUT_VARIABLE, selection};
 use super::{Cli, CliError, Exit};
@@ -36,6 +37,7 @@ fn run(command: &Command, matches: &ArgMatches) -> Result<Exit, CliError> {
         ui::hints::select(selection.flags(), Cli::command);
     }
     let cli = Cli::from_arg_matches(matches).map_err(|error| usage_error(&error))?;
+    raise_file_limit();
     // One thread for the nodes, one for signals and the terminal.
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
@@ -47,6 +49,16 @@ fn run(command: &Command, matches: &ArgMatches) -> Result<Exit, CliError> {
     // After a second Ctrl-C calls may still be open; do not wait for them.
     runtime.shutdown_background();
     result
+}
+
+/// Each node has a connection, and the usual soft limit is 1,024 files.
+fn raise_file_limit() {
+    /// Enough for the largest cluster. Some programs close every possible file at their start.
+    const FILES: u64 = 65_536;
+    if let Ok((soft, hard)) = getrlimit(Resource::RLIMIT_NOFILE) {
+        // If it fails, the error of each connection names the limit.
+        setrlimit(Resource::RLIMIT_NOFILE, hard.min(FILES).max(soft), hard).ok();
+    }
 }
 
 /// Returns the matches of the first command on the line that has an argument.
