@@ -21,7 +21,7 @@ use super::error::TrustError;
 use super::identity::{Identity, SiteId, Who};
 use super::peer::ChannelBinding;
 use super::route::{Route, Transport, tcp};
-use super::tls::{ALPN, client_config, client_config_of, enrol_client_config};
+use super::tls::{ALPN, Operator, enrol_client_config};
 use super::verifier::NodeKeys;
 use quorate_proto::NodeName;
 
@@ -63,19 +63,51 @@ pub fn node_channel_by(
     credentials: Arc<ArcSwap<Credentials>>,
     keys: impl Fn() -> Result<NodeKeys, TrustError> + Send + 'static,
 ) -> Result<Channel, TrustError> {
-    // Reports invalid credentials now instead of at the first call.
-    client_config(&credentials.load(), *site, node)?;
-    let (node, site) = (node.clone(), *site);
-    let connector = tower::service_fn(move |_| {
-        let (node, credentials, keys) = (node.clone(), Arc::clone(&credentials), keys());
-        let route = route.clone();
-        async move {
-            let config = client_config_of(&credentials.load(), site, &node, keys?)?;
-            let name = Identity { site, who: Who::Node(node) }.dns_name();
-            dial(route.connect(), &route.address.to_string(), name, config).await.map(TokioIo::new)
+    Ok(Dialler::new(*site, credentials)?.channel(route, node, keys))
+}
+
+/// Creates the channels of an operator. They share the parsed credentials.
+#[derive(Debug, Clone)]
+pub struct Dialler {
+    site: SiteId,
+    credentials: Arc<ArcSwap<Credentials>>,
+    parsed: Arc<ArcSwap<Operator>>,
+}
+
+impl Dialler {
+    /// Reports invalid credentials now instead of at the first call.
+    pub fn new(site: SiteId, credentials: Arc<ArcSwap<Credentials>>) -> Result<Self, TrustError> {
+        let parsed = Arc::new(ArcSwap::from_pointee(Operator::of(credentials.load_full())?));
+        Ok(Self { site, credentials, parsed })
+    }
+
+    /// Returns a channel as [`node_channel_by`] does.
+    pub fn channel(
+        &self,
+        route: Route,
+        node: &NodeName,
+        keys: impl Fn() -> Result<NodeKeys, TrustError> + Send + 'static,
+    ) -> Channel {
+        let (dialler, node) = (self.clone(), node.clone());
+        let connector = tower::service_fn(move |_| {
+            let config = keys().and_then(|keys| dialler.config(&node, keys));
+            let name = Identity { site: dialler.site, who: Who::Node(node.clone()) }.dns_name();
+            let route = route.clone();
+            async move {
+                let address = route.address.to_string();
+                dial(route.connect(), &address, name, config?).await.map(TokioIo::new)
+            }
+        });
+        endpoint().connect_with_connector_lazy(connector)
+    }
+
+    fn config(&self, node: &NodeName, keys: NodeKeys) -> Result<ClientConfig, TrustError> {
+        let newest = self.credentials.load_full();
+        if !self.parsed.load().is_of(&newest) {
+            self.parsed.store(Arc::new(Operator::of(newest)?));
         }
-    });
-    Ok(endpoint().connect_with_connector_lazy(connector))
+        self.parsed.load().config(self.site, node, keys)
+    }
 }
 
 /// Connects to the coordinator whose root certificate has this key. Returns the channel and the
@@ -169,7 +201,7 @@ mod tests {
     use tokio::time::Instant;
 
     use super::*;
-    use crate::{OperatorName, Role, Roots};
+    use crate::{OperatorName, Role, Roots, client_config};
 
     /// Returns the error of a connection, and how long it took.
     async fn dial_error(address: SocketAddr) -> (TrustError, Duration) {

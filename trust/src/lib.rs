@@ -43,7 +43,7 @@ pub use authority::{BACKDATE, IssuedCertificate, NodeKey, SigningRequest};
 pub use bounds::Bounds;
 pub use bundle::{BUNDLE_BYTES, Denial, Denied, SignedBundle, TrustBundle};
 pub use certificate::{KeyDigest, Leaf, Usage};
-pub use channel::{enrol_channel, node_channel, node_channel_by, node_channel_of};
+pub use channel::{Dialler, enrol_channel, node_channel, node_channel_by, node_channel_of};
 pub use claim::{
     ClaimError, ask_again_after, check_proof, claimed_token, enrol, prove, waiting_reply,
 };

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use rustls::client::{Resumption, WantsClientCert};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoClientAuth, NoServerSessionStorage};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::TLS13;
-use rustls::{ClientConfig, ConfigBuilder, ServerConfig};
+use rustls::{ClientConfig, ConfigBuilder, RootCertStore, ServerConfig};
 
 use super::bundle::TrustBundle;
 use super::certificate::KeyDigest;
@@ -56,18 +57,39 @@ pub fn client_config(
     site: SiteId,
     node: &NodeName,
 ) -> Result<ClientConfig, TrustError> {
-    client_config_of(credentials, site, node, NodeKeys::default())
+    Operator::of(Arc::new(credentials.clone()))?.config(site, node, NodeKeys::default())
 }
 
-/// Like [`client_config`], but accepts the node only with one of these keys.
-pub(super) fn client_config_of(
-    credentials: &Credentials,
-    site: SiteId,
-    node: &NodeName,
-    keys: NodeKeys,
-) -> Result<ClientConfig, TrustError> {
-    let roots = credentials.peer_roots()?;
-    known_client(credentials, Expected::Node { site, node: node.clone(), roots, keys })
+/// The credentials of an operator, parsed.
+#[derive(Debug)]
+pub(super) struct Operator {
+    credentials: Arc<Credentials>,
+    key: Arc<SingleCertAndKey>,
+    roots: RootCertStore,
+}
+
+impl Operator {
+    pub(super) fn of(credentials: Arc<Credentials>) -> Result<Self, TrustError> {
+        let roots = credentials.peer_roots()?;
+        let key = CertifiedKey::from_der(credentials.chain()?, credentials.key()?, &provider());
+        Ok(Self { key: Arc::new(key.map_err(TrustError::Tls)?.into()), roots, credentials })
+    }
+
+    pub(super) fn is_of(&self, credentials: &Arc<Credentials>) -> bool {
+        Arc::ptr_eq(&self.credentials, credentials)
+    }
+
+    /// Like [`client_config`], but accepts the node only with one of these keys.
+    pub(super) fn config(
+        &self,
+        site: SiteId,
+        node: &NodeName,
+        keys: NodeKeys,
+    ) -> Result<ClientConfig, TrustError> {
+        let expected = Expected::Node { site, node: node.clone(), roots: self.roots.clone(), keys };
+        let key = Arc::clone(&self.key);
+        Ok(without_resumption(client(expected)?.with_client_cert_resolver(key)))
+    }
 }
 
 /// Returns the configuration of a client that has a certificate, and expects this server.
