@@ -1,24 +1,29 @@
 //! One lazily connected channel for each node, shared by all its calls.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use quorate_proto::NodeName;
-use quorate_trust::{Credentials, NodeKeys, Route, SiteId, TrustError, node_channel_by};
+use quorate_trust::{Credentials, Dialler, NodeKeys, Route, SiteId, TrustError};
 use tonic::transport::Channel;
 
 use super::{FleetError, KnownKeys};
-use crate::spec::ClusterSpec;
+use crate::spec::{ClusterSpec, Role};
 use crate::ssh::JumpHosts;
+
+/// The list of more nodes has several pages.
+const LARGE: usize = 250;
 
 /// The channels to the nodes of one specification.
 #[derive(Debug, Clone)]
 pub struct Channels {
-    site: SiteId,
+    dialler: Dialler,
     /// Of the operator; renewed during long runs.
     pub(super) credentials: Arc<ArcSwap<Credentials>>,
-    nodes: BTreeMap<NodeName, (Route, Channel)>,
+    nodes: Arc<BTreeMap<NodeName, (Route, Channel)>>,
+    /// The control planes of a large cluster, whose facts have the list of all nodes.
+    pub(super) listing: Arc<BTreeSet<NodeName>>,
 }
 
 impl Channels {
@@ -31,7 +36,9 @@ impl Channels {
     ) -> Result<Self, TrustError> {
         let mut jump_hosts = JumpHosts::default();
         let agents = spec.nodes.iter().map(|node| (node.name.clone(), jump_hosts.route(node)));
-        Self::to(agents, site, credentials, known)
+        let planes = spec.with_role(Role::ControlPlane).filter(|_| spec.nodes.len() > LARGE);
+        let listing = Arc::new(planes.map(|node| node.name.clone()).collect());
+        Ok(Self { listing, ..Self::to(agents, site, credentials, known)? })
     }
 
     /// Creates the channels. Each connects with its first call, and again after a failure.
@@ -41,23 +48,24 @@ impl Channels {
         credentials: &Arc<ArcSwap<Credentials>>,
         known: &KnownKeys,
     ) -> Result<Self, TrustError> {
-        let (site, credentials) = (*site, Arc::clone(credentials));
-        let mut channels = Self { site, credentials, nodes: BTreeMap::new() };
-        for (node, route) in agents {
+        let dialler = Dialler::new(*site, Arc::clone(credentials))?;
+        let nodes = agents.map(|(node, route)| {
             let (known, name) = (known.clone(), node.clone());
-            channels.add(&node, route, move || known.of_node(&name))?;
-        }
-        Ok(channels)
+            let channel = dialler.channel(route.clone(), &node, move || known.of_node(&name));
+            (node, (route, channel))
+        });
+        let nodes = Arc::new(nodes.collect());
+        Ok(Self { dialler, credentials: Arc::clone(credentials), nodes, listing: Arc::default() })
     }
 
     /// Returns a new channel to one node, which must use one of these keys.
-    pub(super) fn shown(&self, node: &NodeName, keys: &NodeKeys) -> Result<Self, TrustError> {
-        let mut channels = Self { nodes: BTreeMap::new(), ..self.clone() };
-        if let Some((route, _)) = self.nodes.get(node) {
+    pub(super) fn shown(&self, node: &NodeName, keys: &NodeKeys) -> Self {
+        let only = self.nodes.get(node).map(|(route, _)| {
             let keys = keys.clone();
-            channels.add(node, route.clone(), move || Ok(keys.clone()))?;
-        }
-        Ok(channels)
+            let channel = self.dialler.channel(route.clone(), node, move || Ok(keys.clone()));
+            (node.clone(), (route.clone(), channel))
+        });
+        Self { nodes: Arc::new(only.into_iter().collect()), ..self.clone() }
     }
 
     /// Returns the names of the nodes.
@@ -72,17 +80,5 @@ impl Channels {
             node: node.clone(),
             why: "it is not in the specification".to_owned(),
         })
-    }
-
-    fn add(
-        &mut self,
-        node: &NodeName,
-        route: Route,
-        keys: impl Fn() -> Result<NodeKeys, TrustError> + Send + 'static,
-    ) -> Result<(), TrustError> {
-        let credentials = Arc::clone(&self.credentials);
-        let channel = node_channel_by(route.clone(), node, &self.site, credentials, keys)?;
-        self.nodes.insert(node.clone(), (route, channel));
-        Ok(())
     }
 }

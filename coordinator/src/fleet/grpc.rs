@@ -25,6 +25,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 use tracing::{Instrument as _, debug, debug_span};
 
+use super::admission::admitted;
 use super::audit_logs::AuditLogs;
 use super::{Channels, Fleet, FleetError, KnownKeys};
 use crate::spec::ClusterSpec;
@@ -88,7 +89,8 @@ impl Fleet for GrpcFleet {
         let recorded = self.audit_logs.as_ref().map(|logs| logs.recorded(node)).transpose()?;
         let claim = claim.map(|term| self.sign(node, Command::Claim(term.clone()))).transpose()?;
         let request = node::DescribeRequest { claim };
-        let reply = within(node, "describe", DESCRIBE, client.describe(request)).await?;
+        let deadline = if self.channels.listing.contains(node) { CHECK } else { DESCRIBE };
+        let reply = within(node, "describe", deadline, client.describe(request)).await?;
         let facts: Facts = reply.try_into().map_err(|error| wire(node, &error))?;
         if facts.node != *node {
             let why =
@@ -103,8 +105,9 @@ impl Fleet for GrpcFleet {
 
     async fn check(&self, node: &NodeName, goals: &[Goal]) -> Result<Vec<Finding>, FleetError> {
         let mut client = self.client(node)?;
-        let reply =
-            within(node, "check", CHECK, client.check(node::CheckRequest::from(goals))).await?;
+        // Only the requests whose turn it is are in memory.
+        let call = async { client.check(node::CheckRequest::from(goals)).await };
+        let reply = within(node, "check", CHECK, call).await?;
         let findings: Vec<Finding> = reply.try_into().map_err(|error| wire(node, &error))?;
         if findings.len() == goals.len() {
             return Ok(findings);
@@ -196,8 +199,7 @@ impl Fleet for GrpcFleet {
 
     async fn objects(&self, node: &NodeName) -> Result<Objects, FleetError> {
         let mut client = self.client(node)?;
-        let reply =
-            within(node, "objects", DESCRIBE, client.objects(node::ObjectsRequest {})).await?;
+        let reply = within(node, "objects", CHECK, client.objects(node::ObjectsRequest {})).await?;
         reply.read().map_err(|error| wire(node, &error))
     }
 
@@ -296,7 +298,9 @@ pub(super) async fn within<T>(
     call: impl Future<Output = Result<Response<T>, Status>> + Send,
 ) -> Result<T, FleetError> {
     let (span, began) = (debug_span!("call", %node, %method), Instant::now());
-    let answer = match tokio::time::timeout(deadline, call).instrument(span.clone()).await {
+    let call = Box::pin(call);
+    let limited = || tokio::time::timeout(deadline, call);
+    let answer = match admitted(limited).instrument(span.clone()).await {
         Ok(Ok(reply)) => Ok(reply.into_inner()),
         Ok(Err(status)) => Err(meaning(node, &status)),
         Err(_) => Err(unreachable(node, &format!("no answer within {} s", deadline.as_secs()))),
@@ -320,6 +324,10 @@ fn wire(node: &NodeName, error: &WireError) -> FleetError {
 fn meaning(node: &NodeName, status: &Status) -> FleetError {
     let node = node.clone();
     match explain(status) {
+        Contact::Unreachable { why } if why.contains("Too many open files") => {
+            let why = format!("{why}: raise the hard limit of this machine, `ulimit -Hn`");
+            return FleetError::Unreachable { node, why };
+        }
         Contact::Unreachable { why } => return FleetError::Unreachable { node, why },
         Contact::WrongPeer { why } => return FleetError::WrongPeer { node, why },
         Contact::Answered => {}

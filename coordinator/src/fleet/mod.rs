@@ -1,5 +1,6 @@
 //! Calls to the agents of the nodes. `grpc` makes them over mutual TLS.
 
+mod admission;
 mod audit_logs;
 mod channels;
 mod grpc;

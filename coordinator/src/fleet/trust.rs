@@ -71,7 +71,7 @@ impl TrustCalls {
 
     /// Returns the calls to one node over new connections, on which it must use one of these keys.
     pub fn shown(&self, node: &NodeName, keys: &NodeKeys) -> Result<Self, TrustError> {
-        self.channels.shown(node, keys).map(Self::over)
+        Ok(Self::over(self.channels.shown(node, keys)))
     }
 
     /// The trust state of each node.
