@@ -29,7 +29,12 @@ impl Store {
         node: &NodeName,
         head: &AuditHead,
     ) -> Result<AuditHead, StoreError> {
-        keep(&self.connection, node, head)?;
+        // If a power failure loses it, the digest before it is compared. A look at a cluster must
+        // not wait for the disk once for each node.
+        self.connection.pragma_update(None, "synchronous", "NORMAL")?;
+        let kept = keep(&self.connection, node, head);
+        self.connection.pragma_update(None, "synchronous", "FULL")?;
+        kept?;
         let sql = "SELECT seq, sha256 FROM audit_heads WHERE node = ? AND seq = ?";
         let at = params![node.as_str(), int(head.seq)];
         let kept = self.connection.query_row(sql, at, self::head).optional()?;

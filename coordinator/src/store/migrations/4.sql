@@ -21,3 +21,6 @@ INSERT INTO new_tokens (rowid, id, node, verify_key, role, approval, issued_at, 
 SELECT rowid, * FROM tokens;
 DROP TABLE tokens;
 ALTER TABLE new_tokens RENAME TO tokens;
+-- Each connection to a node reads its keys.
+CREATE INDEX certificates_of_node ON certificates (node);
+CREATE INDEX tokens_of_node ON tokens (node);
