@@ -25,8 +25,8 @@ impl Account {
     }
 
     /// Adds an interval in which the nodes did this work.
-    pub(super) fn count(&mut self, stretch_ms: u64, doing: &BTreeMap<NodeName, ActivityKind>) {
-        let any = |kind| doing.values().any(|of_node| *of_node == kind);
+    pub(super) fn count(&mut self, stretch_ms: u64, doing: &Working) {
+        let any = |kind| doing.nodes_of_kind.iter().any(|(it, nodes)| *it == kind && *nodes > 0);
         let stretch = |counts: bool| if counts { stretch_ms } else { 0 };
         let (kubeadm, packages) = (any(ActivityKind::Kubeadm), any(ActivityKind::Packages));
         let (images, waiting) = (any(ActivityKind::Images), any(ActivityKind::Wait));
@@ -36,6 +36,31 @@ impl Account {
         self.images_ms += stretch(images);
         self.waiting_ms += stretch(waiting);
         self.overhead_ms += stretch(!(kubeadm || packages || images || waiting));
+    }
+}
+
+/// The kind of work that each busy node does.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Working {
+    kinds: BTreeMap<NodeName, ActivityKind>,
+    nodes_of_kind: Vec<(ActivityKind, usize)>,
+}
+
+impl Working {
+    pub(super) fn insert(&mut self, node: NodeName, kind: ActivityKind) {
+        self.remove(&node);
+        self.kinds.insert(node, kind);
+        match self.nodes_of_kind.iter_mut().find(|(it, _)| *it == kind) {
+            Some((_, nodes)) => *nodes += 1,
+            None => self.nodes_of_kind.push((kind, 1)),
+        }
+    }
+
+    pub(super) fn remove(&mut self, node: &NodeName) {
+        let kind = self.kinds.remove(node);
+        if let Some((_, nodes)) = self.nodes_of_kind.iter_mut().find(|(it, _)| Some(*it) == kind) {
+            *nodes -= 1;
+        }
     }
 }
 
@@ -55,7 +80,7 @@ mod tests {
     #[test]
     fn idle_time_is_overhead() {
         let mut account = Account::default();
-        let mut doing = BTreeMap::new();
+        let mut doing = Working::default();
         account.count(100, &doing);
         doing.insert(node("a"), ActivityKind::Kubeadm);
         account.count(1000, &doing);

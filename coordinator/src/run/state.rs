@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use quorate_proto::{Activity, ActivityKind, Event, Failure, Finding, NodeName, StepId};
 
+use super::account::Working;
 use super::{Account, PendingSteps, RunEvent, RunStarted, Stamped, UnreachableNode};
 use crate::plan::ConcurrencyGroup;
 use crate::procedure::Title;
@@ -28,7 +29,9 @@ pub struct RunState {
     pub account: Account,
     /// The time of the newest event.
     pub at_ms: u64,
-    working: BTreeMap<NodeName, ActivityKind>,
+    working: Working,
+    /// The length of the longest name of a node.
+    name_width: usize,
     /// The positions of nodes in `nodes`.
     places: BTreeMap<NodeName, usize>,
 }
@@ -89,6 +92,7 @@ impl RunState {
                     title: title.clone(),
                     nodes: fresh.collect(),
                     places: nodes.iter().cloned().zip(0..).collect(),
+                    name_width: nodes.iter().map(|it| it.as_str().len()).max().unwrap_or_default(),
                     at_ms: stamped.at_ms,
                     // Checking the nodes before the first plan is part of the run.
                     account: std::mem::take(&mut self.account),
@@ -141,6 +145,10 @@ impl RunState {
         let mut account = self.account.clone();
         account.count(at_ms.saturating_sub(self.at_ms), &self.working);
         account
+    }
+
+    pub(crate) fn name_width(&self) -> usize {
+        self.name_width
     }
 
     /// Returns the operation that a node is running.

@@ -18,6 +18,9 @@ const ROWS: usize = 20;
 /// The lines on the terminal, while a run is shown.
 static DRAWN: ArcSwapOption<MultiProgress> = ArcSwapOption::const_empty();
 
+/// The least time between two updates of the rows of a large cluster.
+const FRAME_MS: u64 = 100;
+
 /// Standard error. The live view is erased before each write, and drawn again below it.
 pub(super) struct Stderr;
 
@@ -38,6 +41,8 @@ pub(super) struct Live {
     head: ProgressBar,
     rows: Vec<ProgressBar>,
     timings: bool,
+    /// The time of the run at which the rows were last updated.
+    drawn_ms: u64,
 }
 
 impl Live {
@@ -46,10 +51,11 @@ impl Live {
         let lines = MultiProgress::new();
         DRAWN.store(Some(Arc::new(lines.clone())));
         let head = lines.add(bar());
-        Self { lines, head, rows: Vec::new(), timings }
+        Self { lines, head, rows: Vec::new(), timings, drawn_ms: 0 }
     }
 
     fn draw(&mut self, state: &RunState, at_ms: u64) {
+        self.drawn_ms = at_ms;
         let lines = rows(state, at_ms);
         while self.rows.len() < lines.len() {
             self.rows.push(self.lines.add(bar()));
@@ -98,7 +104,10 @@ impl View for Live {
         if failed || warns || !in_rows {
             self.above(&plain::lines(state, stamped));
         }
-        self.draw(state, stamped.at_ms);
+        // A large cluster has thousands of events in a second. The next tick draws the last ones.
+        if state.nodes.len() <= ROWS || stamped.at_ms >= self.drawn_ms + FRAME_MS {
+            self.draw(state, stamped.at_ms);
+        }
     }
 
     fn tick(&mut self, state: &RunState, at_ms: u64) {

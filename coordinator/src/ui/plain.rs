@@ -43,7 +43,7 @@ pub(crate) fn text(state: &RunState, stamped: &Stamped, timings: bool) -> String
 pub(super) fn unknown(state: &RunState, event: &StoredEvent) -> String {
     let json: serde_json::Value = serde_json::from_str(&event.json).unwrap_or_default();
     let kind = json.get("kind").and_then(|kind| kind.as_str()).unwrap_or("without a kind");
-    let (at, width) = (seconds(event.at_ms), width(state));
+    let (at, width) = (seconds(event.at_ms), state.name_width());
     let known = "event of an unsupported kind";
     format!("{at:>8}  {:<width$}  {known}: {kind}\n", "")
 }
@@ -52,7 +52,7 @@ pub(super) fn unknown(state: &RunState, event: &StoredEvent) -> String {
 pub(super) fn lines(state: &RunState, stamped: &Stamped) -> String {
     let at = |node: &str, text: &str| {
         let at = seconds(stamped.at_ms);
-        format!("{at:>8}  {node:<width$}  {text}\n", width = width(state))
+        format!("{at:>8}  {node:<width$}  {text}\n", width = state.name_width())
     };
     let on = |node: &NodeName, text: &str| at(node.as_str(), text);
     match &stamped.event {
@@ -116,10 +116,6 @@ pub(super) fn lines(state: &RunState, stamped: &Stamped) -> String {
         RunEvent::Dispatched { .. } => String::new(),
         RunEvent::Finished { outcome, account } => summary::text(state, outcome, account),
     }
-}
-
-fn width(state: &RunState) -> usize {
-    state.nodes.iter().map(|(node, _)| node.as_str().len()).max().unwrap_or_default()
 }
 
 /// Returns whether an activity is a warning of its operation.

@@ -22,6 +22,8 @@ pub(super) struct Calls {
     inputs: UnboundedReceiver<Input>,
     tasks: JoinSet<()>,
     streams: BTreeMap<Call, AbortHandle>,
+    /// Operations that wait until their records are on the disk.
+    queued: BTreeMap<Call, OperationRequest>,
 }
 
 /// Sends operations with their secrets.
@@ -45,7 +47,7 @@ impl Calls {
         let orders = Orders { fleet, material, redactor, control_planes, ca_pem };
         let (sender, inputs) = unbounded_channel();
         let (tasks, streams) = (JoinSet::new(), BTreeMap::new());
-        Self { orders: Arc::new(orders), sender, inputs, tasks, streams }
+        Self { orders: Arc::new(orders), sender, inputs, tasks, streams, queued: BTreeMap::new() }
     }
 
     /// Requests the facts of a node.
@@ -73,8 +75,19 @@ impl Calls {
         );
     }
 
+    /// Keeps an operation until [`Self::send_queued`].
+    pub(super) fn queue(&mut self, call: Call, order: OperationRequest) {
+        self.queued.insert(call, order);
+    }
+
+    pub(super) fn send_queued(&mut self) {
+        for (call, order) in std::mem::take(&mut self.queued) {
+            self.send(call, order);
+        }
+    }
+
     /// Starts an operation, and forwards its events.
-    pub(super) fn send(&mut self, call: Call, order: OperationRequest) {
+    fn send(&mut self, call: Call, order: OperationRequest) {
         let (orders, sender) = (Arc::clone(&self.orders), self.sender.clone());
         let span = info_span!("step", step = %order.step, operation = %order.operation);
         let stream = self.tasks.spawn(
@@ -92,6 +105,7 @@ impl Calls {
 
     /// Closes the event stream of an operation.
     pub(super) fn hang_up(&mut self, call: Call) {
+        self.queued.remove(&call);
         self.streams.remove(&call).iter().for_each(AbortHandle::abort);
     }
 

@@ -19,6 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use lock::{LockError, LockHolder, RunLock};
+pub(crate) use observe::watch_as_observed;
 pub use observe::{assess, check, now_ms, survey, watch_for_drift};
 pub use past::past_runs;
 use quorate_proto::{OperationId, RunId, Secret, Term};
@@ -134,13 +135,14 @@ async fn carry_out(
     let elapsed_ms = || u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
     let new_operation = &mut || OperationId(Uuid::now_v7().to_string());
     let (mut machine, effects) = Machine::start(Arc::new(target), term, first, elapsed_ms());
-    perform(effects, &mut calls, record)?;
+    perform(effects, &mut calls, record);
     let mut interrupts = request.interrupts.clone();
     let mut next_tick = Instant::now() + TICK;
     loop {
-        // Events that are already available are stored together.
+        // Events that are already available are stored together, with one wait for the disk.
         if !calls.is_waiting() || record.waiting() >= BURST {
             record.flush()?;
+            calls.send_queued();
         }
         if let Some(end) = machine.end() {
             return Ok(end.outcome());
@@ -157,7 +159,7 @@ async fn carry_out(
             next_tick = Instant::now() + TICK;
             record.tick();
         }
-        perform(machine.handle(elapsed_ms(), input, new_operation), &mut calls, record)?;
+        perform(machine.handle(elapsed_ms(), input, new_operation), &mut calls, record);
     }
 }
 
@@ -168,22 +170,14 @@ async fn pressed(interrupts: &mut watch::Receiver<u32>) {
     }
 }
 
-fn perform(
-    effects: Vec<Effect>,
-    calls: &mut Calls,
-    record: &mut Record<'_>,
-) -> Result<(), DriveError> {
+fn perform(effects: Vec<Effect>, calls: &mut Calls, record: &mut Record<'_>) {
     for effect in effects {
         match effect {
             Effect::Record(event) => record.push(event),
             Effect::Describe { call, node, claim } => calls.describe(call, node, claim),
             Effect::Check { call, node, goals } => calls.check(call, node, &goals),
-            Effect::Send { call, order } => {
-                record.flush()?;
-                calls.send(call, *order);
-            }
+            Effect::Send { call, order } => calls.queue(call, *order),
             Effect::HangUp { call } => calls.hang_up(call),
         }
     }
-    Ok(())
 }

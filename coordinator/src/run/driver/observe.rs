@@ -10,7 +10,7 @@ use quorate_proto::{Capability, Goal, NodeName, Term};
 use tokio::time::sleep;
 
 use crate::fleet::{Fleet, FleetError};
-use crate::plan::{Blocked, ClockOffset, Observation, Step};
+use crate::plan::{Blocked, ClockOffset, Observation, Observed, Step};
 use crate::procedure::Procedure;
 use crate::run::machine::{Assessment, Checks, Survey};
 use crate::spec::ClusterSpec;
@@ -99,7 +99,15 @@ pub async fn check(
 /// Sends each node its goals of the specification, which it checks for drift from now on, and its
 /// records. Returns the calls that failed.
 pub async fn watch_for_drift(fleet: &Arc<dyn Fleet>, spec: &ClusterSpec) -> Vec<FleetError> {
-    let observed = survey(fleet, spec, None).await.observed;
+    watch_as_observed(fleet, spec, survey(fleet, spec, None).await.observed).await
+}
+
+/// Does the same with facts that are still current.
+pub(crate) async fn watch_as_observed(
+    fleet: &Arc<dyn Fleet>,
+    spec: &ClusterSpec,
+    observed: Observed,
+) -> Vec<FleetError> {
     let desired = match Procedure::BringUp.desired_steps(spec, &observed) {
         Ok(desired) => desired,
         Err(blocked) => {

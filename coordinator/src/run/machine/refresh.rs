@@ -11,6 +11,7 @@ use quorate_proto::{NodeName, Term};
 
 use super::effect::{Call, Input, Turn};
 use super::survey::{Assessment, Checks, Survey, answering, unreachable};
+use crate::fleet::FleetError;
 use crate::plan::{Blocked, DesiredSteps, Findings, Observed, Plan, pending};
 use crate::procedure::Procedure;
 use crate::run::{RunEvent, UnreachableNode};
@@ -81,10 +82,13 @@ pub struct Refresh {
 #[derive(Debug, Clone)]
 enum Stage {
     Describing(Survey),
-    /// Waits before the next attempt.
+    /// Waits before the next attempt, which asks only the missing nodes if there are any.
     Pausing {
         until_ms: u64,
+        missing: Vec<NodeName>,
     },
+    /// Asks the missing nodes. These have not answered again.
+    Polling(Vec<NodeName>),
     Checking(Box<Checks>),
     Done,
 }
@@ -139,8 +143,18 @@ impl Refresh {
             (Input::Checked { call, answer }, Stage::Checking(checks)) => {
                 checks.take(self.calls.remove(&call)?, answer);
             }
-            (Input::TimePassed, Stage::Pausing { until_ms }) if *until_ms <= turn.now_ms => {
-                self.describe(turn);
+            (Input::Described { call, answer }, Stage::Polling(missing)) => {
+                let node = self.calls.remove(&call)?;
+                let is_back = matches!(answer, Ok(_) | Err(FleetError::Superseded { .. }));
+                missing.extend((!is_back).then_some(node));
+            }
+            (Input::TimePassed, Stage::Pausing { until_ms, missing })
+                if *until_ms <= turn.now_ms =>
+            {
+                for node in std::mem::take(missing) {
+                    self.calls.insert(turn.describe(node.clone(), self.claim.clone()), node);
+                }
+                self.stage = Stage::Polling(Vec::new());
             }
             // A call that is not awaited any more, or an input that a refresh does not need.
             _ => return None,
@@ -151,8 +165,8 @@ impl Refresh {
     /// Returns the end of the current pause.
     pub fn wake_at(&self) -> Option<u64> {
         match self.stage {
-            Stage::Pausing { until_ms } => Some(until_ms),
-            Stage::Describing(_) | Stage::Checking(_) | Stage::Done => None,
+            Stage::Pausing { until_ms, .. } => Some(until_ms),
+            Stage::Describing(_) | Stage::Polling(_) | Stage::Checking(_) | Stage::Done => None,
         }
     }
 
@@ -196,16 +210,26 @@ impl Refresh {
                 self.wait_for(lost, turn);
                 None
             }
+            Stage::Polling(missing) => {
+                if missing.is_empty() || interrupted || turn.now_ms >= self.began_ms + WAIT_MS {
+                    // The answers of the other nodes are old by now.
+                    self.describe(turn);
+                } else {
+                    self.stage = Stage::Pausing { until_ms: turn.now_ms + PAUSE_MS, missing };
+                }
+                None
+            }
             Stage::Pausing { .. } | Stage::Done => None,
         }
     }
 
-    /// Asks all nodes again after a pause.
+    /// Asks all nodes again after a pause, and as soon as these answer.
     fn wait_for(&mut self, unreachable: Vec<UnreachableNode>, turn: &mut Turn<'_>) {
+        let missing = unreachable.iter().map(|it| it.node.clone()).collect();
         if !unreachable.is_empty() && !std::mem::replace(&mut self.waiting_recorded, true) {
             turn.record(RunEvent::Waiting { unreachable, seconds: WAIT_MS / 1_000 });
         }
-        self.stage = Stage::Pausing { until_ms: turn.now_ms + PAUSE_MS };
+        self.stage = Stage::Pausing { until_ms: turn.now_ms + PAUSE_MS, missing };
     }
 
     fn described(

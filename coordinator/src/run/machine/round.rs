@@ -1,6 +1,7 @@
 //! Carries out one plan: performs what the engine dispatches, follows each operation, and reports
 //! its result. Time limits, retries and Ctrl-C are handled here.
 
+mod alarms;
 mod awaited;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,6 +9,7 @@ use std::sync::Arc;
 
 use quorate_proto::{Event, Finding, NodeName, OperationId, StepId, Term};
 
+use self::alarms::{Alarm, Alarms};
 use self::awaited::Awaited;
 use super::RunEnd;
 use super::attempt::{Attempt, Next, retry_reason};
@@ -44,8 +46,7 @@ pub(super) struct Round {
     awaited: BTreeMap<NodeName, Awaited>,
     /// The purpose of each pending call.
     callers: BTreeMap<Call, Caller>,
-    /// Timers with their times.
-    alarms: BTreeMap<Alarm, u64>,
+    alarms: Alarms,
     interrupted: bool,
     /// Why the run ends with this round, as soon as it does.
     end: Option<RunEnd>,
@@ -69,15 +70,6 @@ enum Caller {
     Awaited(NodeName),
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-enum Alarm {
-    Overdue(usize),
-    /// Reconnects to a node.
-    Ask(usize),
-    Retry(usize),
-    Poll(NodeName),
-}
-
 impl Round {
     /// Starts the first operations. `answering` are the reachable nodes.
     pub(super) fn start(
@@ -96,7 +88,7 @@ impl Round {
             retries: BTreeMap::new(),
             awaited: BTreeMap::new(),
             callers: BTreeMap::new(),
-            alarms: BTreeMap::new(),
+            alarms: Alarms::default(),
             interrupted: false,
             end: None,
             answering,
@@ -111,8 +103,7 @@ impl Round {
         match input {
             Input::Interrupted => self.interrupt(turn),
             Input::TimePassed => {
-                while let Some(alarm) = self.next_alarm(turn.now_ms) {
-                    self.alarms.remove(&alarm);
+                while let Some(alarm) = self.alarms.take_due(turn.now_ms) {
                     self.due(alarm, turn);
                 }
             }
@@ -147,13 +138,7 @@ impl Round {
     }
 
     pub(super) fn wake_at(&self) -> Option<u64> {
-        self.alarms.values().min().copied()
-    }
-
-    /// Returns the first timer that has expired.
-    fn next_alarm(&self, now_ms: u64) -> Option<Alarm> {
-        let due = self.alarms.iter().filter(|(_, at_ms)| **at_ms <= now_ms);
-        due.min_by_key(|(alarm, at_ms)| (**at_ms, *alarm)).map(|(alarm, _)| alarm.clone())
+        self.alarms.next_ms()
     }
 
     pub(super) fn plan(&self) -> &Plan {
