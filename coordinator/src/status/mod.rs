@@ -83,8 +83,10 @@ impl Status {
     pub fn of(spec: &ClusterSpec, survey: &Survey, runs: &Runs, now_ms: u64) -> Self {
         let observed = &survey.observed;
         let etcd = EtcdStatus::of(spec, observed);
+        let objects = observed.node_list().ok();
         let nodes = spec.nodes.iter().map(|node| {
-            NodeStatus::of(node, observed, etcd.as_ref(), runs, now_ms).with_etcd_of(spec)
+            let known = objects.as_ref().and_then(|all| all.get(&node.name));
+            NodeStatus::of(node, known, observed, etcd.as_ref(), runs, now_ms).with_etcd_of(spec)
         });
         let nodes: Vec<NodeStatus> = nodes.collect();
         let running = runs.holder.as_ref().map(|LockHolder { pid, run, since_ms }| RunningHere {

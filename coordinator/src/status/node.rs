@@ -106,12 +106,12 @@ pub enum StartedBy {
 impl NodeStatus {
     pub(super) fn of(
         node: &NodeSpec,
+        known: Option<&NodeFacts>,
         observed: &Observed,
         etcd: Option<&EtcdStatus>,
         runs: &Runs,
         now_ms: u64,
     ) -> Self {
-        let known = observed.cluster_nodes().iter().find(|known| known.name == node.name.as_str());
         let ready = known.map(|known| known.ready);
         let running = known.and_then(|known| known.kubelet_version);
         let facts = observed.facts(&node.name);

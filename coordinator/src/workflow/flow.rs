@@ -14,7 +14,8 @@ use super::precedence::{ServiceTurn, take_lock};
 use super::{Journal, Notice, Observer, Session, Workflow, WorkflowError, journal, own_run};
 use crate::procedure::{Procedure, Title};
 use crate::run::driver::{
-    LockError, LockHolder, Record, Request, RunLock, apply_titled, now_ms, watch_for_drift,
+    LockError, LockHolder, Record, Request, RunLock, apply_titled, now_ms, watch_as_observed,
+    watch_for_drift,
 };
 use crate::run::{Outcome, RunState, View};
 use crate::site::folder;
@@ -213,8 +214,11 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
     ) -> Result<Outcome, WorkflowError> {
         let Request { fleet, spec, procedure, .. } = request;
         let assessed = self.caller.unless_interrupted(async {
-            session.update_trust(self.caller.observer).await?;
-            session.assess(procedure).await
+            // Together, so that silent nodes cost one timeout.
+            let trust = session.update_trust(self.caller.observer);
+            let (updated, assessed) = tokio::join!(trust, session.assess(procedure));
+            updated?;
+            assessed
         });
         let first = match assessed.await {
             None => return Ok(self.interrupted()),
@@ -232,6 +236,7 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
             let begun = Change::begin(state, &session.loaded, procedure, has_steps);
             begun.map_err(|error| self.warn_not_stored(&error)).ok()?
         });
+        let unchanged = first.plan.is_complete().then(|| first.observed.clone());
         let outcome =
             apply_titled(request, title, first, &mut session.paths.history()?, view()).await?;
         if let Some(change) = change.filter(|_| outcome == Outcome::Satisfied)
@@ -240,7 +245,11 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
             self.warn_not_stored(&error.into());
         }
         if outcome == Outcome::Satisfied && procedure.applies_specification() {
-            self.notify(Notice::NotWatched(&watch_for_drift(fleet, spec).await));
+            let failed = match unchanged {
+                Some(observed) => watch_as_observed(fleet, spec, observed).await,
+                None => watch_for_drift(fleet, spec).await,
+            };
+            self.notify(Notice::NotWatched(&failed));
         }
         Ok(outcome)
     }
