@@ -25,6 +25,30 @@ pub(super) fn ancestors(before: &[Vec<usize>], steps: &[usize]) -> BTreeSet<usiz
     found
 }
 
+/// Returns for each step the greatest mark among the steps that it depends on, directly or
+/// indirectly. `marked` has steps with their marks, the greatest first.
+pub(super) fn greatest_before(
+    before: &[Vec<usize>],
+    marked: impl Iterator<Item = (usize, usize)>,
+) -> HashMap<usize, usize> {
+    let mut next: HashMap<usize, Vec<usize>> = HashMap::new();
+    for (at, all) in before.iter().enumerate() {
+        all.iter().for_each(|needed| next.entry(*needed).or_default().push(at));
+    }
+    let mut found = HashMap::new();
+    for (first, mark) in marked {
+        let mut open = vec![first];
+        while let Some(at) = open.pop() {
+            // Each edge is followed once, for the greatest mark that reaches it.
+            for later in next.remove(&at).unwrap_or_default() {
+                found.entry(later).or_insert(mark);
+                open.push(later);
+            }
+        }
+    }
+    found
+}
+
 /// Adds the inherited edges, and sorts the steps topologically, keeping their order where possible.
 /// `listed` has the edges of the desired steps.
 pub(super) fn complete(plan: &mut Plan, desired: &DesiredSteps, listed: &[Vec<usize>]) {

@@ -20,7 +20,7 @@ pub(super) fn taken_slots(
     // Before a member of etcd has data, no run can have started a join.
     let initialised = observed.all_facts().any(has_etcd_data);
     let nodes = observed.node_list();
-    let mut taken: Vec<TakenSlot> = Vec::new();
+    let (mut taken, mut known) = (Vec::new(), BTreeSet::new());
     for step in desired.steps.iter().filter(|step| step.group != ConcurrencyGroup::Unlimited) {
         let node = &step.id.node;
         let by = if observed.why_unreachable(node).is_some() {
@@ -34,7 +34,7 @@ pub(super) fn taken_slots(
             continue;
         };
         let slot = TakenSlot { group: step.group.clone(), node: node.clone(), by };
-        if !taken.contains(&slot) {
+        if known.insert((&step.group, node)) {
             taken.push(slot);
         }
     }

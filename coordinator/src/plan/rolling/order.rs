@@ -9,7 +9,7 @@ use super::{
     awaits_api, backend, interrupted_node, is_disruptive, is_down, stops_api_server,
     stops_only_controllers,
 };
-use crate::plan::edges::{ancestors, positions};
+use crate::plan::edges::{ancestors, greatest_before, positions};
 use crate::plan::machines::{runs_control_plane, runs_external_etcd};
 use crate::plan::{DesiredSteps, Observed, PendingStep, Step};
 
@@ -23,12 +23,15 @@ pub(crate) fn order(steps: &mut [PendingStep], observed: &Observed, desired: &De
     let mut graph = Graph { before: positions(steps.iter().map(|it| &it.step)), steps };
     let mut conditions: Vec<usize> = (0..graph.steps.len()).collect();
     conditions.retain(|at| graph.is(*at, |it| is_condition(it, observed)));
-    let mut serving = conditions.clone();
-    serving
-        .retain(|at| graph.is(*at, |it| matches!(it.step.goal, Goal::Etcd(_) | Goal::Kubeadm(..))));
+    let mut serving: HashMap<NodeName, Vec<usize>> = HashMap::new();
+    for (at, PendingStep { step, .. }) in conditions.iter().filter_map(|at| graph.at(*at)) {
+        if matches!(step.goal, Goal::Etcd(_) | Goal::Kubeadm(..)) {
+            serving.entry(step.id.node.clone()).or_default().push(at);
+        }
+    }
     for disruption in &disruptions {
         disruption.stop_between_drain_and_up(&mut graph);
-        disruption.serve_afterwards(&mut graph, &serving);
+        disruption.serve_afterwards(&mut graph, serving.get(&disruption.node).map_or(&[], |it| it));
     }
     let mut disrupting = disruptions.iter().flat_map(|it| &it.steps);
     if disrupting.all(|at| graph.is(*at, |it| stops_only_controllers(&it.step))) {
@@ -50,11 +53,11 @@ pub(crate) fn order(steps: &mut [PendingStep], observed: &Observed, desired: &De
     });
     let mut disruptions = after_their_dependencies(disruptions, &graph);
 
-    let (owners, mut first) = (owners(&disruptions), Vec::new());
+    let owned = disruptions.iter().enumerate().rev();
+    let owned = owned.flat_map(|(place, it)| it.steps.iter().map(move |at| (*at, place)));
+    let (lasts, mut first) = (greatest_before(&graph.before, owned), Vec::new());
     for condition in conditions {
-        let awaited = ancestors(&graph.before, &[condition]);
-        let last = awaited.iter().filter_map(|at| owners.get(at)).max();
-        let last = last.and_then(|at| disruptions.get_mut(*at));
+        let last = lasts.get(&condition).and_then(|at| disruptions.get_mut(*at));
         last.map_or(&mut first, |it| &mut it.conditions).push(condition);
     }
     chain(&mut graph, disruptions, first, observed, desired);
@@ -205,14 +208,12 @@ impl Disruption {
     /// before it.
     fn serve_afterwards(&self, graph: &mut Graph<'_>, serving: &[usize]) {
         for condition in serving {
-            if graph.is(*condition, |it| it.step.id.node == self.node) {
-                let mut first = self.steps.clone();
-                first.retain(|at| {
-                    graph.is(*at, |it| !awaits_api(&it.step, &it.finding))
-                        && !ancestors(&graph.before, &[*at]).contains(condition)
-                });
-                graph.add_edges(*condition, &first);
-            }
+            let mut first = self.steps.clone();
+            first.retain(|at| {
+                graph.is(*at, |it| !awaits_api(&it.step, &it.finding))
+                    && !ancestors(&graph.before, &[*at]).contains(condition)
+            });
+            graph.add_edges(*condition, &first);
         }
     }
 }
@@ -324,6 +325,10 @@ struct Graph<'a> {
 }
 
 impl Graph<'_> {
+    fn at(&self, at: usize) -> Option<(usize, &PendingStep)> {
+        Some((at, self.steps.get(at)?))
+    }
+
     fn is(&self, at: usize, test: impl FnOnce(&PendingStep) -> bool) -> bool {
         self.steps.get(at).is_some_and(test)
     }
