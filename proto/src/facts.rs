@@ -147,6 +147,9 @@ pub struct KubernetesFacts {
     /// The records of what quorate has added to the node: see [`Addition`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub additions: Vec<String>,
+    /// Whether firewalld or ufw is in use; `None` if that is unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub has_firewall: Option<bool>,
 }
 
 impl KubernetesFacts {

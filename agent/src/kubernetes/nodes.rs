@@ -11,6 +11,7 @@ use serde_json::Value;
 
 use super::{PAGE, by_quorate};
 use crate::host::{ApiMethod, ApiRequest, ApiServer, Host, HostError, Result};
+use crate::kubeadm::CONTROLLER_MANAGER_CONF;
 
 /// The annotation of drained nodes. Its value says who uncordons them.
 pub(crate) const DRAINED: &str = "quorate.dev/drained";
@@ -20,6 +21,13 @@ pub(crate) const FOR_CHANGE: &str = "true";
 pub(crate) const FOR_MAINTENANCE: &str = "maintenance";
 const AS_TABLE: HeaderValue =
     HeaderValue::from_static("application/json;as=Table;v=v1;g=meta.k8s.io");
+
+/// Returns where this machine reads and changes a Node. A worker has the rights of its kubelet, for
+/// its own Node and pods.
+pub(crate) async fn server(host: &dyn Host) -> Result<ApiServer> {
+    let is_worker = host.read(CONTROLLER_MANAGER_CONF).await?.is_none();
+    Ok(if is_worker { ApiServer::OfKubelet } else { ApiServer::Own })
+}
 
 /// Returns a Node; `None` if it is not registered.
 pub(crate) async fn get(host: &dyn Host, name: &NodeName) -> Result<Option<Node>> {
@@ -98,6 +106,14 @@ pub(crate) fn drained(node: &Node) -> Option<&str> {
 
 /// Lists all nodes as `kubectl get nodes -o wide` does, which transfers a fraction of their objects.
 pub(crate) async fn list(host: &dyn Host) -> Result<Vec<NodeFacts>> {
+    list_by_pages(host, || ()).await
+}
+
+/// Like [`list`], and reports each page.
+pub(crate) async fn list_by_pages(
+    host: &dyn Host,
+    got_page: impl Fn() + Send,
+) -> Result<Vec<NodeFacts>> {
     let client = host.client(&ApiServer::Own).await?;
     let (mut selection, mut nodes) = (ListParams::default().limit(PAGE), Vec::new());
     loop {
@@ -107,6 +123,7 @@ pub(crate) async fn list(host: &dyn Host) -> Result<Vec<NodeFacts>> {
         let table: Table = client.request(request).await?;
         let lacking = || HostError::Refused("the table of nodes lacks a column".to_owned());
         nodes.extend(table.nodes().ok_or_else(lacking)?);
+        got_page();
         selection.continue_token = table.metadata.continue_.filter(|token| !token.is_empty());
         if selection.continue_token.is_none() {
             return Ok(nodes);

@@ -5,6 +5,7 @@ mod certificates;
 mod etcd_log;
 pub(crate) mod mounts;
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use quorate_proto::goal::{HookPoint, kubelet_managers};
@@ -25,13 +26,13 @@ use crate::kubeadm::{
 use crate::kubernetes::{nodes, workloads};
 use crate::node::balancers;
 use crate::node::drift;
-use crate::node::{hosts_file, keepalived};
+use crate::node::{firewall, hosts_file, keepalived};
 
 pub(crate) use self::ca_rotation::{authority, of as ca_rotation};
 pub(crate) use self::certificates::{of as certificates, self_signed, served};
 pub(crate) use self::etcd_log::commit as etcd_commit;
 
-/// Describe must be fast, so a slower API server counts as unreachable.
+/// Describe must be fast, so an API server that sends no page for so long counts as unreachable.
 const API_WITHIN: Duration = Duration::from_secs(3);
 
 /// Returns the parts of a cluster that are on the disk of the node.
@@ -59,6 +60,7 @@ pub async fn kubernetes(host: &dyn Host) -> Result<KubernetesFacts> {
         restricted_folders: mounts::restricted(host).await?,
         containerd_version: containerd_version(host).await,
         additions: additions::names(host).await?,
+        has_firewall: firewall::is_in_use(host).await.ok(),
         ..KubernetesFacts::default()
     })
 }
@@ -146,20 +148,29 @@ pub async fn etcd(host: &dyn Host) -> Option<EtcdFacts> {
 
 /// Returns all nodes of the cluster from the API server on this node; `None` if they are unknown.
 pub async fn nodes(host: &dyn Host) -> Option<Vec<NodeFacts>> {
-    of_api_server(host, nodes::list(host)).await
+    let is_arriving = AtomicBool::new(false);
+    let list = nodes::list_by_pages(host, || is_arriving.store(true, Ordering::Relaxed));
+    of_api_server(host, Box::pin(list), || is_arriving.swap(false, Ordering::Relaxed)).await
 }
 
 /// Returns the workloads of others that lack ready pods; `None` if they are unknown.
 pub(crate) async fn troubled_workloads(host: &dyn Host) -> Option<Vec<String>> {
-    of_api_server(host, Box::pin(workloads::troubled(host))).await
+    of_api_server(host, Box::pin(workloads::troubled(host)), || false).await
 }
 
 async fn of_api_server<T>(
     host: &dyn Host,
-    read: impl Future<Output = Result<T>> + Send,
+    mut read: impl Future<Output = Result<T>> + Send + Unpin,
+    has_advanced: impl Fn() -> bool + Send,
 ) -> Option<T> {
     static_pods(host).await.ok()?.iter().find(|pod| *pod == "kube-apiserver")?;
-    let read = within(host, API_WITHIN, read).await?;
+    let read = loop {
+        match within(host, API_WITHIN, &mut read).await {
+            Some(read) => break read,
+            None if has_advanced() => {}
+            None => return None,
+        }
+    };
     read.inspect_err(|error| tracing::debug!("a fact is unknown: {}", in_one_line(error))).ok()
 }
 

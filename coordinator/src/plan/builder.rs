@@ -1,7 +1,6 @@
 //! Builds the list of steps of a procedure.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 
 use quorate_proto::goal::{
     ApiServerFiles, Arguments, CaRotation, CaStage, Cluster, Entry, ExternalEtcd, ExtraArgs,
@@ -11,6 +10,7 @@ use quorate_proto::{Facts, Goal, NodeName, StepId};
 use serde_json::{Map, Value};
 
 use super::cluster_state::ClusterState;
+use super::neighbours::Neighbours;
 use super::{ConcurrencyGroup, DesiredSteps, Scope, Step, Warning};
 use crate::spec::{self, ClusterSpec, NodeSpec, Role};
 
@@ -26,7 +26,7 @@ pub(crate) struct StepsBuilder {
     /// Steps with the lowest priority.
     last: Vec<Step>,
     warnings: Vec<Warning>,
-    unspecified: Vec<IpAddr>,
+    pub(crate) neighbours: Neighbours,
     max_unavailable: usize,
     zones: BTreeMap<NodeName, String>,
 }
@@ -44,7 +44,7 @@ impl StepsBuilder {
             steps: Vec::new(),
             last: Vec::new(),
             warnings: Vec::new(),
-            unspecified: state.unspecified.clone(),
+            neighbours: Neighbours::of(spec, &state.unspecified),
             max_unavailable: spec.max_unavailable,
             zones: spec.with_role(Role::Worker).filter_map(zone).collect(),
         }
@@ -124,11 +124,6 @@ impl StepsBuilder {
     /// Adds warnings to the plan.
     pub(crate) fn warn(&mut self, warnings: impl IntoIterator<Item = Warning>) {
         self.warnings.extend(warnings);
-    }
-
-    /// Returns the known addresses of nodes that are not in the specification.
-    pub(crate) fn unspecified_addresses(&self) -> &[IpAddr] {
-        &self.unspecified
     }
 
     /// Returns whether the kubelet of a joined node has checkpointed other settings than the

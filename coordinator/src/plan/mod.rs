@@ -17,6 +17,7 @@ mod immutable;
 pub mod lint;
 mod machines;
 mod membership;
+mod neighbours;
 mod node_list;
 mod pending;
 mod quorum;

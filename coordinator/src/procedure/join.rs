@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use quorate_proto::goal::{ClusterGoal, HostGoal, Offer};
 use quorate_proto::{Goal, NodeName, Role as OperatorRole, StepId};
 
-use super::steps::prepare::{firewall, prepare};
+use super::steps::prepare::{firewall, may_have_firewall, prepare};
 use super::steps::{additions, kubelets, workers};
 use super::{Steps, Title};
 use crate::plan::{
@@ -51,8 +51,9 @@ impl Steps for Join {
         let workers: Vec<&NodeSpec> = spec.with_role(Role::Worker).filter(is_new).collect();
 
         let others = spec.nodes.iter().filter(|it| !is_new(it) && observed.has_joined(&it.name));
+        let others = others.filter(|it| may_have_firewall(observed, it));
         let firewalls: Vec<StepId> =
-            others.filter_map(|it| firewall(&mut builder, spec, it)).collect();
+            others.filter_map(|it| firewall(&mut builder, spec, observed, it)).collect();
         let on = builder.kube(primary, state.entry(&primary.name));
         let offer = Offer { on: on.clone(), certificates: false };
         let token =

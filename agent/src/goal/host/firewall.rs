@@ -15,11 +15,11 @@ use quorate_proto::{ActivityKind, Drift, Finding};
 use crate::goal::Work;
 use crate::host::systemd::ServiceState;
 use crate::host::{Command, Host, HostError, Profile, Result, Unit};
+use crate::node::firewall::uses_ufw;
 
 const FIREWALLD: &str = "/etc/firewalld/firewalld.conf";
 /// The zone of firewalld that accepts everything.
 const TRUSTED: &str = "trusted";
-const UFW: &str = "/etc/ufw/ufw.conf";
 /// Both programs wait while another process changes rules.
 const DEADLINE: Duration = Duration::from_secs(60);
 
@@ -85,11 +85,7 @@ async fn additions(host: &dyn Host, goal: &Firewall) -> Result<Vec<Addition>> {
                 .to_owned(),
         ));
     }
-    // The configuration remains if the package is removed or its service disabled. `ufw enable`
-    // does not start the service, and it is also active while the firewall is disabled.
-    let config = host.text(UFW).await?.unwrap_or_default();
-    let is_enabled = config.lines().any(|line| line.trim() == "ENABLED=yes");
-    if !is_enabled || !ServiceState::of(host, "ufw").await?.in_use() {
+    if !uses_ufw(host).await? {
         return Ok(Vec::new());
     }
     ufw(goal, &host.output_of(&Command::new("ufw", &["show", "added"])).await?)
@@ -114,9 +110,9 @@ fn firewalld(
              traffic: move it to the zone {TRUSTED}, or set spec.firewall to leave in cluster.yaml"
         )));
     }
-    let trusted = sources.get(TRUSTED).cloned().unwrap_or_default();
+    let trusted = Accepted::of(sources.get(TRUSTED).into_iter().flatten().copied());
     let open = zones(listed, "ports:").remove(zone).unwrap_or_default();
-    let sources = goal.sources.iter().filter(|source| !trusted.contains(&source.as_str()));
+    let sources = goal.sources.iter().filter(|source| !trusted.has(source));
     let ports = goal.ports.iter().filter(|port| !open.iter().any(|range| has_port(range, **port)));
     let ports: Vec<String> = ports.map(|port| format!("{port}/tcp")).collect();
     let add = |zone: &str, option: &str, direction: &str, values: Vec<&String>| {
@@ -148,11 +144,29 @@ fn zones<'a>(listed: &'a str, key: &str) -> BTreeMap<&'a str, Vec<&'a str>> {
 /// Returns whether two addresses or subnets have an address in common. Other sources of firewalld,
 /// such as hardware addresses, have none.
 fn overlap(one: &str, other: &str) -> bool {
-    let net = |text: &str| {
-        text.parse::<IpNet>().ok().or_else(|| text.parse::<IpAddr>().ok().map(IpNet::from))
-    };
     let (Some(one), Some(other)) = (net(one), net(other)) else { return false };
     one.contains(&other) || other.contains(&one)
+}
+
+fn net(text: &str) -> Option<IpNet> {
+    text.parse::<IpNet>().ok().or_else(|| text.parse::<IpAddr>().ok().map(IpNet::from))
+}
+
+/// The sources that rules accept. A large cluster has subnets in place of its addresses.
+struct Accepted(BTreeSet<IpNet>);
+
+impl Accepted {
+    fn of<'a>(sources: impl Iterator<Item = &'a str>) -> Self {
+        Self(sources.filter_map(net).collect())
+    }
+
+    /// Returns whether there is a rule for the source, or for each of its parts. A wider one does not
+    /// count: another rule before it may reject the source.
+    fn has(&self, source: &str) -> bool {
+        let Some(wanted) = net(source) else { return false };
+        let within = self.0.range(wanted..).take_while(|it| wanted.contains(*it));
+        IpNet::aggregate(&within.copied().collect()) == [wanted]
+    }
 }
 
 /// Returns whether a range such as `6443/tcp` or `6000-7000/tcp` has the port.
@@ -177,9 +191,15 @@ fn ufw(goal: &Firewall, added: &str) -> Result<Vec<Addition>> {
         ["", "route "].map(|table| (table, "prepend ", format!("from {source}")))
     });
     let ports = goal.ports.iter().map(|port| ("", "", format!("{port}/tcp")));
+    let accepted = ["", "route "].map(|table| {
+        let start = format!("{table}allow from ");
+        (table, Accepted::of(rules.iter().filter_map(|rule| rule.strip_prefix(&start))))
+    });
     let mut additions = Vec::new();
     for (table, place, traffic) in sources.chain(ports) {
         let has = |verb| rules.contains(&*format!("{table}{verb} {traffic}"));
+        let source = traffic.strip_prefix("from ").unwrap_or_default();
+        let is_accepted = accepted.iter().any(|(of, all)| *of == table && all.has(source));
         if has("deny") || has("reject") {
             return Err(HostError::Refused(format!(
                 "a rule of ufw rejects traffic {traffic}, which the cluster needs: delete it, or set \
@@ -187,7 +207,7 @@ fn ufw(goal: &Firewall, added: &str) -> Result<Vec<Addition>> {
             )));
         }
         // `limit` rejects an address after six connections in 30 s.
-        if !has("allow") && (!place.is_empty() || !has("limit")) {
+        if !has("allow") && !is_accepted && (!place.is_empty() || !has("limit")) {
             let line = format!("{table}{place}allow {traffic} comment quorate");
             let args: Vec<&str> = line.split(' ').collect();
             additions.push(Addition::new("ufw", &args, vec![traffic]));
@@ -225,6 +245,14 @@ mod tests {
         let zones = "public\n  ports: 6443/tcp 7443/tcp\ntrusted\n  \
                      sources: 10.244.0.0/16 10.0.0.1 10.0.0.2\nwork\n  sources: 10.0.0.0/8\n";
         assert_eq!(commands(firewalld(&goal(), None, "public", zones)), [""; 0]);
+    }
+
+    #[test]
+    fn rules_for_all_addresses_count_for_their_subnet() {
+        let accepted =
+            Accepted::of(["10.0.0.4", "10.0.0.5", "10.0.0.6/31", "10.0.1.0/24"].into_iter());
+        let sources = ["10.0.0.4/30", "10.0.0.5", "10.0.0.0/29", "10.0.1.7"];
+        assert_eq!(sources.map(|it| accepted.has(it)), [true, true, false, false]);
     }
 
     #[test]

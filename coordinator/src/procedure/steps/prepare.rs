@@ -60,7 +60,7 @@ pub(crate) fn prepare(
     let version = packages::version(&node.name, spec, observed);
     let packages = Goal::Host(HostGoal::Packages(packages(spec, node, version, has_joined)));
     let packages = builder.add_in_group(disk.clone(), &node.name, packages, &sources);
-    let firewall = firewall(builder, spec, node);
+    let firewall = firewall(builder, spec, observed, node);
     let mut installed = vec![hosts, packages.clone()];
     installed.extend(sources.first().cloned());
     installed.extend(firewall.clone());
@@ -136,16 +136,16 @@ fn inspection(spec: &ClusterSpec, node: &NodeSpec) -> Goal {
 pub(crate) fn firewall(
     builder: &mut StepsBuilder,
     spec: &ClusterSpec,
+    observed: &Observed,
     node: &NodeSpec,
 ) -> Option<StepId> {
     let pods =
         spec.pod_subnet().into_iter().flat_map(Subnets::iter).map(|subnet| subnet.to_string());
-    let nodes = spec.nodes.iter().flat_map(NodeSpec::addresses);
-    let nodes = nodes
-        .chain(builder.unspecified_addresses().iter().copied())
-        .map(|address| address.to_string());
+    // Without a firewall the goal does not change with each new node, and still notices a new one.
+    let is_needed = spec.firewall && may_have_firewall(observed, node);
+    let nodes = is_needed.then_some(&builder.neighbours.sources).into_iter().flatten().cloned();
     // Clients use the endpoint: the load balancers, if there are any.
-    let is_balanced = spec.with_role(Role::LoadBalancer).next().is_some();
+    let is_balanced = builder.neighbours.has_balancers;
     let ports = node.roles.iter().filter_map(|role| match role {
         Role::ControlPlane => (!is_balanced).then_some(spec.api_port),
         Role::LoadBalancer => Some(spec.endpoint.port),
@@ -154,6 +154,10 @@ pub(crate) fn firewall(
     let sources = nodes.chain(pods).collect();
     let goal = HostGoal::Firewall(Firewall { sources, ports: ports.collect() });
     spec.firewall.then(|| builder.add(&node.name, Goal::Host(goal), &[]))
+}
+
+pub(crate) fn may_have_firewall(observed: &Observed, node: &NodeSpec) -> bool {
+    observed.facts(&node.name).is_some_and(|facts| facts.kubernetes.has_firewall != Some(false))
 }
 
 /// Every node needs its own name, which the preflight checks resolve, and that of the endpoint;
@@ -170,15 +174,13 @@ fn hosts(
     let used = observed.facts(&node.name).and_then(|it| it.kubernetes.in_force.endpoint.as_ref());
     let used = used.and_then(|endpoint| Endpoint::parse(endpoint));
     let used = used.as_ref().map(|endpoint| endpoint.host.as_str());
-    let is_needed = |other: &&NodeSpec| {
-        other.name == node.name
-            || [Some(spec.endpoint.host.as_str()), used].contains(&Some(other.name.as_str()))
-            || (needs_planes && other.roles.contains(&Role::ControlPlane))
-    };
-    let needed = spec.nodes.iter().filter(is_needed);
+    let neighbours = &builder.neighbours;
+    let hosts = [Some(node.name.as_str()), Some(spec.endpoint.host.as_str()), used];
+    let needed = hosts.into_iter().filter_map(|host| neighbours.named(host?));
+    let planes = neighbours.control_planes.iter().filter(|_| needs_planes).cloned();
     let endpoint = spec.node_local().filter(|_| spec.has_own_balancer(node));
     let endpoint = endpoint.map(|name| (name.clone(), Ipv4Addr::LOCALHOST.into()));
-    let entries = needed.map(|node| (node.name.clone(), node.address)).chain(endpoint).collect();
+    let entries = needed.chain(planes).chain(endpoint).collect();
     builder.add(&node.name, Goal::Host(HostGoal::Hosts(Hosts { entries })), &[])
 }
 
