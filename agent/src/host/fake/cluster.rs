@@ -53,8 +53,14 @@ pub struct Shared {
     pub signing_key: Vec<u8>,
     /// Resources, such as `pods`, whose writes fail at a webhook.
     pub behind_dead_webhook: BTreeSet<&'static str>,
+    /// Counts the requests to all API servers.
+    pub requests: usize,
     /// So many further requests get the status 429.
     pub throttled: u32,
+    /// The most items of a page, if it is to be more than a few.
+    pub page: Option<usize>,
+    /// The version of each kubelet at its last start.
+    kubelets: BTreeMap<String, String>,
     /// Only the first page of a list can be read.
     pub pages_expire: bool,
     /// The paths of the Secrets that are stored with a former key, and their sizes.
@@ -83,7 +89,7 @@ pub(super) fn run(state: &mut State, command: &Command) -> Option<Result<Output,
         }
         "kubeadm" => kubeadm::run(state, &args),
         "kubectl" => objects::kubectl(state, &args),
-        "kubelet" => Ok(printed("Kubernetes v1.35.4\n")),
+        "kubelet" => Ok(printed(format!("Kubernetes {}\n", kubelet_version(state)))),
         "journalctl" => Ok(printed(&state.systemd.journal)),
         _ => return None,
     })
@@ -91,7 +97,14 @@ pub(super) fn run(state: &mut State, command: &Command) -> Option<Result<Output,
 
 /// Models the kubelet's identity at its start.
 pub(super) fn kubelet_started(state: &mut State) -> Result<(), HostError> {
+    let version = kubelet_version(state);
+    state.cluster.shared().kubelets.insert(state.node.clone(), version);
     kubeadm::kubelet_started(state)
+}
+
+fn kubelet_version(state: &State) -> String {
+    let package = state.apt.installed("kubelet");
+    format!("v{}", package.as_deref().and_then(|it| it.split('-').next()).unwrap_or("1.35.4"))
 }
 
 /// Signs the certificate that the kubelet has requested.
@@ -141,11 +154,22 @@ pub(super) fn api(state: &mut State, request: &ApiRequest) -> Result<ApiAnswer, 
             "it is forbidden: User \"kubernetes-admin\" cannot do that",
         ));
     }
+    let is_list = |kind: &str| request.path.split('?').next().is_some_and(|it| it.ends_with(kind));
+    if request.at == ApiServer::OfKubelet && ["budgets", "attachments"].into_iter().any(is_list) {
+        return Ok(server::status(403, "it is forbidden: User \"system:node\" cannot do that"));
+    }
     match request.method {
         ApiMethod::Get => Ok(server::get(state, &request.path)),
         ApiMethod::Table => {
             let ApiAnswer { status, body } = server::get(state, &request.path);
-            Ok(answer(status, if status == 200 { objects::table_of_nodes(&body) } else { body }))
+            Ok(answer(
+                status,
+                if status == 200 {
+                    objects::table_of_nodes(&cluster.shared(), &body)
+                } else {
+                    body
+                },
+            ))
         }
         ApiMethod::Delete => server::delete(state, &request.path),
     }

@@ -12,6 +12,7 @@ pub mod images;
 mod kernel;
 pub mod network;
 mod nginx;
+mod programs;
 pub mod restic;
 mod selinux;
 pub mod systemd;
@@ -84,10 +85,20 @@ pub struct State {
     started: BTreeMap<String, (Vec<u8>, u64)>,
     /// Programs in pods, with their arguments.
     pub in_pods: Vec<(String, Vec<String>)>,
-    /// Milliseconds since the machine booted. Only `pause` changes it.
+    /// Milliseconds since the machine booted. Without a real clock, only `pause` changes it.
     pub uptime_ms: u64,
+    /// With it, pauses take their time, and the clocks follow it.
+    real_time: Option<RealTime>,
+    pub programs_started: usize,
     changes: Vec<String>,
     aborts_before_change: Option<usize>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct RealTime {
+    clock_ms: fn() -> u64,
+    first_ms: u64,
+    booted_ms: u64,
 }
 
 impl FakeHost {
@@ -112,7 +123,20 @@ impl FakeHost {
 
     /// Returns the state, to prepare or to check it. It must not be held across an await.
     pub fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(RealTime { clock_ms, first_ms, booted_ms }) = state.real_time {
+            let now_ms = clock_ms();
+            state.uptime_ms = now_ms.saturating_sub(first_ms);
+            (state.machine.clock_ms, state.machine.up_ms) =
+                (now_ms, now_ms.saturating_sub(booted_ms));
+        }
+        state
+    }
+
+    /// Lets the machine live by this clock, in milliseconds since 1970, beside a real coordinator.
+    pub fn follow(&self, clock_ms: fn() -> u64) {
+        let now_ms = clock_ms();
+        self.state().real_time = Some(RealTime { clock_ms, first_ms: now_ms, booted_ms: now_ms });
     }
 
     /// Returns the number of changes.
@@ -190,161 +214,12 @@ impl State {
     /// Returns the names in a folder.
     fn list(&self, folder: &str) -> Vec<String> {
         let prefix = format!("{}/", folder.trim_end_matches('/'));
-        let below = self.files.keys().filter_map(|path| path.strip_prefix(&prefix));
+        let below =
+            self.files.range(prefix.clone()..).map_while(|(path, _)| path.strip_prefix(&prefix));
         let mut names: Vec<String> =
             below.filter_map(|rest| rest.split('/').next()).map(str::to_owned).collect();
         names.dedup();
         names
-    }
-
-    fn run(&mut self, command: &Command) -> Result<Output, HostError> {
-        let missing = || HostError::Io {
-            attempt: format!("running {}", command.line()),
-            source: io::ErrorKind::NotFound.into(),
-        };
-        let args: Vec<&str> = command.args.iter().map(String::as_str).collect();
-        if command.program.starts_with(helm::PROGRAM) {
-            return helm::run(self, &command.program, &args);
-        }
-        if !self.apt.has_program(&command.program) {
-            return Err(missing());
-        }
-        match command.program.as_str() {
-            "apt-cache" | "apt-get" | "apt-mark" | "dpkg" | "dpkg-query" => {
-                apt::run(self, command, &args)
-            }
-            "/usr/lib/apt/apt-helper" => Ok(apt::download(self, &args)),
-            "systemctl" => systemd::run(self, &args),
-            "systemd-detect-virt" => Ok(systemd::detect_container(self)),
-            "timedatectl" => Ok(systemd::clock_status(self)),
-            "modprobe" | "rmmod" | "swapoff" => kernel::run(self, &command.program, &args),
-            "curl" if args.last().is_some_and(|url| url.starts_with("https://127.0.0.1")) => {
-                Ok(nginx::request(self))
-            }
-            "ctr" | "curl" | "mount" | "readlink" => images::run(self, &command.program, &args),
-            "haproxy" => Ok(haproxy::validate(self, &args)),
-            "nginx" => Ok(nginx::validate(self, &args)),
-            "ip" => network::run(self, &args),
-            "iptables-save" => Ok(printed(self.text(network::RULES))),
-            "iptables-restore" => network::restore(self, command),
-            hook if hook.starts_with("/etc/quorate/hooks/") => {
-                self.change(hook).map(|()| printed(""))
-            }
-            "ss" => Ok(printed(self.text(network::LISTENING))),
-            "ufw" => network::ufw(self, &args),
-            "semanage" | "setsebool" => selinux::run(self, &command.program, &args),
-            etcd if etcd.starts_with(etcd::PROGRAM) => {
-                etcd::version(self, etcd).ok_or_else(missing)
-            }
-            "sh" if args.first().is_some_and(|script| script.ends_with("/fault.sh")) => {
-                self.change(args.join(" ")).map(|()| printed(""))
-            }
-            "sh" if args.starts_with(&["-s", "describe"]) => Ok(upgrade::describe(self)),
-            "sh" => self.reset(),
-            "journalctl" if args.contains(&"--output=json") => Ok(printed(&self.systemd.journal)),
-            "journalctl" if args.contains(&"--reverse") => {
-                let newest_first = self.systemd.journal.lines().rev();
-                Ok(printed(newest_first.collect::<Vec<_>>().join("\n")))
-            }
-            "tail" => Ok(printed(self.text(args.last().copied().unwrap_or_default()))),
-            "restic" => restic::run(self, &args),
-            "systemd-run" => Ok(restic::start(self, &args)),
-            "systemd-analyze" | "mkdir" | "chown" | "cp" | "sync" => Ok(printed("")),
-            program if program.ends_with("/etcdutl") => Ok(printed("")),
-            program if program.ends_with("/etcdctl") => Ok(restic::etcdctl(self, &args)),
-            "df" if args.contains(&"--output=avail") => {
-                Ok(printed(format!("Avail\n{}\n", self.machine.disk_free_mib)))
-            }
-            "tar" => etcd::unpack(self, &args),
-            "chmod" | "stat" => self.modes_of(&command.program, &args),
-            "ln" => {
-                let [.., file, link] = args[..] else { return Err(missing()) };
-                self.change(format!("linking {link}"))?;
-                self.put(link, &self.text(file));
-                Ok(printed(""))
-            }
-            "mv" => {
-                let [.., from, to] = args[..] else { return Err(missing()) };
-                self.change(format!("moving {from}"))?;
-                let below = format!("{from}/");
-                let moved = |path: &String| path == from || path.starts_with(&below);
-                let paths: Vec<String> =
-                    self.files.keys().filter(|it| moved(it)).cloned().collect();
-                for path in paths {
-                    let content = self.files.remove(&path).unwrap_or_default();
-                    self.files.insert(path.replacen(from, to, 1), content);
-                }
-                Ok(printed(""))
-            }
-            "quorate-agent" => restic::agent(self, command),
-            "rm" => {
-                for path in args.into_iter().filter(|arg| arg.starts_with('/')) {
-                    self.change(format!("removing {path}"))?;
-                    self.files.remove(path);
-                }
-                Ok(printed(""))
-            }
-            "keepalived" | "systemd-sysusers" => Ok(printed("")),
-            "containerd" => {
-                Ok(printed("containerd github.com/containerd/containerd 1.6.20~ds1 x\n"))
-            }
-            "kubeadm" if args.starts_with(&["config", "images", "list"]) => {
-                Ok(images::of_kubeadm())
-            }
-            _ => cluster::run(self, command).unwrap_or_else(|| Err(missing())),
-        }
-    }
-}
-
-/// The folder with the files of a unit.
-const UNIT_FOLDER: &str = "/run/quorate/units/fake";
-
-impl State {
-    /// Runs the program of a unit, whose files exist meanwhile.
-    fn run_unit(&mut self, unit: &Unit) -> Result<Output, HostError> {
-        let path = |name: &str| format!("{UNIT_FOLDER}/{name}");
-        let mut command = unit.command.clone();
-        for arg in &mut command.args {
-            *arg = arg.replace("{dir}", UNIT_FOLDER);
-        }
-        for (name, content) in &unit.files {
-            self.put(&path(name), &content.expose().replace("{dir}", UNIT_FOLDER));
-        }
-        let ended = self.run(&command);
-        for (name, _) in &unit.files {
-            self.files.remove(&path(name));
-        }
-        ended
-    }
-
-    /// Models chmod and stat. All files belong to root.
-    fn modes_of(&mut self, program: &str, args: &[&str]) -> Result<Output, HostError> {
-        let [first, "--", paths @ ..] = args else { return Ok(failed(1, "not modelled")) };
-        let mut lines = Vec::new();
-        for path in paths {
-            if program == "chmod" {
-                self.change(format!("chmod {first} {path}"))?;
-                self.modes
-                    .insert((*path).to_owned(), u32::from_str_radix(first, 8).unwrap_or_default());
-            } else if self.files.contains_key(*path) {
-                let bits = 0o100_000 | self.modes.get(*path).copied().unwrap_or(0o644);
-                lines.push(format!("{bits:x} 0:0 {path}\n"));
-            }
-        }
-        Ok(printed(lines.concat()))
-    }
-
-    /// Models the script that resets a machine.
-    fn reset(&mut self) -> Result<Output, HostError> {
-        for folders in [
-            ["/etc/kubernetes/", "/var/lib/kubelet/"],
-            ["/etc/quorate/backup.", "/etc/haproxy/haproxy.cfg"],
-            ["/etc/etcd/", "/var/lib/etcd/"],
-        ] {
-            self.change(format!("removing {}", folders.join(" and ")))?;
-            self.files.retain(|path, _| !folders.iter().any(|folder| path.starts_with(folder)));
-        }
-        Ok(printed(""))
     }
 }
 
@@ -516,10 +391,14 @@ impl Units for FakeHost {
 #[async_trait]
 impl Clock for FakeHost {
     async fn pause(&self, time: Duration) {
+        if self.state().real_time.is_some() {
+            tokio::time::sleep(time).await;
+        }
         // Lets a test change the state during a wait.
         tokio::task::yield_now().await;
         // Requests take no time, but each passes through a task of its client.
-        for _ in (0..YIELDS_FOR_CLIENTS).take_while(|_| Arc::strong_count(&self.0) > 1) {
+        let yields = if self.state().real_time.is_some() { 0 } else { YIELDS_FOR_CLIENTS };
+        for _ in (0..yields).take_while(|_| Arc::strong_count(&self.0) > 1) {
             tokio::task::yield_now().await;
         }
         let mut state = self.state();

@@ -103,6 +103,7 @@ pub(super) fn run(state: &mut State, args: &[&str]) -> Result<Output, HostError>
         ["reboot"] => {
             state.change("rebooting")?;
             state.machine.boot_id = "boot-2".to_owned();
+            state.real_time.iter_mut().for_each(|it| it.booted_ms = state.machine.clock_ms);
             return Ok(printed(""));
         }
         ["is-active", ..] => {

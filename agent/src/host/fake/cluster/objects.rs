@@ -1,5 +1,6 @@
 //! The objects of the fake cluster, as the API returns them, and the commands of kubectl.
 
+use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::{Shared, put};
@@ -26,17 +27,31 @@ pub(super) fn get(shared: &Shared, path: &str, query: &str) -> Option<Value> {
         let namespace = format!("/namespaces/{}", namespace(key).unwrap_or_default());
         folder == path || folder.replace(&namespace, "") == path
     };
-    let listed = shared.objects.iter().filter(|(key, _)| is_listed(key));
-    let mut items = Vec::from_iter(listed.map(|(key, object)| completed(shared, key, object)));
-    if path.ends_with("/pods") {
-        items.extend(mirror_pods(shared));
-    }
     let option = |name: &str| query.split('&').find_map(|it| it.strip_prefix(name));
     let node = option("fieldSelector=spec.nodeName=");
-    items.retain(|item| {
+    let is_selected = |item: &Value| {
         node.is_none_or(|node| is_on(item, node)) && has_labels(item, option("labelSelector="))
-    });
-    Some(page(&items, option("continue=").unwrap_or_default()))
+    };
+    // Thousands of Nodes must not slow down the lists of other kinds.
+    let (group, _) = path.rsplit_once('/').unwrap_or_default();
+    let start = |folder: String| below(shared, folder).filter(|(key, _)| is_listed(key));
+    let listed = start(format!("{path}/")).chain(start(format!("{group}/namespaces/")));
+    let listed = listed.filter(|(_, object)| is_selected(object));
+    let mirrors = if path.ends_with("/pods") { mirror_pods(shared) } else { Vec::new() };
+    let mirrors = mirrors.iter().filter(|it| is_selected(it)).map(|it| (None, it));
+    let from: usize = option("continue=").and_then(|it| it.parse().ok()).unwrap_or_default();
+    let mut rest = listed.map(|(key, object)| (Some(key), object)).chain(mirrors).skip(from);
+    let page = rest.by_ref().take(shared.page.unwrap_or(PAGE));
+    let items = Vec::from_iter(
+        page.map(|(key, it)| key.map_or_else(|| it.clone(), |key| completed(shared, key, it))),
+    );
+    let next = rest.next().map(|_| (from + items.len()).to_string()).unwrap_or_default();
+    Some(json!({"metadata": {"continue": next}, "items": items}))
+}
+
+/// Returns the objects whose paths start with a text.
+fn below(shared: &Shared, start: String) -> impl Iterator<Item = (&String, &Value)> {
+    shared.objects.range(start.clone()..).take_while(move |(key, _)| key.starts_with(&start))
 }
 
 fn namespace(path: &str) -> Option<&str> {
@@ -61,21 +76,15 @@ fn completed(shared: &Shared, path: &str, object: &Value) -> Value {
     with_status(shared, path, named)
 }
 
-/// Returns a few items of a list, from the number in `from`.
-fn page(items: &[Value], from: &str) -> Value {
-    let from: usize = from.parse().unwrap_or_default();
-    let to = (from + PAGE).min(items.len());
-    let next = if to < items.len() { to.to_string() } else { String::new() };
-    json!({"metadata": {"continue": next}, "items": items.get(from..to)})
-}
-
 /// Returns the nodes as `kubectl get nodes -o wide` lists them.
-pub(super) fn table_of_nodes(nodes: &Value) -> Value {
+pub(super) fn table_of_nodes(shared: &Shared, nodes: &Value) -> Value {
     let columns = ["Name", "Status", "Version", "Internal-IP"].map(|name| json!({"name": name}));
     let rows = nodes.get("items").and_then(Value::as_array).into_iter().flatten().map(|node| {
         let is_ready = node.pointer("/status/conditions/0/status") == Some(&json!("True"));
         let ready = if is_ready { "Ready" } else { "NotReady" };
-        let cells = json!([node.pointer("/metadata/name"), ready, "v1.35.4", "<none>"]);
+        let name = node.pointer("/metadata/name").and_then(Value::as_str).unwrap_or_default();
+        let version = shared.kubelets.get(name).map_or("v1.35.4", String::as_str);
+        let cells = json!([name, ready, version, "<none>"]);
         json!({"cells": cells, "object": {"metadata": node.get("metadata")}})
     });
     json!({"metadata": nodes["metadata"], "columnDefinitions": columns, "rows": Vec::from_iter(rows)})
@@ -90,11 +99,14 @@ pub(super) fn kubectl(state: &mut State, args: &[&str]) -> Result<Output, HostEr
     }
 }
 
+/// A budget that allows no eviction holds all pods.
+pub(super) fn has_full_budget(shared: &Shared) -> bool {
+    below(shared, "/apis/policy/".to_owned())
+        .any(|(_, budget)| budget.pointer("/status/disruptionsAllowed") == Some(&json!(0)))
+}
+
 fn drain(state: &mut State, node: &str, options: &[&str]) -> Result<Output, HostError> {
-    let is_full = |budget: &Value| budget.pointer("/status/disruptionsAllowed") == Some(&json!(0));
-    if state.cluster.shared().objects.values().any(is_full)
-        && !options.contains(&"--disable-eviction")
-    {
+    if has_full_budget(&state.cluster.shared()) && !options.contains(&"--disable-eviction") {
         if state.cluster.shared().behind_dead_webhook.contains("eviction") {
             return Ok(failed(1, "failed calling webhook: context deadline exceeded\n"));
         }
@@ -177,7 +189,8 @@ fn is_list(path: &str) -> bool {
 fn with_status(shared: &Shared, path: &str, mut object: Value) -> Value {
     let networked =
         |key: &String| key.contains("/daemonsets/") && !key.ends_with("/daemonsets/kube-proxy");
-    let ready = if shared.objects.keys().any(networked) { "True" } else { "False" };
+    let mut workloads = below(shared, "/apis/apps/".to_owned()).map(|(key, _)| key);
+    let ready = if workloads.any(networked) { "True" } else { "False" };
     let lost = path.rsplit('/').next().is_some_and(|node| shared.lost.contains(node));
     let ready = if lost { "Unknown" } else { ready };
     let status = if path.starts_with(NODES) {
@@ -201,7 +214,11 @@ pub(super) fn reported(state: &State, path: &str, mut node: Value) -> Value {
     let is_own = path.strip_prefix("/api/v1/nodes/") == Some(&state.node);
     if let Some(ready) = node.pointer_mut("/status/conditions/0").filter(|_| is_own) {
         let starts = state.systemd.invocation("kubelet");
-        ready["lastHeartbeatTime"] = format!("2026-12-31T12:00:{starts:02}Z").into();
+        let now = state.real_time.and_then(|_| i64::try_from(state.machine.clock_ms / 1_000).ok());
+        let now = now.and_then(|now_s| Timestamp::from_second(now_s).ok());
+        let time =
+            now.map_or_else(|| format!("2026-12-31T12:00:{starts:02}Z"), |it| it.to_string());
+        ready["lastHeartbeatTime"] = time.into();
         if state.text(KUBELET_FLAGS).contains("--broken=") {
             ready["status"] = "False".into();
         }
@@ -209,9 +226,10 @@ pub(super) fn reported(state: &State, path: &str, mut node: Value) -> Value {
     node
 }
 
-/// Returns the mirror pods of the running nodes.
+/// Returns the mirror pods of the running control planes, whose names start with `cp-`.
 fn mirror_pods(shared: &Shared) -> Vec<Value> {
-    let nodes = shared.objects.keys().filter_map(|path| path.strip_prefix("/api/v1/nodes/"));
+    let nodes =
+        below(shared, format!("{NODES}/cp-")).filter_map(|(path, _)| path.rsplit('/').next());
     let running = nodes.filter(|node| !shared.lost.contains(*node));
     let mirrors = running.flat_map(|node| {
         COMPONENTS.map(|component| {

@@ -3,6 +3,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::{Request, Response, StatusCode};
+use k8s_openapi::jiff::Timestamp;
 use kube::client::Body;
 use serde_json::{Value, json};
 
@@ -36,7 +37,7 @@ pub(in crate::host::fake) async fn serve(
     let text = answer.body.as_str().map_or_else(|| answer.body.to_string(), str::to_owned);
     let mut response = Response::new(Body::from(text.into_bytes()));
     *response.status_mut() = StatusCode::from_u16(answer.status).unwrap_or_default();
-    if answer.status == 429 {
+    if answer.status == 429 && !path.contains("/eviction") {
         response.headers_mut().insert("retry-after", 7.into());
     }
     Ok(response)
@@ -49,6 +50,7 @@ pub(super) fn status(code: u16, message: &str) -> ApiAnswer {
 pub(super) fn get(state: &State, path: &str) -> ApiAnswer {
     let (path, query) = path.split_once('?').unwrap_or((path, ""));
     let mut shared = state.cluster.shared();
+    shared.requests += 1;
     if shared.throttled > 0 {
         shared.throttled -= 1;
         return status(429, "too many requests");
@@ -66,7 +68,7 @@ pub(super) fn get(state: &State, path: &str) -> ApiAnswer {
 fn write(state: &mut State, method: &str, path: &str, mut body: Value) -> Result<ApiAnswer> {
     let (path, query) = path.split_once('?').unwrap_or((path, ""));
     if let Some(pod) = path.strip_suffix("/eviction") {
-        return delete(state, pod);
+        return evict(state, pod);
     }
     let cluster = state.cluster.clone();
     if path.split('/').any(|resource| cluster.shared().behind_dead_webhook.contains(resource)) {
@@ -102,6 +104,34 @@ fn write(state: &mut State, method: &str, path: &str, mut body: Value) -> Result
         serving::sign(state, &body);
     }
     Ok(answer(200, body))
+}
+
+/// A pod with a grace period only gets the time of its end. A test has to remove it.
+fn evict(state: &mut State, path: &str) -> Result<ApiAnswer> {
+    let cluster = state.cluster.clone();
+    let mut shared = cluster.shared();
+    if objects::has_full_budget(&shared) {
+        return Ok(status(
+            429,
+            "Cannot evict pod as it would violate the pod's disruption budget.",
+        ));
+    }
+    let pod = shared.objects.get_mut(path);
+    let grace_s =
+        pod.as_ref().and_then(|it| it.pointer("/spec/terminationGracePeriodSeconds")?.as_u64());
+    let Some((pod, grace_s)) = pod.zip(grace_s) else {
+        drop(shared);
+        return delete(state, path);
+    };
+    let end_ms = i64::try_from(state.machine.clock_ms + 1_000 * grace_s).unwrap_or_default();
+    let end = Timestamp::from_millisecond(end_ms).unwrap_or_default().to_string();
+    objects::merge(pod, &json!({"metadata": {"deletionTimestamp": end}}));
+    for (_, budget) in shared.objects.range_mut("/apis/policy/".to_owned()..) {
+        if let Some(allowed) = budget.pointer_mut("/status/disruptionsAllowed") {
+            *allowed = allowed.as_u64().unwrap_or_default().saturating_sub(1).into();
+        }
+    }
+    Ok(status(200, "evicted"))
 }
 
 /// Stores a Secret with the current key. Its former revision stays until a compaction.

@@ -1,0 +1,161 @@
+//! Passes each command to the model of its program. The small models are here.
+
+use std::io;
+
+use super::{
+    State, apt, cluster, etcd, failed, haproxy, helm, images, kernel, network, nginx, printed,
+    restic, selinux, systemd, upgrade,
+};
+use crate::host::{Command, HostError, Output, Unit};
+
+/// The folder with the files of a unit.
+const UNIT_FOLDER: &str = "/run/quorate/units/fake";
+
+impl State {
+    pub(super) fn run(&mut self, command: &Command) -> Result<Output, HostError> {
+        self.programs_started += 1;
+        let missing = || HostError::Io {
+            attempt: format!("running {}", command.line()),
+            source: io::ErrorKind::NotFound.into(),
+        };
+        let args: Vec<&str> = command.args.iter().map(String::as_str).collect();
+        if command.program.starts_with(helm::PROGRAM) {
+            return helm::run(self, &command.program, &args);
+        }
+        if !self.apt.has_program(&command.program) {
+            return Err(missing());
+        }
+        match command.program.as_str() {
+            "apt-cache" | "apt-get" | "apt-mark" | "dpkg" | "dpkg-query" => {
+                apt::run(self, command, &args)
+            }
+            "/usr/lib/apt/apt-helper" => Ok(apt::download(self, &args)),
+            "systemctl" => systemd::run(self, &args),
+            "systemd-detect-virt" => Ok(systemd::detect_container(self)),
+            "timedatectl" => Ok(systemd::clock_status(self)),
+            "modprobe" | "rmmod" | "swapoff" => kernel::run(self, &command.program, &args),
+            "curl" if args.last().is_some_and(|url| url.starts_with("https://127.0.0.1")) => {
+                Ok(nginx::request(self))
+            }
+            "ctr" | "curl" | "mount" | "readlink" => images::run(self, &command.program, &args),
+            "haproxy" => Ok(haproxy::validate(self, &args)),
+            "nginx" => Ok(nginx::validate(self, &args)),
+            "ip" => network::run(self, &args),
+            "iptables-save" => Ok(printed(self.text(network::RULES))),
+            "iptables-restore" => network::restore(self, command),
+            hook if hook.starts_with("/etc/quorate/hooks/") => {
+                self.change(hook).map(|()| printed(""))
+            }
+            "ss" => Ok(printed(self.text(network::LISTENING))),
+            "ufw" => network::ufw(self, &args),
+            "semanage" | "setsebool" => selinux::run(self, &command.program, &args),
+            etcd if etcd.starts_with(etcd::PROGRAM) => {
+                etcd::version(self, etcd).ok_or_else(missing)
+            }
+            "sh" if args.first().is_some_and(|script| script.ends_with("/fault.sh")) => {
+                self.change(args.join(" ")).map(|()| printed(""))
+            }
+            "sh" if args.starts_with(&["-s", "describe"]) => Ok(upgrade::describe(self)),
+            "sh" => self.reset(),
+            "journalctl" if args.contains(&"--output=json") => Ok(printed(&self.systemd.journal)),
+            "journalctl" if args.contains(&"--reverse") => {
+                let newest_first = self.systemd.journal.lines().rev();
+                Ok(printed(newest_first.collect::<Vec<_>>().join("\n")))
+            }
+            "tail" => Ok(printed(self.text(args.last().copied().unwrap_or_default()))),
+            "restic" => restic::run(self, &args),
+            "systemd-run" => Ok(restic::start(self, &args)),
+            "systemd-analyze" | "mkdir" | "chown" | "cp" | "sync" => Ok(printed("")),
+            program if program.ends_with("/etcdutl") => Ok(printed("")),
+            program if program.ends_with("/etcdctl") => Ok(restic::etcdctl(self, &args)),
+            "df" if args.contains(&"--output=avail") => {
+                Ok(printed(format!("Avail\n{}\n", self.machine.disk_free_mib)))
+            }
+            "du" => Ok(printed(format!("{}\t.\n", self.cluster.shared().database.live_bytes))),
+            "tar" => etcd::unpack(self, &args),
+            "chmod" | "stat" => self.modes_of(&command.program, &args),
+            "ln" => {
+                let [.., file, link] = args[..] else { return Err(missing()) };
+                self.change(format!("linking {link}"))?;
+                self.put(link, &self.text(file));
+                Ok(printed(""))
+            }
+            "mv" => {
+                let [.., from, to] = args[..] else { return Err(missing()) };
+                self.change(format!("moving {from}"))?;
+                let below = format!("{from}/");
+                let moved = |path: &String| path == from || path.starts_with(&below);
+                let paths: Vec<String> =
+                    self.files.keys().filter(|it| moved(it)).cloned().collect();
+                for path in paths {
+                    let content = self.files.remove(&path).unwrap_or_default();
+                    self.files.insert(path.replacen(from, to, 1), content);
+                }
+                Ok(printed(""))
+            }
+            "quorate-agent" => restic::agent(self, command),
+            "rm" => {
+                for path in args.into_iter().filter(|arg| arg.starts_with('/')) {
+                    self.change(format!("removing {path}"))?;
+                    self.files.remove(path);
+                }
+                Ok(printed(""))
+            }
+            "keepalived" | "systemd-sysusers" => Ok(printed("")),
+            "containerd" => {
+                Ok(printed("containerd github.com/containerd/containerd 1.6.20~ds1 x\n"))
+            }
+            "kubeadm" if args.starts_with(&["config", "images", "list"]) => {
+                Ok(images::of_kubeadm())
+            }
+            _ => cluster::run(self, command).unwrap_or_else(|| Err(missing())),
+        }
+    }
+
+    /// Runs the program of a unit, whose files exist meanwhile.
+    pub(super) fn run_unit(&mut self, unit: &Unit) -> Result<Output, HostError> {
+        let path = |name: &str| format!("{UNIT_FOLDER}/{name}");
+        let mut command = unit.command.clone();
+        for arg in &mut command.args {
+            *arg = arg.replace("{dir}", UNIT_FOLDER);
+        }
+        for (name, content) in &unit.files {
+            self.put(&path(name), &content.expose().replace("{dir}", UNIT_FOLDER));
+        }
+        let ended = self.run(&command);
+        for (name, _) in &unit.files {
+            self.files.remove(&path(name));
+        }
+        ended
+    }
+
+    /// Models chmod and stat. All files belong to root.
+    fn modes_of(&mut self, program: &str, args: &[&str]) -> Result<Output, HostError> {
+        let [first, "--", paths @ ..] = args else { return Ok(failed(1, "not modelled")) };
+        let mut lines = Vec::new();
+        for path in paths {
+            if program == "chmod" {
+                self.change(format!("chmod {first} {path}"))?;
+                self.modes
+                    .insert((*path).to_owned(), u32::from_str_radix(first, 8).unwrap_or_default());
+            } else if self.files.contains_key(*path) {
+                let bits = 0o100_000 | self.modes.get(*path).copied().unwrap_or(0o644);
+                lines.push(format!("{bits:x} 0:0 {path}\n"));
+            }
+        }
+        Ok(printed(lines.concat()))
+    }
+
+    /// Models the script that resets a machine.
+    fn reset(&mut self) -> Result<Output, HostError> {
+        for folders in [
+            ["/etc/kubernetes/", "/var/lib/kubelet/"],
+            ["/etc/quorate/backup.", "/etc/haproxy/haproxy.cfg"],
+            ["/etc/etcd/", "/var/lib/etcd/"],
+        ] {
+            self.change(format!("removing {}", folders.join(" and ")))?;
+            self.files.retain(|path, _| !folders.iter().any(|folder| path.starts_with(folder)));
+        }
+        Ok(printed(""))
+    }
+}
