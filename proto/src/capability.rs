@@ -59,8 +59,11 @@ impl Capability {
 
     /// Writes the records among the goals that it is asked to watch.
     pub const RECORDS: Self = Self::new("records", "0.2.0", "`quorate serve --maintain`");
+    /// A worker drains itself, with the rights of its kubelet.
+    pub const OWN_DRAIN: Self = Self::new("own-drain", "0.2.0", "simultaneous drains");
 
     const ALL: &[Self] = &[
+        Self::OWN_DRAIN,
         Self::RECORDS,
         Self::CUSTOMISATION,
         Self::POOL_PACKAGES,

@@ -93,7 +93,7 @@ fn reboots_before(workers: &[&str], is_down: &[&str]) -> Vec<String> {
     let desired = steps(&world, &observed, &[&["cp-1"], workers].concat());
     let plan = planned(&desired, &observed);
     let before = |node: &&str| {
-        let drain = format!("cp-1/node-drained:{node}");
+        let drain = format!("{node}/node-drained:{node}");
         let drain = plan.steps.iter().find(|it| it.step.id.to_string() == drain).unwrap();
         let reboots = drain.step.after.iter().filter(|id| id.goal.kind() == Some(Kind::Rebooted));
         reboots.map(|id| id.node.to_string()).collect::<Vec<_>>().join(" ")

@@ -1,12 +1,12 @@
 //! Pods, and their states.
 
 use k8s_openapi::api::core::v1::{Pod, Toleration, Volume};
-use kube::ResourceExt as _;
 use kube::api::{EvictParams, ListParams};
+use kube::{Api, ResourceExt as _};
 use quorate_proto::NodeName;
 
-use super::{all, list, namespaced, unless_gone};
-use crate::host::{Host, Result};
+use super::{list, namespaced, unless_gone};
+use crate::host::{ApiServer, Host, Result};
 
 /// Selects the pods of CoreDNS.
 pub(crate) fn of_dns() -> ListParams {
@@ -15,12 +15,17 @@ pub(crate) fn of_dns() -> ListParams {
 
 /// Selects the pods of a node.
 pub(crate) fn of_node(node: &NodeName) -> ListParams {
-    ListParams::default().fields(&format!("spec.nodeName={node}"))
+    // Before v1.33, API servers read all pods from etcd for a list with a limit.
+    ListParams::default().fields(&format!("spec.nodeName={node}")).limit(0)
 }
 
 /// Lists pods of all namespaces.
-pub(crate) async fn selected(host: &dyn Host, selection: ListParams) -> Result<Vec<Pod>> {
-    list(all(host).await?, selection, Some).await
+pub(crate) async fn selected_at(
+    host: &dyn Host,
+    at: &ApiServer,
+    selection: ListParams,
+) -> Result<Vec<Pod>> {
+    list(Api::all(host.client(at).await?), selection, Some).await
 }
 
 /// Deletes a pod if its PodDisruptionBudget allows it.

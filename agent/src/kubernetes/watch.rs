@@ -36,6 +36,10 @@ impl Watched {
         Self { namespace: Some(namespace.to_owned()), ..self }
     }
 
+    pub(crate) fn at(self, at: &ApiServer) -> Self {
+        Self { at: at.clone(), ..self }
+    }
+
     /// Watches with the credentials of the kubelet.
     pub(crate) fn by_kubelet(self) -> Self {
         Self { at: ApiServer::OfKubelet, ..self }

@@ -14,6 +14,9 @@ use super::machines::{runs_api_server, uses_own_etcd};
 use super::{Blocked, Observed};
 use crate::spec::{ClusterSpec, NodeSpec, Role};
 
+/// A control plane checks the drains of so many nodes within a few seconds.
+const MANY_NODES: usize = 100;
+
 /// The state of the cluster, derived from the facts of all nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ClusterState {
@@ -25,6 +28,11 @@ pub(crate) struct ClusterState {
     pub init_node: Option<NodeName>,
     /// The control plane that runs the steps that are needed once per cluster.
     primary: NodeName,
+    /// Another control plane whose API server answers.
+    deputy: Option<NodeName>,
+    /// Whether a node accepts pods while as many are drained as the specification allows. Otherwise
+    /// simultaneous drains could wait for each other's pods.
+    has_spare_node: bool,
     /// The cluster's certificate authority, once there is one.
     pub ca: Option<Sha256>,
     /// The authority of an external etcd.
@@ -115,6 +123,10 @@ impl ClusterState {
             .or_else(|| init_node.clone())
             .or_else(|| by(&belongs))
             .unwrap_or_else(|| first.name.clone());
+        let deputy = by(&|facts| facts.node != primary && facts.nodes.is_some());
+        let accepts_pods =
+            |node: &&NodeSpec| node.main_role() == Role::Worker || node.labels.untainted;
+        let has_spare_node = spec.nodes.iter().filter(accepts_pods).count() > spec.max_unavailable;
         let etcd_authority = etcd_authority(spec, observed);
         let encryption = Encryption::of(spec, observed);
         let ca_rotation = ca_rotation(spec, observed);
@@ -123,6 +135,8 @@ impl ClusterState {
             initialised,
             init_node,
             primary,
+            deputy,
+            has_spare_node,
             ca,
             etcd_authority,
             encryption,
@@ -146,32 +160,33 @@ impl ClusterState {
         primary.ok_or(Blocked::NoControlPlane)
     }
 
+    /// Returns the node that drains a node for a change.
+    pub(crate) fn drains<'a>(
+        &'a self,
+        node: &'a NodeSpec,
+        spec: &ClusterSpec,
+        observed: &Observed,
+    ) -> &'a NodeName {
+        let can = self.has_spare_node && observed.supports(&node.name, Capability::OWN_DRAIN);
+        if can && acts_for_itself(node, spec) { &node.name } else { &self.primary }
+    }
+
     /// Returns the node that ends the drain of a node. The drain of the next worker may occupy the
     /// primary, and wait for this one because of a PodDisruptionBudget.
     pub(crate) fn ends_drain_of<'a>(
-        &self,
+        &'a self,
         node: &'a NodeSpec,
-        spec: &'a ClusterSpec,
+        spec: &ClusterSpec,
         observed: &Observed,
-    ) -> Result<&'a NodeSpec, Blocked> {
-        let returns_itself = spec.max_unavailable > 1
-            && node.main_role() == Role::Worker
-            && observed.supports(&node.name, Capability::NODE_REGISTRATION);
-        if returns_itself { Ok(node) } else { self.acts_for(node, spec, observed) }
+    ) -> &'a NodeName {
+        let can = observed.supports(&node.name, Capability::NODE_REGISTRATION);
+        if can && acts_for_itself(node, spec) { &node.name } else { self.acts_for(node) }
     }
 
     /// Returns the control plane for a step about one node: for a worker, not the primary if
     /// another one serves.
-    pub(crate) fn acts_for<'a>(
-        &self,
-        node: &NodeSpec,
-        spec: &'a ClusterSpec,
-        observed: &Observed,
-    ) -> Result<&'a NodeSpec, Blocked> {
-        let mut others = spec.with_role(Role::ControlPlane).filter(|it| it.name != self.primary);
-        let other =
-            others.find(|it| observed.facts(&it.name).is_some_and(|facts| facts.nodes.is_some()));
-        other.filter(|_| node.main_role() == Role::Worker).map_or_else(|| self.primary(spec), Ok)
+    pub(crate) fn acts_for(&self, node: &NodeSpec) -> &NodeName {
+        self.deputy.as_ref().filter(|_| node.main_role() == Role::Worker).unwrap_or(&self.primary)
     }
 
     /// Returns how a control plane enters the cluster: by `kubeadm init` or by a join.
@@ -183,6 +198,12 @@ impl ClusterState {
     pub(crate) fn entry_of_member(&self) -> Entry {
         if self.initialised { Entry::Member } else { Entry::FirstMember }
     }
+}
+
+/// A control plane runs one operation at a time, and has one call for all its checks. In a small
+/// cluster it is preferred, as only it may read the PodDisruptionBudgets for a plan.
+fn acts_for_itself(node: &NodeSpec, spec: &ClusterSpec) -> bool {
+    node.main_role() == Role::Worker && (spec.max_unavailable > 1 || spec.nodes.len() > MANY_NODES)
 }
 
 /// Returns the member that has the key of the authority. Another one can be chosen only while all

@@ -36,10 +36,10 @@ impl Steps for BringUp {
         let etcd = steps.start_external_etcd(&[]);
         let planes = steps.start_control_planes(&balancers, etcd, &[]);
         let network = steps.install_addons(&planes, &[]);
-        let workers = steps.start_kubelets(&planes, self.evictions, &[])?;
+        let workers = steps.start_kubelets(&planes, self.evictions, &[]);
         steps.delete_bootstrap_token(&planes);
         encryption::rewrite_secrets(&mut steps, &planes);
-        let verified = steps.verify_cluster(&balancers, &planes, &workers, &network)?;
+        let verified = steps.verify_cluster(&balancers, &planes, &workers, &network);
         Ok(steps.finish(&planes, verified))
     }
 }

@@ -52,10 +52,10 @@ impl Steps for EndpointChange {
         let endpoint = open_endpoint(&mut steps, &balancers);
         let planes = move_control_planes(&mut steps, etcd, &endpoint);
         let network = steps.install_addons(&planes, &endpoint);
-        let workers = steps.start_kubelets(&planes, Evictions::DEFAULT, &endpoint)?;
+        let workers = steps.start_kubelets(&planes, Evictions::DEFAULT, &endpoint);
         steps.delete_bootstrap_token(&planes);
         encryption::rewrite_secrets(&mut steps, &planes);
-        let verified = steps.verify_cluster(&balancers, &planes, &workers, &network)?;
+        let verified = steps.verify_cluster(&balancers, &planes, &workers, &network);
         Ok(steps.finish(&planes, verified))
     }
 }

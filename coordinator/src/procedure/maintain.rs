@@ -86,13 +86,17 @@ impl Steps for Maintenance {
                         pods: Default::default(),
                     };
                     let drain = Goal::Cluster(ClusterGoal::NodeDrained(drain));
-                    drained.push(builder.add(primary, drain, &balancers));
+                    drained.push(builder.add(
+                        state.drains(node, spec, observed),
+                        drain,
+                        &balancers,
+                    ));
                 }
                 let rebooted = builder.add(name, self.reboot(on.clone(), boot_id), &drained);
                 if node.has_kubelet() {
                     let returned = Goal::Cluster(ClusterGoal::NodeReturned(name.clone()));
                     let after = [&drained[..], std::slice::from_ref(&rebooted)].concat();
-                    let by = &state.ends_drain_of(node, spec, observed)?.name;
+                    let by = state.ends_drain_of(node, spec, observed);
                     all_returned.push(builder.add(by, returned, &after));
                 }
                 if node.main_role() == Role::ControlPlane {

@@ -145,10 +145,10 @@ impl Steps for Upgrade {
         let etcd = steps.start_external_etcd(&saved);
         let planes = steps.start_control_planes(&balancers, etcd, &saved);
         let network = steps.install_addons(&planes, &[]);
-        let workers = steps.start_kubelets(&planes, self.evictions, &[])?;
+        let workers = steps.start_kubelets(&planes, self.evictions, &[]);
         steps.delete_bootstrap_token(&planes);
         encryption::rewrite_secrets(&mut steps, &planes);
-        let verified = steps.verify_cluster(&balancers, &planes, &workers, &network)?;
+        let verified = steps.verify_cluster(&balancers, &planes, &workers, &network);
         let mut all = steps.finish(&planes, verified);
         if let Some(apis) = self.apis {
             all.steps.extend(check_clients(spec, observed, apis));

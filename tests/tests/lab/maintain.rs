@@ -2,14 +2,18 @@
 
 use std::io::{BufRead as _, BufReader};
 use std::process::Stdio;
+use std::thread;
 use std::time::{Duration, Instant};
 
 use quorate_tests::lab::{Watch, Watcher, text};
 
-use crate::cluster::{CONTROL_PLANES, Cluster, WORKERS};
+use crate::cluster::{CONTROL_PLANES, Cluster, Part, WORKERS, is_selected};
 
+const PARTS: [Part; 3] =
+    [("reboot", reboot_all), ("drains", workers_drain_themselves), ("off", switch_off)];
 /// An API server and a member of etcd stop, but all nodes share two slow cores.
 const WRITE_GAP: Duration = Duration::from_secs(4);
+const TWO_AT_A_TIME: (&str, &str) = ("  nodes:\n", "  updates: {maxUnavailable: 2}\n  nodes:\n");
 /// A service that runs on each node before its reboot.
 const SERVICE: &str = "\
 cat >/etc/systemd/system/os-upgrade.service <<'END'
@@ -23,13 +27,14 @@ systemctl daemon-reload";
 #[ignore = "needs the lab"]
 fn cluster_serves_during_maintenance() {
     let cluster = Cluster::lived_in();
-    reboot_all(&cluster);
-    switch_off(&cluster);
+    for (_, part) in PARTS.iter().filter(|(name, _)| is_selected(name)) {
+        part(&cluster);
+    }
 }
 
 /// Reboots all nodes but the only load balancer, one control plane after the other.
 fn reboot_all(cluster: &Cluster) {
-    cluster.edit(&[("  nodes:\n", "  updates: {maxUnavailable: 2}\n  nodes:\n")]);
+    cluster.edit(&[TWO_AT_A_TIME]);
     let nodes = [&CONTROL_PLANES[..], &WORKERS].concat();
     let boots = || nodes.iter().map(|node| booted(cluster, node)).collect::<Vec<_>>();
     let before = boots();
@@ -48,6 +53,34 @@ fn reboot_all(cluster: &Cluster) {
     cluster.is_as_specified();
     let cordoned = "--output=jsonpath={.items[*].spec.unschedulable}";
     assert_eq!(cluster.kubectl(&["get", "nodes", cordoned]), "");
+}
+
+/// Both workers may drain, as the control planes accept pods, but a budget holds the second one.
+fn workers_drain_themselves(cluster: &Cluster) {
+    if !is_selected("reboot") {
+        cluster.edit(&[TWO_AT_A_TIME]);
+    }
+    cluster.edit(&[("roles: [control-plane]", "roles: [control-plane], taints: []")]);
+    cluster.must(&["apply", "--yes"]);
+    cluster.await_tenants();
+    let ready = "get pods --namespace shop --selector app=db --output jsonpath={..ready}";
+    let args = ["node", "maintain", "worker-1", "worker-2", "--reboot", "--output", "json"];
+    let (events, states) = thread::scope(|scope| {
+        let run = scope.spawn(|| cluster.lab.booting(&WORKERS, || cluster.must(&args)));
+        let mut states = Vec::new();
+        while !run.is_finished() {
+            states.push(cluster.typed(ready));
+            thread::sleep(Duration::from_millis(500));
+        }
+        (run.join().unwrap(), states)
+    });
+    assert!(states.iter().all(|state| state.contains("true")), "{states:?}");
+    for node in WORKERS {
+        let step = format!(r#"{{"node":"{node}","goal":"node-drained"#);
+        assert!(events.contains(&step), "{node} has not drained itself:\n{events}");
+    }
+    assert!(events.contains("held: The disruption budget db"), "{events}");
+    cluster.is_as_specified();
 }
 
 /// Switches off the machine of a control plane that is handed over.

@@ -1,4 +1,4 @@
-//! What `kubectl drain` will meet when it evicts pods.
+//! What a drain will meet when it evicts pods.
 
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
@@ -8,8 +8,8 @@ use kube::core::{Selector, SelectorExt as _};
 use quorate_proto::Drift;
 use quorate_proto::goal::Drain;
 
-use crate::host::{Host, Result};
-use crate::kubernetes::{all, full_name, list, pods};
+use crate::host::{ApiServer, Host, Result};
+use crate::kubernetes::{all, full_name, list, nodes, pods};
 
 /// Most pods in one message.
 const PODS: usize = 5;
@@ -25,12 +25,14 @@ pub(super) struct Obstacles {
 
 /// Judges the pods that a drain evicts.
 pub(super) async fn judge(host: &dyn Host, drain: &Drain, pods: &[Pod]) -> Result<Obstacles> {
-    let budgets = if drain.evictions.disable_eviction || pods.is_empty() {
-        Vec::new()
-    } else {
+    // A kubelet may not read budgets.
+    let meets_budgets =
+        !drain.evictions.disable_eviction && nodes::server(host).await? == ApiServer::Own;
+    let mut budgets = Vec::new();
+    if meets_budgets && !pods.is_empty() {
         let relevant = |budget| pods.iter().any(|pod| protects(&budget, pod)).then_some(budget);
-        list(all(host).await?, ListParams::default(), relevant).await?
-    };
+        budgets = list(all(host).await?, ListParams::default(), relevant).await?;
+    }
     let (mut reasons, mut waits) = (Vec::new(), Vec::new());
     for pod in pods {
         let name = full_name(pod);
@@ -49,7 +51,7 @@ pub(super) async fn judge(host: &dyn Host, drain: &Drain, pods: &[Pod]) -> Resul
 }
 
 /// Returns what keeps a pod on its node.
-fn hold(pod: &Pod, budgets: &[&PodDisruptionBudget]) -> Option<String> {
+pub(super) fn hold(pod: &Pod, budgets: &[&PodDisruptionBudget]) -> Option<String> {
     if !pods::is_terminating(pod) {
         let full = budgets.iter().find(|it| it.status.iter().all(|it| it.disruptions_allowed == 0));
         return Some(format!("held by PodDisruptionBudget {}", full?.name_any()));

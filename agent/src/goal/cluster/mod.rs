@@ -19,6 +19,7 @@ mod node_removed;
 mod node_returned;
 mod node_scheduling;
 mod nodes_ready;
+mod own_drain;
 mod pod_network;
 mod removed_apis;
 mod rollout;

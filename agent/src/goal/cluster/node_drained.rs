@@ -8,14 +8,14 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::ResourceExt as _;
 use kube::api::ListParams;
 use quorate_proto::goal::{Drain, DrainPurpose, Evictions};
-use quorate_proto::{ActivityKind, Drift, Finding, Sha256};
+use quorate_proto::{ActivityKind, Drift, Finding, NodeName, Sha256};
 use serde_json::json;
 
 use super::evictions::{self, Obstacles};
 use super::node_scheduling::{EVICTED, annotation, maintained, set, unknown_node};
-use super::volumes;
+use super::{own_drain, volumes};
 use crate::goal::{Work, wait};
-use crate::host::{Host, HostError, Result};
+use crate::host::{ApiServer, Host, HostError, Result};
 use crate::kubernetes::nodes::{self, FOR_CHANGE, FOR_MAINTENANCE, is_cordoned};
 use crate::kubernetes::watch::Watched;
 use crate::kubernetes::{kubectl, pods};
@@ -27,7 +27,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(3);
 /// The grace period of pods that are deleted after the timeout, without `--grace-period`.
 const LAST_GRACE_S: u32 = 30;
 /// Ends the wait for a pod soon after its grace period, because a finalizer may keep its object.
-const SKIP_DELETED: &str = "--skip-wait-for-delete-timeout=15";
+pub(super) const SKIP_DELETED_S: i64 = 15;
 /// For so long after a drain, pods count as successors that tolerate the cordon or name their node,
 /// which kubectl leaves too. A later command evicts them again.
 const SUCCESSORS_S: u64 = 120;
@@ -35,7 +35,7 @@ const SUCCESSORS_S: u64 = 120;
 pub(super) async fn check(host: &dyn Host, drain: &Drain) -> Result<Finding> {
     let Drain { node, purpose, .. } = drain;
     let returns = *purpose == DrainPurpose::Change;
-    let Some(object) = nodes::get(host, node).await? else {
+    let Some(object) = object_of(host, node).await? else {
         // Its kubelet registers it again after the change.
         return if returns { Ok(Finding::Satisfied) } else { unknown_node(host, node).await };
     };
@@ -63,7 +63,7 @@ pub(super) async fn check(host: &dyn Host, drain: &Drain) -> Result<Finding> {
 
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, drain: &Drain) -> Result<()> {
     let Drain { node, purpose, evictions, .. } = drain;
-    let Some(object) = nodes::get(host, node).await? else {
+    let Some(object) = object_of(host, node).await? else {
         return Ok(());
     };
     // A node that a person has cordoned stays so.
@@ -75,7 +75,8 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, drain: &Drain) -> Re
         let spent = Duration::from_millis(host.uptime_ms() - started_ms);
         Duration::from_secs(evictions.timeout_s).saturating_sub(spent)
     };
-    match move_pods(host, work, drain, None).await {
+    let has_moved = match move_pods(host, work, drain, false).await {
+        Err(HostError::WaitTimeout(_)) if evictions.delete_after_timeout => false,
         // A webhook that hangs has the same words, and must not end the wait for a budget.
         Err(HostError::Failed { output, .. })
             if has_timed_out(&output) && left() < REPORT_INTERVAL =>
@@ -83,13 +84,21 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, drain: &Drain) -> Re
             if !evictions.delete_after_timeout {
                 return Err(timed_out(drain, &held(host, drain).await?));
             }
-            move_pods(host, work, &deletion(drain), Some(SKIP_DELETED)).await?;
+            false
         }
-        moved => moved?,
+        moved => moved.map(|()| true)?,
+    };
+    if !has_moved {
+        move_pods(host, work, &deletion(drain), true).await?;
     }
     detach(host, work, drain, left()).await?;
     let end = format!("{}{}", stamp(drain), host.clock_s().await);
-    nodes::patch(host, node, json!({"metadata": {"annotations": {EVICTED: end}}})).await
+    let ended = json!({"metadata": {"annotations": {EVICTED: end}}});
+    nodes::patch_at(host, &nodes::server(host).await?, node, ended).await
+}
+
+async fn object_of(host: &dyn Host, node: &NodeName) -> Result<Option<Node>> {
+    nodes::get_at(host, &nodes::server(host).await?, node).await
 }
 
 /// Returns the drain that deletes the pods that are left after the timeout of this one.
@@ -100,25 +109,28 @@ fn deletion(drain: &Drain) -> Drain {
     Drain { evictions: Evictions { disable_eviction: true, timeout_s, ..drain.evictions }, ..drain }
 }
 
-/// Runs `kubectl drain`.
-async fn move_pods(
-    host: &dyn Host,
-    work: &Work<'_>,
-    drain: &Drain,
-    option: Option<&str>,
-) -> Result<()> {
+/// Evicts the pods. The last attempt does not wait for those that a finalizer keeps.
+async fn move_pods(host: &dyn Host, work: &Work<'_>, drain: &Drain, is_last: bool) -> Result<()> {
+    if nodes::server(host).await? == ApiServer::OfKubelet {
+        return match Box::pin(own_drain::evict(host, work, drain, is_last)).await? {
+            held if held.is_empty() => Ok(()),
+            held if drain.evictions.delete_after_timeout && !is_last => {
+                Err(HostError::WaitTimeout(wait::summary(&held, 5)))
+            }
+            held => Err(timed_out(drain, &held)),
+        };
+    }
     let Drain { node, evictions, pods, .. } = drain;
     work.progress.doing(ActivityKind::Own, format!("kubectl drain {node}"));
     let values = [
         Some(format!("--timeout={}s", evictions.timeout_s)),
         pods.selector.as_ref().map(|selector| format!("--pod-selector={selector}")),
         pods.grace_period_s.map(|seconds| format!("--grace-period={seconds}")),
+        is_last.then(|| format!("--skip-wait-for-delete-timeout={SKIP_DELETED_S}")),
     ];
     let deadline = Duration::from_secs(evictions.timeout_s).saturating_add(MARGIN);
     let mut args = vec!["drain", node.as_str(), "--ignore-daemonsets", "--delete-emptydir-data"];
-    args.extend(
-        values.iter().flatten().map(String::as_str).chain(evictions.options()).chain(option),
-    );
+    args.extend(values.iter().flatten().map(String::as_str).chain(evictions.options()));
     tokio::select! {
         biased;
         drained = kubectl::run(host, work, &args, Vec::new(), deadline) => drained,
@@ -167,13 +179,14 @@ async fn held(host: &dyn Host, drain: &Drain) -> Result<Vec<Drift>> {
 async fn detach(host: &dyn Host, work: &Work<'_>, drain: &Drain, timeout: Duration) -> Result<()> {
     let node = &drain.node;
     let attached = async || {
-        let object = nodes::get(host, node).await?.unwrap_or_default();
+        let object = object_of(host, node).await?.unwrap_or_default();
         Ok(Finding::from_drifts(volumes::detaching(host, node, &object).await?))
     };
     if attached().await?.is_satisfied() {
         return Ok(());
     }
-    let (watched, what) = (vec![Watched::named::<Node>(node.as_str())], "volumes are detached");
+    let watched = vec![Watched::named::<Node>(node.as_str()).at(&nodes::server(host).await?)];
+    let what = "volumes are detached";
     let is_forced = drain.evictions.delete_after_timeout;
     let timeout = if is_forced { timeout.max(MARGIN) } else { timeout };
     match wait::watching(watched, attached, host, work, what, timeout).await {
@@ -195,13 +208,13 @@ fn value<'a>(drain: &Drain, object: &'a Node) -> Option<&'a str> {
     }
 }
 
-fn selection(drain: &Drain) -> ListParams {
+pub(super) fn selection(drain: &Drain) -> ListParams {
     ListParams { label_selector: drain.pods.selector.clone(), ..pods::of_node(&drain.node) }
 }
 
 /// Returns the pods that `kubectl drain --ignore-daemonsets` evicts.
-async fn movable(host: &dyn Host, drain: &Drain) -> Result<Vec<Pod>> {
-    let mut pods = pods::selected(host, selection(drain)).await?;
+pub(super) async fn movable(host: &dyn Host, drain: &Drain) -> Result<Vec<Pod>> {
+    let mut pods = pods::selected_at(host, &nodes::server(host).await?, selection(drain)).await?;
     let is_static = |pod: &Pod| pod.annotations().contains_key("kubernetes.io/config.mirror");
     pods.retain(|pod| !is_static(pod) && !pods::is_of_daemon_set(pod));
     Ok(pods)

@@ -4,9 +4,8 @@ use quorate_proto::{Finding, NodeName};
 
 use super::node_scheduling::{annotation, patch};
 use crate::goal::Work;
-use crate::host::{ApiServer, Host, Result};
-use crate::kubeadm::CONTROLLER_MANAGER_CONF;
-use crate::kubernetes::nodes::{self, FOR_CHANGE, drained};
+use crate::host::{Host, Result};
+use crate::kubernetes::nodes::{self, FOR_CHANGE, drained, server};
 
 pub(super) async fn check(host: &dyn Host, node: &NodeName) -> Result<Finding> {
     let object = nodes::get_at(host, &server(host).await?, node).await?.unwrap_or_default();
@@ -20,10 +19,4 @@ pub(super) async fn apply(host: &dyn Host, _: &Work<'_>, node: &NodeName) -> Res
         return Ok(());
     }
     nodes::patch_at(host, &server(host).await?, node, patch(false, None)).await
-}
-
-/// A worker can return itself. The control plane may be busy with a drain that waits for just that.
-async fn server(host: &dyn Host) -> Result<ApiServer> {
-    let is_worker = host.read(CONTROLLER_MANAGER_CONF).await?.is_none();
-    Ok(if is_worker { ApiServer::OfKubelet } else { ApiServer::Own })
 }

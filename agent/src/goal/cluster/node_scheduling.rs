@@ -56,7 +56,7 @@ pub(super) async fn set(
     drained: Option<&str>,
 ) -> Result<()> {
     work.progress.doing(ActivityKind::Own, format!("patching node {node}"));
-    nodes::patch(host, node, patch(unschedulable, drained)).await
+    nodes::patch_at(host, &nodes::server(host).await?, node, patch(unschedulable, drained)).await
 }
 
 pub(super) fn patch(unschedulable: bool, drained: Option<&str>) -> Value {

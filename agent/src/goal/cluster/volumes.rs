@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 
 use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod};
 use k8s_openapi::api::storage::v1::VolumeAttachment;
-use kube::ResourceExt as _;
 use kube::api::ListParams;
-use quorate_proto::{Drift, NodeName};
+use kube::{Api, ResourceExt as _};
+use quorate_proto::{Drift, NodeName, Sha256};
 
-use crate::host::{Host, Result};
-use crate::kubernetes::{all, list, namespaced, nodes, pods};
+use crate::host::{ApiServer, Host, HostError, Result};
+use crate::kubernetes::{list, nodes, pods};
 
 /// Returns the attached volumes that no pod of the node uses.
 pub(super) async fn detaching(host: &dyn Host, name: &NodeName, node: &Node) -> Result<Vec<Drift>> {
@@ -19,10 +19,11 @@ pub(super) async fn detaching(host: &dyn Host, name: &NodeName, node: &Node) -> 
     if attached.is_none_or(Vec::is_empty) || !nodes::is_ready(node) {
         return Ok(Vec::new());
     }
-    let mut used = BTreeSet::new();
-    for pod in pods::selected(host, pods::of_node(name)).await? {
+    let at = nodes::server(host).await?;
+    let (client, mut used) = (host.client(&at).await?, BTreeSet::new());
+    for pod in pods::selected_at(host, &at, pods::of_node(name)).await? {
         let Some(namespace) = pod.namespace().filter(|_| !pods::has_ended(&pod)) else { continue };
-        let api = namespaced::<PersistentVolumeClaim>(host, &namespace).await?;
+        let api = Api::<PersistentVolumeClaim>::namespaced(client.clone(), &namespace);
         for claim in claims(&pod) {
             used.extend(api.get_opt(&claim).await?.and_then(|claim| claim.spec?.volume_name));
         }
@@ -33,7 +34,25 @@ pub(super) async fn detaching(host: &dyn Host, name: &NodeName, node: &Node) -> 
             Drift::new(format!("volume {volume}"), format!("attached to {name}"), "detached");
         (spec.node_name == name.as_str()).then_some(drift)
     };
-    list(all(host).await?, ListParams::default(), unused).await
+    let (api, mut found) = (Api::all(client), Vec::new());
+    if at == ApiServer::Own {
+        return list(api, ListParams::default(), unused).await;
+    }
+    // A kubelet may only get the attachments of its node.
+    for id in attached.into_iter().flatten().filter_map(|it| attachment(&it.name, name)) {
+        match api.get_opt(&id).await.map_err(HostError::from) {
+            // Its rights end with the attachment, which the Node still lists for a moment.
+            Err(HostError::NoRights) => {}
+            object => found.extend(object?.and_then(unused)),
+        }
+    }
+    Ok(found)
+}
+
+/// Returns the name that Kubernetes gives to the VolumeAttachment of `kubernetes.io/csi/DRIVER^ID`.
+fn attachment(volume: &str, node: &NodeName) -> Option<String> {
+    let (driver, id) = volume.strip_prefix("kubernetes.io/csi/")?.split_once('^')?;
+    Some(format!("csi-{}", Sha256::of(format!("{id}{driver}{node}").as_bytes())))
 }
 
 fn claims(pod: &Pod) -> Vec<String> {

@@ -4,7 +4,6 @@ use quorate_proto::goal::{ClusterGoal, EtcdGoal, Kind, KubeadmGoal, PodNetwork};
 use quorate_proto::{Goal, NodeName, StepId};
 
 use super::{ClusterSteps, ControlPlanes, kubelets, workers};
-use crate::plan::Blocked;
 use crate::spec::NodeSpec;
 
 impl ClusterSteps<'_> {
@@ -16,15 +15,15 @@ impl ClusterSteps<'_> {
         planes: &ControlPlanes<'_>,
         workers: &[StepId],
         network: &[StepId],
-    ) -> Result<StepId, Blocked> {
-        self.certify_kubelets()?;
+    ) -> StepId {
+        self.certify_kubelets();
         self.check_etcd(planes);
         let nodes = self.check_nodes(planes, workers, network);
         let dns = self.check_dns(network, nodes);
         self.complete_addons(&dns);
         self.drain_backends(balancers, planes);
         self.check_balancers(balancers, planes);
-        Ok(dns)
+        dns
     }
 
     /// Waits until all members are healthy.

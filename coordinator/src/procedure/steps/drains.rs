@@ -8,7 +8,6 @@ use quorate_proto::goal::{
 use quorate_proto::{Goal, NodeName, StepId};
 
 use super::{ClusterSteps, ControlPlanes, packages};
-use crate::plan::Blocked;
 use crate::spec::{NodeSpec, Role};
 
 /// The steps that take a node out of service.
@@ -29,7 +28,7 @@ impl<'a> ClusterSteps<'a> {
         planes: &ControlPlanes<'a>,
         evictions: Evictions,
         after: &[StepId],
-    ) -> Result<Vec<StepId>, Blocked> {
+    ) -> Vec<StepId> {
         let (mut nodes, mut workers) = (Vec::new(), Vec::new());
         for plane in &planes.all {
             let drained = self.drain(plane.node, planes, evictions);
@@ -48,8 +47,8 @@ impl<'a> ClusterSteps<'a> {
             workers.push(self.join_worker(node, planes, &drained.before_kubelet, after));
             nodes.push(drained);
         }
-        nodes.into_iter().try_for_each(|drained| self.end_drain(drained))?;
-        Ok(workers)
+        nodes.into_iter().for_each(|drained| self.end_drain(drained));
+        workers
     }
 
     /// Returns whether the kubelet of a node changes in a way that its pods do not survive.
@@ -104,7 +103,9 @@ impl<'a> ClusterSteps<'a> {
             // Later the drain of the next worker may occupy the primary.
             let is_worker = node.main_role() == Role::Worker;
             let token = (is_worker && changes_kubelet).then(|| planes.bootstrap.token.clone());
-            self.on_primary(ClusterGoal::NodeDrained(drain), &[&steps, token.as_slice()].concat())
+            let (by, after) = (self.state.drains(node, self.spec, observed), token.as_slice());
+            let drain = Goal::Cluster(ClusterGoal::NodeDrained(drain));
+            self.builder.add(by, drain, &[&steps, after].concat())
         });
         steps.extend(drain.clone());
         let runtime = runtime.map(|goal| {
@@ -133,7 +134,7 @@ impl<'a> ClusterSteps<'a> {
 
     /// Lets a node accept pods again that is drained in this run, or was in an interrupted one.
     /// The kubelet of an unreachable node may still change.
-    fn end_drain(&mut self, drained: Drained<'_>) -> Result<(), Blocked> {
+    fn end_drain(&mut self, drained: Drained<'_>) {
         let Drained { node, drain, runtime, .. } = drained;
         let name = &node.name;
         // No plan is complete without the list, so a later round has it.
@@ -143,9 +144,8 @@ impl<'a> ClusterSteps<'a> {
             let kubelet = StepId::new(name, Kind::KubeletStarted);
             let after: Vec<StepId> = drain.into_iter().chain(runtime).chain([kubelet]).collect();
             let returned = Goal::Cluster(ClusterGoal::NodeReturned(name.clone()));
-            let by = self.state.ends_drain_of(node, self.spec, self.observed)?;
-            self.builder.add(&by.name, returned, &after);
+            let by = self.state.ends_drain_of(node, self.spec, self.observed);
+            self.builder.add(by, returned, &after);
         }
-        Ok(())
     }
 }

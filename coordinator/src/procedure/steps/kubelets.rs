@@ -5,7 +5,6 @@ use quorate_proto::{Capability, Goal, StepId};
 use serde_json::Value;
 
 use super::ClusterSteps;
-use crate::plan::Blocked;
 use crate::spec::{ClusterSpec, NodeSpec, Role};
 
 /// The port at which API servers connect to kubelets by default.
@@ -34,10 +33,10 @@ impl ClusterSteps<'_> {
 
     /// Approves the serving certificates of kubelets, each when its kubelet runs with the new
     /// configuration: until then `kubectl logs` fails on its node.
-    pub(crate) fn certify_kubelets(&mut self) -> Result<(), Blocked> {
+    pub(crate) fn certify_kubelets(&mut self) {
         let kubelets = requesting(self.spec);
         if kubelets.is_empty() {
-            return Ok(());
+            return;
         }
         let primary = &self.primary.name;
         // Before this step, administrators have no rights in the cluster.
@@ -49,7 +48,7 @@ impl ClusterSteps<'_> {
             nodes.filter(|(it, _)| self.observed.why_unreachable(&it.name).is_none())
         {
             // The primary control plane may be draining the next worker.
-            let by = &self.state.acts_for(node, self.spec, self.observed)?.name;
+            let by = self.state.acts_for(node);
             let mut after = vec![
                 config.clone(),
                 StepId::new(by, Kind::ApiServerReady),
@@ -63,7 +62,6 @@ impl ClusterSteps<'_> {
             let serving = Goal::Cluster(ClusterGoal::KubeletServing(kubelet));
             self.builder.add(by, serving, &after);
         }
-        Ok(())
     }
 }
 

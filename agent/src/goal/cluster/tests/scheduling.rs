@@ -251,3 +251,47 @@ async fn hanging_webhook_is_no_timeout_of_the_drain() {
     apply(&goal, &host, &sample::material()).await.unwrap_err();
     assert!(!check(&goal, &host).await.is_satisfied(), "the budget is passed");
 }
+
+/// Returns a worker with a pod, and the goal that drains it.
+async fn worker_with_a_pod(evictions: Evictions) -> (FakeHost, Goal, String) {
+    let (worker, _) = prepared(&joining(Entry::Worker), Some(&initialised().await)).await;
+    let (node, (path, mut web)) = (sample::node(Entry::Worker).node, pod("web", &replicated()));
+    web["spec"]["nodeName"] = node.as_str().into();
+    edit(&worker, &path, |it| *it = web);
+    let drain = Drain { node, purpose: DrainPurpose::Change, evictions, pods: Default::default() };
+    (worker, Goal::Cluster(ClusterGoal::NodeDrained(drain)), path)
+}
+
+#[tokio::test]
+async fn worker_drains_itself() {
+    let (worker, goal, pod) = worker_with_a_pod(Evictions::DEFAULT).await;
+    assert!(matches!(check(&goal, &worker).await, Finding::Drifted(_)));
+    bring_up(&[goal], &worker, &sample::material()).await;
+    assert!(object(&worker, &pod).is_null());
+}
+
+#[tokio::test(start_paused = true)]
+async fn own_drain_respects_a_budget_unless_told_otherwise() {
+    let brief = Evictions { timeout_s: 10, ..Evictions::DEFAULT };
+    let deleting = Evictions { delete_after_timeout: true, ..brief };
+    for (evictions, is_moved) in
+        [(brief, false), (deleting, true), (Evictions { disable_eviction: true, ..brief }, true)]
+    {
+        let (worker, goal, pod) = worker_with_a_pod(evictions).await;
+        worker.state().cluster.shared().objects.extend([budget("web", 0)]);
+        let drained = apply(&goal, &worker, &sample::material()).await;
+        assert_eq!(object(&worker, &pod).is_null(), is_moved, "{evictions:?}");
+        assert_eq!(
+            drained.is_err_and(|it| it.to_string().contains("disruption budget")),
+            !is_moved
+        );
+    }
+}
+
+#[tokio::test]
+async fn own_drain_keeps_a_pod_without_a_controller() {
+    let (worker, goal, pod) = worker_with_a_pod(Evictions::DEFAULT).await;
+    edit(&worker, &pod, |it| it["metadata"] = json!({}));
+    apply(&goal, &worker, &sample::material()).await.unwrap_err();
+    assert!(!object(&worker, &pod).is_null());
+}

@@ -1,0 +1,100 @@
+//! Evicts the pods of a worker with the rights of its kubelet, so that workers drain simultaneously.
+//!
+//! `kubectl drain` cannot: it reads DaemonSets, and pods that the kubelet no longer has.
+
+use std::collections::BTreeSet;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::{DeleteParams, EvictParams, Preconditions};
+use kube::{Api, ResourceExt as _};
+use quorate_proto::goal::Drain;
+use quorate_proto::{Drift, Finding};
+
+use super::evictions;
+use super::node_drained::{SKIP_DELETED_S, movable, selection};
+use crate::goal::{Work, wait};
+use crate::host::{ApiServer, Host, HostError, Result};
+use crate::kubernetes::watch::Watched;
+use crate::kubernetes::{full_name, pods};
+
+/// Evicts the pods that are on the node now. Returns those that are left after the timeout.
+pub(super) async fn evict(
+    host: &dyn Host,
+    work: &Work<'_>,
+    drain: &Drain,
+    skips_deleted: bool,
+) -> Result<Vec<Drift>> {
+    let first = movable(host, drain).await?;
+    if let Some(why) = evictions::judge(host, drain, &first).await?.objection {
+        return Err(HostError::Refused(why));
+    }
+    // A successor that tolerates the cordon would be evicted for ever.
+    let identity = |pod: &Pod| (full_name(pod), pod.uid());
+    let first = BTreeSet::from_iter(first.iter().map(identity));
+    let held = Mutex::new(Vec::new());
+    let attempt = async || {
+        let (mut pods, now_s) = (movable(host, drain).await?, host.clock_s().await);
+        let is_skipped = |pod: &Pod| {
+            let end_s = pod.metadata.deletion_timestamp.as_ref().map(|it| it.0.as_second());
+            skips_deleted && end_s.is_some_and(|end_s| now_s - end_s > SKIP_DELETED_S)
+        };
+        pods.retain(|pod| first.contains(&identity(pod)) && !is_skipped(pod));
+        let mut left = try_join_all(pods.iter().map(|pod| evict_one(host, drain, pod))).await?;
+        left.sort_by(|one, other| one.found.cmp(&other.found));
+        left.clone_into(&mut held.lock().unwrap_or_else(PoisonError::into_inner));
+        Ok(Finding::from_drifts(left))
+    };
+    let watched = vec![Watched::all::<Pod>(selection(drain)).by_kubelet()];
+    let what = format!("the pods of {} have moved", drain.node);
+    let timeout = Duration::from_secs(drain.evictions.timeout_s);
+    let waited = wait::watching(watched, attempt, host, work, &what, timeout).await;
+    let held = held.into_inner().unwrap_or_else(PoisonError::into_inner);
+    match waited {
+        Err(HostError::WaitTimeout(_)) if !held.is_empty() => Ok(held),
+        waited => waited.map(|()| Vec::new()),
+    }
+}
+
+/// Asks for the end of a pod, and returns what keeps it on the node.
+async fn evict_one(host: &dyn Host, drain: &Drain, pod: &Pod) -> Result<Drift> {
+    let held = |by: &str| Drift::new(format!("pod {}", full_name(pod)), by, "moved");
+    if let Some(by) = evictions::hold(pod, &[]).filter(|_| pods::is_terminating(pod)) {
+        return Ok(held(&by));
+    }
+    let client = host.client(&ApiServer::OfKubelet).await?;
+    let (api, name) =
+        (Api::<Pod>::namespaced(client, &pod.namespace().unwrap_or_default()), pod.name_any());
+    let options = DeleteParams {
+        grace_period_seconds: drain.pods.grace_period_s,
+        preconditions: Some(Preconditions { uid: pod.uid(), resource_version: None }),
+        ..DeleteParams::default()
+    };
+    let asked = if drain.evictions.disable_eviction {
+        api.delete(&name, &options).await.map(drop)
+    } else {
+        let eviction = EvictParams { delete_options: Some(options), ..EvictParams::default() };
+        api.evict(&name, &eviction).await.map(drop)
+    };
+    let Err(kube::Error::Api(status)) = asked else {
+        return Ok(asked.map(|()| held("terminating"))?);
+    };
+    let mut causes = status.details.iter().flat_map(|details| &details.causes);
+    match status.code {
+        // The pod is gone, or its namespace is being deleted.
+        404 | 409 => Ok(held("terminating")),
+        403 if causes.any(|it| it.reason == "NamespaceTerminating") => Ok(held("terminating")),
+        429 => {
+            let why = causes.next().map_or(&status.message, |cause| &cause.message);
+            Ok(held(&format!("held: {why}")))
+        }
+        _ => Err(HostError::Refused(format!(
+            "pod {} cannot be evicted from {}: {}. Remove that cause, or add --disable-eviction",
+            full_name(pod),
+            drain.node,
+            status.message
+        ))),
+    }
+}
