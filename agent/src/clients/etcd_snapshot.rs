@@ -11,12 +11,14 @@ use quorate_proto::generated::etcd::maintenance_client::MaintenanceClient;
 use quorate_proto::generated::etcd::{SnapshotRequest, SnapshotResponse};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc;
+use tokio::time::timeout;
+use tonic::Status;
 use tonic::transport::Channel;
 
 use crate::host::{HostError, Result};
 
-/// For 8 GiB, the largest database that etcd recommends, on a slow disk.
-const DEADLINE: Duration = Duration::from_secs(840);
+/// A member that sends nothing for so long hangs. The size of the database has no limit.
+const SILENCE: Duration = Duration::from_secs(120);
 /// Length of the digest in bytes.
 const DIGEST: usize = 32;
 
@@ -25,20 +27,21 @@ const BUFFERED: usize = 16;
 
 /// Replaces a file by a snapshot of a member. After an error the former file is still there.
 pub(super) async fn save(member: Channel, path: &Path) -> Result<()> {
-    let saved = tokio::time::timeout(DEADLINE, receive(member, path.to_owned())).await;
+    let saved = receive(member, path.to_owned()).await;
     let attempt = format!("saving a snapshot of etcd in {}", path.display());
-    let saved = saved.map_err(Error::from).flatten();
     saved.map_err(|source| HostError::Io { attempt, source })
 }
 
 async fn receive(member: Channel, path: PathBuf) -> IoResult<()> {
-    let answer = MaintenanceClient::new(member).snapshot(SnapshotRequest {}).await;
+    let mut client = MaintenanceClient::new(member);
+    let answer = timeout(SILENCE, client.snapshot(SnapshotRequest {})).await?;
     let mut messages = answer.map_err(Error::other)?.into_inner();
     let (sender, receiver) = mpsc::channel(BUFFERED);
     let written = tokio::task::spawn_blocking(move || replace(&path, receiver));
     let mut received = Ok(());
     loop {
-        match messages.message().await {
+        let silent = |_| Err(Status::deadline_exceeded("etcd has stopped sending"));
+        match timeout(SILENCE, messages.message()).await.unwrap_or_else(silent) {
             Ok(Some(message)) => {
                 // The disk is full, for example.
                 if sender.send(message).await.is_err() {

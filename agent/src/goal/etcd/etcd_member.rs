@@ -5,6 +5,7 @@
 //! membership again right before a change, because the plan's information may be minutes old.
 
 pub(super) mod external;
+mod loading;
 
 use std::time::Duration;
 
@@ -14,12 +15,12 @@ use quorate_proto::{
 };
 
 use crate::backup::restore;
+use crate::goal::Work;
 use crate::goal::kubeadm::crashes::Starts;
 use crate::goal::kubeadm::manifests::Manifest;
 use crate::goal::kubeadm::{api_server, successors};
 use crate::goal::others_serve;
 use crate::goal::replacement::Replacement;
-use crate::goal::{Work, wait};
 use crate::host::{Host, HostError, MemberChange, Result};
 use crate::kubeadm::{ETCD_CONFIG, ETCD_WAL, etcd_folder, phase};
 
@@ -112,7 +113,7 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> 
         }
         check(host, node).await
     };
-    wait::until(settled, host, work, &what, TIMEOUT).await?;
+    loading::until(settled, host, work, &what, TIMEOUT).await?;
     if node.entry == Entry::FirstMember && host.etcd(&[]).await?.revision > 1 {
         return Err(HostError::Refused(
             "etcd has the data of another cluster: run `quorate plan`, which lists the remedies"
@@ -181,12 +182,12 @@ async fn change(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<()>
             successors::start(host, work, node, &REPLACEMENT, &before).await?;
         }
         let running = || running(host, node, &before, was_healthy);
-        wait::until(running, host, work, &what, TIMEOUT).await?;
+        loading::until(running, host, work, &what, TIMEOUT).await?;
         api_server::apply(host, work, node).await
     };
     let undo = async {
         restart_api_server(host, node).await?;
-        wait::until(|| voting(host, node), host, work, &what, TIMEOUT).await?;
+        loading::until(|| voting(host, node), host, work, &what, TIMEOUT).await?;
         api_server::apply(host, work, node).await
     };
     REPLACEMENT.apply(host, work, change, undo).await
