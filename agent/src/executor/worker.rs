@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use futures_util::{FutureExt as _, Stream, StreamExt as _, TryStreamExt as _, stream};
 use quorate_proto::audit::{AuditEvent, FrontEndChange};
+use quorate_proto::goal::Kind;
 use quorate_proto::wire::OperationRequest;
 use quorate_proto::{
     Activity, ActivityKind, Capability, Event, Facts, Failure, Finding, Goal, JoinMaterial,
@@ -31,8 +32,10 @@ use crate::socket::caller::Caller;
 
 /// Timeout of a check. A check that takes longer waits for an unreachable peer.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time to start the checks of a call: the last one ends before the caller stops waiting.
-const CHECK_CALL_MS: u64 = 24_000;
+/// For a check that reads objects of all nodes. Each of its requests has a timeout of its own.
+const LIST_TIMEOUT: Duration = Duration::from_secs(25);
+/// The checks of a call end after this time, before the caller stops waiting.
+const CHECK_CALL_MS: u64 = 29_000;
 /// Limit of parallel checks: an unreachable API costs its timeout only once, and a busy node is not
 /// overloaded.
 const PARALLEL_CHECKS: usize = 4;
@@ -41,6 +44,17 @@ const PARALLEL_CHECKS: usize = 4;
 const MAX_WAITS: u32 = 10;
 /// Wait before a unit is followed again after systemd or the journal did not answer.
 const FOLLOW_RETRY_INTERVAL: Duration = Duration::from_secs(2);
+
+fn check_timeout(goal: &Goal) -> Duration {
+    let lists = [
+        Kind::NodesReady,
+        Kind::SystemPodsReady,
+        Kind::NodeLabels,
+        Kind::KubeletRequests,
+        Kind::PodNetwork,
+    ];
+    if lists.contains(&goal.kind()) { LIST_TIMEOUT } else { CHECK_TIMEOUT }
+}
 
 /// Returns the implementation of a goal.
 pub type Goals = fn(&Goal) -> &dyn Ensure;
@@ -272,13 +286,14 @@ impl Worker {
             let latest = &self.state.lock().await.latest;
             latest.as_ref().map(|latest| latest.redactor.clone()).unwrap_or_default()
         };
-        let last_ms = self.host.uptime_ms().saturating_add(CHECK_CALL_MS);
+        let end_ms = self.host.uptime_ms().saturating_add(CHECK_CALL_MS);
         let check = async |goal| {
-            if self.host.uptime_ms() > last_ms {
+            let left = Duration::from_millis(end_ms.saturating_sub(self.host.uptime_ms()));
+            if left < CHECK_TIMEOUT {
                 let why = "the checks before this one took too long".to_owned();
                 return Finding::Unknown { why };
             }
-            self.check_one(goal).await
+            self.check_within(goal, check_timeout(goal).min(left)).await
         };
         let mut checks = Vec::new();
         for goal in goals {
@@ -544,6 +559,10 @@ impl Worker {
 
     /// Checks a goal, with a timeout. All checks of goals are made here.
     async fn check_one(&self, goal: &Goal) -> Finding {
+        self.check_within(goal, check_timeout(goal)).await
+    }
+
+    async fn check_within(&self, goal: &Goal, timeout: Duration) -> Finding {
         let check = async { (self.goals)(goal).check(&*self.host).await };
         let check = check.instrument(tracing::debug_span!("check", goal = %goal.id()));
         let finding = tokio::select! {
@@ -553,8 +572,8 @@ impl Worker {
                 Ok(Err(error)) => Finding::Unknown { why: in_one_line(&error) },
                 Err(panic) => Finding::Unknown { why: failure::panicked(&*panic) },
             },
-            () = self.host.pause(CHECK_TIMEOUT) => {
-                let seconds = CHECK_TIMEOUT.as_secs();
+            () = self.host.pause(timeout) => {
+                let seconds = timeout.as_secs();
                 Finding::Unknown { why: format!("the check timed out after {seconds} s") }
             }
         };

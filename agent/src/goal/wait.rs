@@ -17,6 +17,20 @@ const MAX_RELAPSES: usize = 5;
 /// Kubernetes takes longer for any change, and a check is much faster.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
+/// When a wait fails.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Timeout {
+    SinceStart(Duration),
+    /// Since the number of differences last reached a new low, for waits that grow with the cluster.
+    SinceProgress(Duration),
+}
+
+impl From<Duration> for Timeout {
+    fn from(time: Duration) -> Self {
+        Self::SinceStart(time)
+    }
+}
+
 /// Waits until the check is satisfied, for at most `timeout`. `what` describes that state in
 /// messages, such as "the API server of cp-1 is ready".
 pub(super) async fn until<F>(
@@ -39,19 +53,26 @@ pub(super) async fn watching<F>(
     host: &dyn Host,
     work: &Work<'_>,
     what: &str,
-    timeout: Duration,
+    timeout: impl Into<Timeout> + Send,
 ) -> Result<()>
 where
     F: Future<Output = Result<Finding>> + Send,
 {
+    let (timeout, follows_progress) = match timeout.into() {
+        Timeout::SinceStart(time) => (time, false),
+        Timeout::SinceProgress(time) => (time, true),
+    };
     work.progress.doing(ActivityKind::Wait, format!("waiting until {what}"));
     let mut changes = Changes::of(host, watched).await;
-    let started_ms = host.uptime_ms();
+    let (mut started_ms, mut fewest) = (host.uptime_ms(), usize::MAX);
     let mut reported = String::new();
     loop {
         let found = match Box::pin(check()).await {
             Ok(Finding::Satisfied) => return Ok(()),
             Ok(Finding::Drifted(drifts)) => {
+                if follows_progress && drifts.len() < fewest {
+                    (started_ms, fewest) = (host.uptime_ms(), drifts.len());
+                }
                 let pending = summary(&drifts, MAX_IN_PROGRESS);
                 if pending != reported {
                     let text = format!("waiting until {what}; {pending}");
@@ -111,6 +132,21 @@ mod tests {
     use crate::host::Clock as _;
     use crate::host::fake::FakeHost;
     use crate::host::progress::Progress;
+
+    #[tokio::test]
+    async fn progress_extends_the_wait() {
+        let host = FakeHost::bare();
+        // One node is Ready every 40 s, except the last one.
+        let check = || async {
+            let left = 5 - usize::try_from(host.uptime_ms() / 40_000).unwrap().min(4);
+            Ok(Finding::Drifted(vec![Drift::new("a node", "not Ready", "Ready"); left]))
+        };
+        let progress = Progress::new(tokio::sync::mpsc::unbounded_channel().0);
+        let work = Work { progress: &progress, material: None };
+        let timeout = Timeout::SinceProgress(Duration::from_secs(60));
+        watching(Vec::new(), check, &host, &work, "all are Ready", timeout).await.unwrap_err();
+        assert_eq!(host.uptime_ms(), 220_000);
+    }
 
     #[tokio::test]
     async fn relapse_starts_the_wait_again() {

@@ -300,7 +300,7 @@ async fn slow_check_times_out() {
     let silent =
         Goal::Cluster(ClusterGoal::NodesReady([NodeName::try_from("cp-1").unwrap()].into()));
     let found = open(&host).await.check(&[SWAP_OFF, silent, PODS_READY]).await;
-    let why = "the check timed out after 5 s".to_owned();
+    let why = "the check timed out after 25 s".to_owned();
     assert_eq!(found, [Finding::Satisfied, Finding::Unknown { why }, Finding::Satisfied]);
 }
 

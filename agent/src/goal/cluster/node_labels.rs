@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use k8s_openapi::api::core::v1::{Node, Taint as NodeTaint};
 use kube::api::{ListParams, ObjectMeta};
 use kube::core::PartialObjectMeta;
@@ -19,6 +20,8 @@ use crate::kubeadm::config::CONTROL_PLANE_TAINT;
 use crate::kubernetes::{all, list, nodes};
 
 const MANAGED: &str = "quorate.dev/managed";
+/// Simultaneous requests.
+const PATCHES: usize = 8;
 
 type Texts = BTreeMap<String, String>;
 type Wanted = BTreeMap<NodeName, NodeLabels>;
@@ -29,11 +32,11 @@ pub(super) async fn check(host: &dyn Host, wanted: &Wanted) -> Result<Finding> {
 }
 
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, wanted: &Wanted) -> Result<()> {
-    for Change { node, patch, .. } in changes(host, wanted).await? {
+    let patch = |Change { node, patch, .. }| async move {
         work.progress.doing(ActivityKind::Own, format!("patching node {node}"));
-        nodes::patch(host, &node, patch).await?;
-    }
-    Ok(())
+        nodes::patch(host, &node, patch).await
+    };
+    stream::iter(changes(host, wanted).await?).map(Ok).try_for_each_concurrent(PATCHES, patch).await
 }
 
 /// The differences of one node, and the merge patch that ends them.

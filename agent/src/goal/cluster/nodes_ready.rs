@@ -14,7 +14,7 @@ use crate::kubernetes::watch::Watched;
 
 /// A node is Ready some ten seconds after its network pod is running. The image may have to be
 /// pulled.
-const TIMEOUT: Duration = Duration::from_secs(300);
+const TIMEOUT: wait::Timeout = wait::Timeout::SinceProgress(Duration::from_secs(300));
 /// Most nodes whose reason is looked up. The reason is usually the same for all of them.
 const EXPLAINED: usize = 3;
 

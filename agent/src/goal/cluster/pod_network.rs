@@ -1,10 +1,11 @@
 //! Goal: packets pass through the VXLAN of flannel. A node whose firewall drops them is Ready, and
 //! so are its pods.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::{StreamExt as _, stream};
 use k8s_openapi::api::core::v1::Node;
 use kube::api::ListParams;
 use quorate_proto::diagnosis::PortState;
@@ -19,7 +20,7 @@ use crate::kubernetes::{all, list};
 /// flannel adds the routes of a new node within seconds. After a reboot its pod may wait a minute.
 const TIMEOUT: Duration = Duration::from_secs(120);
 /// Simultaneous connections.
-const BATCH: usize = 256;
+const PROBES: usize = 256;
 
 pub(super) async fn check(host: &dyn Host, goal: &PodNetwork) -> Result<Finding> {
     // The gateway of each route is the first address in the pod subnet of a node.
@@ -31,20 +32,18 @@ pub(super) async fn check(host: &dyn Host, goal: &PodNetwork) -> Result<Finding>
     let routes: Vec<Value> = serde_json::from_str(&routes.stdout).unwrap_or_default();
     let gateways = routes.iter().filter_map(|route| route.get("gateway")?.as_str()?.parse().ok());
     let gateways: Vec<IpAddr> = gateways.collect();
-    let mut silent = Vec::new();
-    for batch in gateways.chunks(BATCH) {
-        let probes = batch.iter().map(|at| host.port_state(SocketAddr::new(*at, goal.port)));
-        let states = join_all(probes).await.into_iter().zip(batch);
-        let lost = states.filter(|(state, _)| *state == PortState::Unreachable);
-        silent.extend(lost.map(|(_, gateway)| format!("{gateway}/")));
-    }
+    let port = goal.port;
+    let probe = |at: IpAddr| async move { (at, host.port_state(SocketAddr::new(at, port)).await) };
+    let states: Vec<_> = stream::iter(gateways).map(probe).buffer_unordered(PROBES).collect().await;
+    let lost = states.into_iter().filter(|(_, state)| *state == PortState::Unreachable);
+    let silent: BTreeSet<String> = lost.map(|(gateway, _)| gateway.to_string()).collect();
     if silent.is_empty() {
         return Ok(Finding::Satisfied);
     }
     let drift = |node: Node| {
         let (name, subnet) = (node.metadata.name?, node.spec?.pod_cidr?);
-        let is_lost = goal.nodes.iter().any(|node| node.as_str() == name)
-            && silent.iter().any(|gateway| subnet.starts_with(gateway));
+        let is_lost = silent.contains(subnet.split_once('/')?.0)
+            && goal.nodes.iter().any(|node| node.as_str() == name);
         let found = "unreachable, as if a firewall dropped the UDP port of flannel";
         is_lost.then(|| Drift::new(format!("pod network of {name}"), found, "reachable"))
     };

@@ -11,7 +11,7 @@ use crate::kubernetes::nodes;
 use crate::kubernetes::workloads::{self, Id, Kind, Strategy, Workload};
 
 /// CoreDNS takes longest: it waits for the network, and its image may have to be pulled.
-const TIMEOUT: Duration = Duration::from_secs(300);
+const TIMEOUT: wait::Timeout = wait::Timeout::SinceProgress(Duration::from_secs(300));
 
 pub(super) async fn check(host: &dyn Host) -> Result<Finding> {
     let mut drifts = Vec::new();

@@ -10,13 +10,17 @@ use kube::ResourceExt as _;
 use kube::api::ListParams;
 use quorate_proto::Redactor;
 use quorate_proto::diagnosis::{Budget, NodeObject, Objects, PodObject, Resources};
+use quorate_proto::wire::MESSAGE_BYTES;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::host::{Host, Result};
 use crate::kubernetes::{Pages, SYSTEM, all, full_name, namespaced, nodes, pods};
 
 /// No further page is requested after this time.
-const READING_MS: u64 = 2_500;
+const READING_MS: u64 = 24_000;
+/// Nor after so many bytes of the reply, which must fit into a message.
+const REPLY_BYTES: usize = MESSAGE_BYTES / 4 * 3;
 /// Most characters of a message.
 const MESSAGE: usize = 400;
 
@@ -25,34 +29,48 @@ const MESSAGE: usize = 400;
 /// # Errors
 /// If the API server of the node does not answer.
 pub(crate) async fn objects(host: &dyn Host) -> Result<Objects> {
-    let until_ms = host.uptime_ms() + READING_MS;
-    let mut it = Objects::default();
+    let mut reader = Reader { host, until_ms: host.uptime_ms() + READING_MS, bytes: 0 };
     let dns = Pages::of(namespaced(host, SYSTEM).await?, pods::of_dns());
-    let mut complete = read(host, dns, until_ms, |dns| it.pods.extend(pod(dns))).await?;
+    let (mut pods, has_dns) = reader.read(dns, pod).await?;
     let nodes = Pages::of(all(host).await?, ListParams::default());
-    complete &= read(host, nodes, until_ms, |one| it.nodes.push(node(one))).await?;
+    let (nodes, has_nodes) = reader.read(nodes, |one| Some(node(one))).await?;
     let budgets = Pages::of(all(host).await?, ListParams::default());
-    complete &= read(host, budgets, until_ms, |one| it.budgets.push(budget(one))).await?;
-    let pods = Pages::of(all(host).await?, ListParams::default());
-    let other = |one: &Pod| it.pods.extend(pod(one).filter(|pod| !pod.is_dns));
-    complete &= read(host, pods, until_ms, other).await?;
-    Ok(Objects { is_complete: complete, ..it })
+    let (budgets, has_budgets) = reader.read(budgets, |one| Some(budget(one))).await?;
+    let others = Pages::of(all(host).await?, ListParams::default());
+    let (others, has_pods) = reader.read(others, |one| pod(one).filter(|it| !it.is_dns)).await?;
+    pods.extend(others);
+    Ok(Objects {
+        nodes,
+        pods,
+        budgets,
+        is_complete: has_dns && has_nodes && has_budgets && has_pods,
+    })
 }
 
-/// Passes on the objects of a list, and returns whether these were all.
-async fn read<K: Clone + Debug + DeserializeOwned>(
-    host: &dyn Host,
-    mut pages: Pages<K>,
+struct Reader<'a> {
+    host: &'a dyn Host,
     until_ms: u64,
-    mut take: impl FnMut(&K),
-) -> Result<bool> {
-    while let Some(page) = pages.next().await? {
-        page.iter().for_each(&mut take);
-        if host.uptime_ms() > until_ms {
-            break;
+    bytes: usize,
+}
+
+impl Reader<'_> {
+    /// Returns what `keep` makes of the objects of a list, and whether these were all.
+    async fn read<K: Clone + Debug + DeserializeOwned, T: Serialize>(
+        &mut self,
+        mut pages: Pages<K>,
+        keep: impl Fn(&K) -> Option<T>,
+    ) -> Result<(Vec<T>, bool)> {
+        let mut kept = Vec::new();
+        while let Some(page) = pages.next().await? {
+            let page: Vec<T> = page.iter().filter_map(&keep).collect();
+            self.bytes += serde_json::to_vec(&page).map_or(0, |text| text.len());
+            kept.extend(page);
+            if self.host.uptime_ms() > self.until_ms || self.bytes > REPLY_BYTES {
+                break;
+            }
         }
+        Ok((kept, pages.is_complete()))
     }
-    Ok(pages.is_complete())
 }
 
 /// Returns the reason and the message of a condition or a state in one line.
