@@ -1,12 +1,15 @@
 //! `quorate runs`: lists past runs of this state folder, and shows one of them.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+use serde_json::json;
 
 use super::{CliError, Exit, SiteArgs};
 use crate::run::driver::{LockHolder, RunLock, now_ms, past_runs};
 use crate::run::{Fate, NoSuchRun, PastRun, find};
 use crate::site::history;
 use crate::store::{Store, StoredRun};
+use crate::ui::timeline::Timeline;
 use crate::ui::{self, runs_text};
 
 /// List past runs, newest first, or show one of them
@@ -41,6 +44,9 @@ struct ShowArgs {
     /// Print the duration of each step at the end
     #[arg(long)]
     timings: bool,
+    /// Draw the run into this file instead, with the chain of steps that decided its duration
+    #[arg(long, value_name = "FILE.svg", conflicts_with = "timings")]
+    timeline: Option<PathBuf>,
 }
 
 impl RunsArgs {
@@ -70,7 +76,9 @@ impl RunsArgs {
             None => runs.first().ok_or_else(none_yet)?,
         };
         let events = store.events(&run.id)?;
-        if self.site.output.is_structured() {
+        if let Some(file) = &args.timeline {
+            self.draw(&Timeline::of(run, &events), file)?;
+        } else if self.site.output.is_structured() {
             self.site.output.print_json(&events.iter().map(ui::json::stored).collect::<String>());
         } else {
             ui::print_report(&runs_text::replay(&events, args.timings));
@@ -88,6 +96,26 @@ impl RunsArgs {
             )),
         }
         Ok(Exit::Success)
+    }
+
+    fn draw(&self, timeline: &Timeline, file: &Path) -> Result<(), CliError> {
+        if file.extension().is_none_or(|extension| extension != "svg") {
+            let wrong =
+                CliError::message(Exit::Usage, "--timeline needs a file that ends with .svg");
+            return Err(
+                wrong.hint("give the run before it: `quorate runs show ID --timeline run.svg`")
+            );
+        }
+        let svg = timeline.svg().map_err(|error| CliError::new(Exit::Bug, &error))?;
+        std::fs::write(file, svg).map_err(|error| {
+            CliError::message(Exit::Failed, format!("cannot write {}", file.display()))
+                .because(error.to_string())
+                .hint("check the path, its permissions and the free space")
+        })?;
+        let value = json!({ "timeline": file, "critical_path": timeline.critical_path() });
+        let text = || format!("{}\nthe timeline is in {}\n", timeline.text(), file.display());
+        self.site.output.print_result(&value, text);
+        Ok(())
     }
 }
 

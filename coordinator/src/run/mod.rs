@@ -6,6 +6,7 @@
 //! `engine` says which steps can start, `machine` is one run without I/O, and `driver` executes it.
 
 mod account;
+pub(crate) mod attempts;
 pub mod driver;
 pub mod engine;
 mod history;

@@ -25,6 +25,7 @@ pub mod status_text;
 pub mod summary;
 #[cfg(test)]
 mod tests;
+pub(crate) mod timeline;
 pub mod trust_text;
 
 use std::io::{self, IsTerminal as _};

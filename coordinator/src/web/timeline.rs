@@ -2,37 +2,22 @@
 
 use std::collections::BTreeMap;
 
-use quorate_proto::{Event, NodeName, StepId};
+use quorate_proto::{NodeName, StepId};
 
 use super::parts::{Badge, Tone, clean};
 use crate::procedure::Title;
-use crate::run::{Fate, Outcome, PastRun, RunEvent, RunState, Stamped, short};
+use crate::run::attempts::{Attempts, Ending};
+use crate::run::{Fate, Outcome, PastRun, RunEvent, RunState, short};
 use crate::store::{StoredEvent, StoredRun};
 
 pub(super) struct Timeline {
     pub(super) run: PastRun,
     /// The number of the last event that it contains.
     pub(super) seq: u64,
-    /// The attempts of each node, oldest first.
-    pub(super) attempts: BTreeMap<NodeName, Vec<Attempt>>,
+    pub(super) attempts: Attempts,
     /// The steps of each node in the newest plan, and whether an unreachable node blocks them.
     pub(super) planned: BTreeMap<NodeName, Vec<(StepId, bool)>>,
     pub(super) notes: Vec<String>,
-}
-
-/// One operation of a node. Times are milliseconds since the start of the run.
-pub(super) struct Attempt {
-    pub(super) step: StepId,
-    pub(super) doing: String,
-    pub(super) from_ms: u64,
-    /// `None` while it is running.
-    pub(super) end: Option<End>,
-}
-
-pub(super) struct End {
-    pub(super) at_ms: u64,
-    pub(super) result: Badge,
-    pub(super) why: String,
 }
 
 /// A run in a list.
@@ -56,34 +41,27 @@ pub(super) struct Summary {
 impl Timeline {
     pub(super) fn new(stored: StoredRun) -> Self {
         let run = PastRun { stored, state: RunState::default(), fate: Fate::Aborted };
-        Self { run, seq: 0, attempts: BTreeMap::new(), planned: BTreeMap::new(), notes: Vec::new() }
+        Self {
+            run,
+            seq: 0,
+            attempts: Attempts::default(),
+            planned: BTreeMap::new(),
+            notes: Vec::new(),
+        }
     }
 
     /// Adds the next events; those of another version are ignored.
     pub(super) fn extend(&mut self, events: &[StoredEvent]) {
         for stamped in events.iter().filter_map(StoredEvent::read) {
             self.run.state.fold(&stamped);
-            self.fold(stamped);
+            self.attempts.fold(&stamped);
+            self.fold(stamped.event);
         }
         self.seq = events.last().map_or(self.seq, |event| event.seq);
     }
 
-    fn fold(&mut self, Stamped { at_ms, event, .. }: Stamped) {
-        if let Some((step, tone, word, why)) = ending(&event) {
-            let last = self.attempts.get_mut(&step.node).and_then(|all| all.last_mut());
-            if let Some(attempt) = last.filter(|it| it.end.is_none()) {
-                attempt.end =
-                    Some(End { at_ms, result: Badge { tone, word }, why: why.to_owned() });
-            }
-        } else if let RunEvent::Dispatched { step, doing, .. }
-        | RunEvent::Followed { step, doing, .. } = event
-        {
-            let of_node = self.attempts.entry(step.node.clone()).or_default();
-            if let Some(former) = of_node.last_mut().filter(|it| it.end.is_none()) {
-                former.end = Some(End { at_ms, result: Badge::UNKNOWN, why: String::new() });
-            }
-            of_node.push(Attempt { step, doing, from_ms: at_ms, end: None });
-        } else if let RunEvent::Planned { pending, blocked, .. } = event {
+    fn fold(&mut self, event: RunEvent) {
+        if let RunEvent::Planned { pending, blocked, .. } = event {
             self.planned.clear();
             let pending = pending.into_iter().map(|planned| (planned.step, false));
             for (step, is_blocked) in pending.chain(blocked.into_iter().map(|step| (step, true))) {
@@ -143,25 +121,18 @@ fn beside_command(title: &Title) -> &str {
     }
 }
 
-/// Returns the step whose attempt an event ends, with the result and its reason.
-fn ending(event: &RunEvent) -> Option<(&StepId, Tone, &'static str, &str)> {
-    if let RunEvent::Progress { step, event: Event::Ended { finding, failure } } = event {
-        let why = failure.as_ref().and_then(|it| it.causes.last()).map_or("", String::as_str);
-        Some(if finding.is_satisfied() {
-            (step, Tone::Good, "Done", "")
-        } else {
-            (step, Tone::Bad, "Failed", why)
-        })
-    } else if let RunEvent::Retrying { step, why, .. } = event {
-        Some((step, Tone::Warn, "Retried", why))
-    } else if let RunEvent::Postponed { step, why } = event {
-        Some((step, Tone::Warn, "Postponed", why))
-    } else if let RunEvent::Lost { step, why } = event {
-        Some((step, Tone::Bad, "Lost", why))
-    } else if let RunEvent::Freed { step } = event {
-        Some((step, Tone::Unknown, "Ended", "it belonged to another run"))
-    } else {
-        None
+impl From<Ending> for Badge {
+    fn from(ending: Ending) -> Self {
+        let (tone, word) = match ending {
+            Ending::Done => (Tone::Good, "Done"),
+            Ending::Failed => (Tone::Bad, "Failed"),
+            Ending::Retried => (Tone::Warn, "Retried"),
+            Ending::Postponed => (Tone::Warn, "Postponed"),
+            Ending::Lost => (Tone::Bad, "Lost"),
+            Ending::Freed => (Tone::Unknown, "Ended"),
+            Ending::Unknown => return Self::UNKNOWN,
+        };
+        Self { tone, word }
     }
 }
 

@@ -10,6 +10,7 @@ use quorate_proto::{NodeName, Right, StepId};
 
 use super::node::lines;
 use super::{Frame, Page, Paged, blocking, render};
+use crate::run::attempts::{Attempt, Ending};
 use crate::run::driver::now_ms;
 use crate::run::{Failed, Fate, NodeState, Outcome};
 use crate::spec::{first_few, plural};
@@ -17,7 +18,7 @@ use crate::ui::duration;
 use crate::web::App;
 use crate::web::links::Visitor;
 use crate::web::parts::{Age, Badge, Pager, Text, Tone, clean, share, wide};
-use crate::web::timeline::{Attempt, Summary, Timeline};
+use crate::web::timeline::{Summary, Timeline};
 
 /// The nodes on one page; the most steps of a node; the most failures and notes.
 const SIZE: usize = 30;
@@ -93,7 +94,7 @@ impl Run {
         let now_ms = now_ms();
         let (run, state) = (timeline.summary(now_ms), &timeline.run.state);
         let mut nodes = Vec::from_iter(state.nodes.iter().filter(|(node, it)| {
-            timeline.attempts.contains_key(node)
+            timeline.attempts.of_nodes.contains_key(node)
                 || timeline.planned.contains_key(node)
                 || it.unreachable.is_some()
         }));
@@ -171,7 +172,7 @@ impl Failure {
 /// Returns what a node is doing, or has done.
 fn now(timeline: &Timeline, node: &NodeName, found: &NodeState) -> (Tone, String) {
     let state = &timeline.run.state;
-    let attempts = timeline.attempts.get(node).into_iter().flatten();
+    let attempts = timeline.attempts.of_nodes.get(node).into_iter().flatten();
     let ends = attempts.filter_map(|attempt| attempt.end.as_ref());
     if let Some(why) = &found.unreachable {
         (Tone::Bad, format!("unreachable: {why}"))
@@ -187,14 +188,14 @@ fn now(timeline: &Timeline, node: &NodeName, found: &NodeState) -> (Tone, String
     } else if timeline.planned.get(node).is_some_and(|all| all.iter().any(|it| it.1)) {
         (Tone::Warn, "blocked by an unreachable node".to_owned())
     } else {
-        let done = ends.filter(|end| end.result.tone == Tone::Good).count();
+        let done = ends.filter(|end| end.how == Ending::Done).count();
         (Tone::Good, format!("{} done", plural(done, "step")))
     }
 }
 
 impl Lane {
     fn of(timeline: &Timeline, node: &NodeName, found: &NodeState, took_ms: u64) -> Self {
-        let attempts = timeline.attempts.get(node).map(Vec::as_slice).unwrap_or_default();
+        let attempts = timeline.attempts.of_nodes.get(node).map(Vec::as_slice).unwrap_or_default();
         let open = if timeline.is_running() {
             Badge { tone: Tone::Busy, word: "Running" }
         } else {
@@ -202,10 +203,10 @@ impl Lane {
         };
         let span = |it: &Attempt| {
             let (end_ms, result) =
-                it.end.as_ref().map_or((took_ms, open), |it| (it.at_ms, it.result));
+                it.end.as_ref().map_or((took_ms, open), |it| (it.at_ms, it.how.into()));
             (end_ms.saturating_sub(it.from_ms), result)
         };
-        // A control plane drains each worker, so it may have thousands.
+        // A control plane may have a step for each worker.
         let earlier = attempts.len().saturating_sub(STEPS);
         let (mut bars, mut steps) = (Vec::new(), Vec::new());
         for attempt in attempts.iter().skip(earlier) {
