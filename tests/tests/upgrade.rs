@@ -257,7 +257,7 @@ fn workers_are_upgraded_zone_by_zone() {
     }
     let plan = planned(&world, &observed);
     let after = |worker: u8| {
-        let drain = format!("cp-1/node-drained:worker-{worker}");
+        let drain = format!("worker-{worker}/node-drained:worker-{worker}");
         let drain = plan.steps.iter().find(|it| it.step.id.to_string() == drain).unwrap();
         let before = ancestors(&plan, &drain.step.id).into_iter().map(ToString::to_string);
         let returned =

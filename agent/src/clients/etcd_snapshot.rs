@@ -119,7 +119,7 @@ mod tests {
     use tokio::net::TcpListener;
     use tonic::transport::Server;
     use tonic::transport::server::TcpIncoming;
-    use tonic::{Request, Response, Status};
+    use tonic::{Request, Response};
 
     use super::*;
 

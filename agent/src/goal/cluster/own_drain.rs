@@ -61,7 +61,9 @@ pub(super) async fn evict(
 /// Asks for the end of a pod, and returns what keeps it on the node.
 async fn evict_one(host: &dyn Host, drain: &Drain, pod: &Pod) -> Result<Drift> {
     let held = |by: &str| Drift::new(format!("pod {}", full_name(pod)), by, "moved");
-    if let Some(by) = evictions::hold(pod, &[]).filter(|_| pods::is_terminating(pod)) {
+    let periods = drain.pods.grace_period_s.zip(pod.metadata.deletion_grace_period_seconds);
+    let shortens = periods.is_some_and(|(new_s, former_s)| i64::from(new_s) < former_s);
+    if let Some(by) = evictions::hold(pod, &[]).filter(|_| pods::is_terminating(pod) && !shortens) {
         return Ok(held(&by));
     }
     let client = host.client(&ApiServer::OfKubelet).await?;
@@ -89,6 +91,10 @@ async fn evict_one(host: &dyn Host, drain: &Drain, pod: &Pod) -> Result<Drift> {
         429 => {
             let why = causes.next().map_or(&status.message, |cause| &cause.message);
             Ok(held(&format!("held: {why}")))
+        }
+        // A pod with several budgets gets 500 too.
+        500.. if !status.message.contains("PodDisruptionBudget") => {
+            Err(kube::Error::Api(status).into())
         }
         _ => Err(HostError::Refused(format!(
             "pod {} cannot be evicted from {}: {}. Remove that cause, or add --disable-eviction",

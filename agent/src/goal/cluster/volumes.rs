@@ -25,7 +25,11 @@ pub(super) async fn detaching(host: &dyn Host, name: &NodeName, node: &Node) -> 
         let Some(namespace) = pod.namespace().filter(|_| !pods::has_ended(&pod)) else { continue };
         let api = Api::<PersistentVolumeClaim>::namespaced(client.clone(), &namespace);
         for claim in claims(&pod) {
-            used.extend(api.get_opt(&claim).await?.and_then(|claim| claim.spec?.volume_name));
+            match api.get_opt(&claim).await.map_err(HostError::from) {
+                // The rights of a kubelet end with the pod.
+                Err(HostError::NoRights) if at == ApiServer::OfKubelet => {}
+                claim => used.extend(claim?.and_then(|claim| claim.spec?.volume_name)),
+            }
         }
     }
     let unused = |VolumeAttachment { spec, .. }| {

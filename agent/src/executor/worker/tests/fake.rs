@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use std::sync::Mutex;
 
 use quorate_proto::diagnosis::PortState;
-use quorate_proto::goal::Kind;
 use quorate_proto::{EtcdFacts, Machine};
 use tokio::sync::Semaphore;
 

@@ -288,6 +288,18 @@ async fn own_drain_respects_a_budget_unless_told_otherwise() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn own_drain_shortens_a_long_grace_period_after_its_timeout() {
+    let evictions = Evictions { timeout_s: 10, delete_after_timeout: true, ..Evictions::DEFAULT };
+    let (worker, goal, pod) = worker_with_a_pod(evictions).await;
+    edit(&worker, &pod, |it| {
+        it["metadata"]["deletionTimestamp"] = "2100-01-01T00:00:00Z".into();
+        it["metadata"]["deletionGracePeriodSeconds"] = 3_600.into();
+    });
+    apply(&goal, &worker, &sample::material()).await.unwrap();
+    assert!(object(&worker, &pod).is_null());
+}
+
 #[tokio::test]
 async fn own_drain_keeps_a_pod_without_a_controller() {
     let (worker, goal, pod) = worker_with_a_pod(Evictions::DEFAULT).await;
