@@ -143,7 +143,11 @@ pub(crate) fn firewall(
         spec.pod_subnet().into_iter().flat_map(Subnets::iter).map(|subnet| subnet.to_string());
     // Without a firewall the goal does not change with each new node, and still notices a new one.
     let is_needed = spec.firewall && may_have_firewall(observed, node);
-    let nodes = is_needed.then_some(&builder.neighbours.sources).into_iter().flatten().cloned();
+    let nodes = if is_needed {
+        builder.neighbours.sources.clone()
+    } else {
+        [node.address.to_string()].into()
+    };
     // Clients use the endpoint: the load balancers, if there are any.
     let is_balanced = builder.neighbours.has_balancers;
     let ports = node.roles.iter().filter_map(|role| match role {
@@ -151,7 +155,7 @@ pub(crate) fn firewall(
         Role::LoadBalancer => Some(spec.endpoint.port),
         Role::Etcd | Role::Worker => None,
     });
-    let sources = nodes.chain(pods).collect();
+    let sources = nodes.into_iter().chain(pods).collect();
     let goal = HostGoal::Firewall(Firewall { sources, ports: ports.collect() });
     spec.firewall.then(|| builder.add(&node.name, Goal::Host(goal), &[]))
 }
