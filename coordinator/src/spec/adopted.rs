@@ -269,7 +269,7 @@ fn further_settings(
         let (plain, others): (Vec<_>, Vec<_>) = given
             .into_iter()
             .partition(|it| it.get("valueFrom").is_none() && !has_secret_variable(it));
-        let names = others.iter().filter_map(|it| it["name"].as_str());
+        let names = others.iter().map(|it| it["name"].as_str().unwrap_or("?"));
         inexpressible.extend(names.map(|name| format!("{section}.extraEnvs.{name}")));
         variables.insert(section.to_owned(), plain.into());
     }

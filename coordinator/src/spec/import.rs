@@ -183,9 +183,15 @@ impl Import {
         let existing = Existing { settings, endpoint, api_port: 6443, nodes: Vec::new() };
         let (mut document, inexpressible) = adopted::document(&existing);
         draft.not_carried_over.extend(inexpressible);
-        if draft.spec.pointer("/network/plugin").is_none() && !draft.has_no_kube_proxy {
-            draft.assume("the network plugin flannel: the files name none");
-            draft.set("/network/plugin", "flannel".into());
+        if draft.spec.pointer("/network/plugin").is_none() {
+            if draft.has_no_kube_proxy {
+                draft.assume(
+                    "no network plugin: choose one that replaces kube-proxy, such as cilium",
+                );
+            } else {
+                draft.assume("the network plugin flannel: the files name none");
+                draft.set("/network/plugin", "flannel".into());
+            }
         }
         if draft.nodes.iter().any(|node| has_role(node, Role::Etcd)) {
             draft.assume(format!("etcd {ETCD}, which quorate installs with its own certificates"));

@@ -131,6 +131,14 @@ fn cluster(draft: &mut Draft, variables: &mut Variables) {
         "dnsDomain": name, "podSubnet": "10.233.64.0/18", "serviceSubnet": "10.233.0.0/18",
     }});
     carry(variables, &CLUSTER, &mut draft.cluster);
+    for (_, pointer) in CLUSTER.iter().filter(|(name, _)| name.ends_with("_extra_volumes")) {
+        let volumes = draft.cluster.pointer_mut(pointer).and_then(Value::as_array_mut);
+        for volume in volumes.into_iter().flatten().filter_map(Value::as_object_mut) {
+            // Unlike kubeadm, Kubespray mounts them read-only by default.
+            let is_writable = volume.remove("writable").is_some_and(|it| it == true);
+            volume.entry("readOnly").or_insert(json!(!is_writable));
+        }
+    }
     carry(variables, &KUBELET, &mut draft.kubelet);
     carry(variables, &KUBE_PROXY, &mut draft.kube_proxy);
     carry(variables, &SPEC, &mut draft.spec);
@@ -160,6 +168,9 @@ fn cluster(draft: &mut Draft, variables: &mut Variables) {
         let port = port.unwrap_or(6443);
         Endpoint { host: name.as_str().unwrap_or(address).to_owned(), port }
     } else {
+        if variables.contains_key("loadbalancer_apiserver") {
+            draft.assume("a load balancer on each node: loadbalancer_apiserver has a template");
+        }
         // Kubespray too has a load balancer on each node then.
         draft.set("/loadBalancer/nodeLocal", true.into());
         Endpoint {
@@ -214,10 +225,19 @@ fn share_ssh(draft: &mut Draft) {
 
 /// Replaces each value that is just `{{ another_variable }}`. Other templates stay.
 fn resolved(variables: &Variables) -> Variables {
-    let named = |value: &Value| {
-        variables.get(value.as_str()?.strip_prefix("{{")?.strip_suffix("}}")?.trim())
-    };
-    variables.iter().map(|(name, it)| (name.clone(), named(it).unwrap_or(it).clone())).collect()
+    fn resolve(value: &Value, variables: &Variables) -> Value {
+        let named = |text: &str| variables.get(text.strip_prefix("{{")?.strip_suffix("}}")?.trim());
+        let inner = |it| resolve(it, variables);
+        match value {
+            Value::String(text) => named(text).unwrap_or(value).clone(),
+            Value::Array(items) => items.iter().map(inner).collect(),
+            Value::Object(fields) => {
+                fields.iter().map(|(name, it)| (name.clone(), inner(it))).collect()
+            }
+            Value::Null | Value::Bool(_) | Value::Number(_) => value.clone(),
+        }
+    }
+    variables.iter().map(|(name, it)| (name.clone(), resolve(it, variables))).collect()
 }
 
 /// Whether a value has no template, no password and nothing from a vault.

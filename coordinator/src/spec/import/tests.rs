@@ -173,6 +173,19 @@ fn plugin_of_an_inventory_is_kept() {
 }
 
 #[test]
+fn volumes_and_templates_of_an_inventory_keep_their_meaning() {
+    let variables = "kube_version: 1.34.1\nvip: 192.168.1.9\n\
+                     loadbalancer_apiserver: {address: '{{ vip }}', port: 6443}\n\
+                     apiserver_extra_volumes: [{name: a, hostPath: /a, mountPath: /a},\n  \
+                     {name: b, hostPath: /b, mountPath: /b, writable: true}]\n";
+    let files = [("hosts", INI), ("group_vars/k8s_cluster/k8s-cluster.yml", variables)];
+    let spec = spec(&imported(&files, Import::default()).unwrap());
+    assert_eq!(spec.endpoint.host, "192.168.1.9");
+    let volumes = &spec.custom.kubeadm.extra_volumes["kube-apiserver"];
+    assert_eq!(Vec::from_iter(volumes.iter().map(|it| it.read_only)), [true, false]);
+}
+
+#[test]
 fn other_file_is_rejected_with_its_line() {
     for (text, end) in [("[all]\na b='c\n", "a:2"), ("a: [\nb: c: d\n", "a:2"), ("a: b\n", "/a")] {
         let error = imported(&[("a", text)], Import::default()).unwrap_err();
