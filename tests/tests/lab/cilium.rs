@@ -9,6 +9,9 @@ const IMAGE: &str = "quay.io/cilium/cilium:v1.20.5";
 const NODES: [&str; 3] = ["lb-1", "cp-1", "worker-1"];
 /// Cilium sets them, and the nodes share them with the lab's machine.
 const OF_THE_MACHINE: &str = "kernel/unprivileged_bpf_disabled kernel/timer_migration";
+/// Those of the chart, without `SYS_RESOURCE`, which nodes may lack, and `SYS_MODULE`.
+const CAPABILITIES: &str = "[CHOWN, KILL, NET_ADMIN, NET_RAW, IPC_LOCK, SYS_ADMIN, DAC_OVERRIDE, FOWNER, \
+                            SETGID, SETUID, SYSLOG]";
 const LIMIT: Duration = Duration::from_mins(2);
 
 #[test]
@@ -63,7 +66,9 @@ fn specified() -> Cluster {
         repo: http://10.77.0.1:8080/cilium
         images: ['{IMAGE}', 'quay.io/cilium/operator-generic:v1.20.5']
         values: {{l7Proxy: false, envoy: {{enabled: false}}, hubble: {{enabled: false}},
-                 endpointHealthChecking: {{enabled: false}}}}"
+                 endpointHealthChecking: {{enabled: false}},
+                 securityContext: {{capabilities: {{ciliumAgent: {CAPABILITIES},
+                                                  cleanCiliumState: [NET_ADMIN, SYS_ADMIN]}}}}}}"
     );
     let sample = fs::read_to_string(cluster.spec()).unwrap();
     let flannel = sample.lines().find(|line| line.trim_start().starts_with("plugin:")).unwrap();
