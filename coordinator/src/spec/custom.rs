@@ -7,10 +7,11 @@ use quorate_proto::Version;
 use quorate_proto::goal::{
     ApiServerFiles, CertificatePolicy, ConfigFile, Customisation, Dns, DnsImage, Variable, Volume,
 };
+use quorate_proto::quantity;
 
 use super::api_server_files::is_secret_variable;
 use super::components::is_quantity;
-use super::file::kubeadm::{ExtraEnv, ExtraVolume};
+use super::file::kubeadm::{ExtraEnv, ExtraVolume, Resources};
 use super::kubeadm::Kubeadm;
 use super::reference::seconds;
 use super::report::Report;
@@ -267,6 +268,7 @@ fn dns(file: &Kubeadm, report: &mut Report) -> Dns {
         }
         resources.extend((!amounts.is_empty()).then(|| (kind.to_owned(), amounts.clone())));
     }
+    requests_fit(&format!("{PATH}.resources"), &file.resources, report);
     let disabled = file.disabled == Some(true);
     let image = DnsImage {
         disabled,
@@ -277,4 +279,26 @@ fn dns(file: &Kubeadm, report: &mut Report) -> Dns {
         report.warn(PATH, "CoreDNS is disabled, so its settings have no effect", "remove them");
     }
     Dns { image, replicas: file.replicas, resources }
+}
+
+/// Reports requests of CoreDNS above their limits, which the API server rejects.
+fn requests_fit(path: &str, given: &Resources, report: &mut Report) {
+    const OF_KUBEADM: [(&str, &str, &str); 3] =
+        [("cpu", "100m", ""), ("memory", "70Mi", "170Mi"), ("ephemeral-storage", "", "")];
+    for (resource, usual_request, usual_limit) in OF_KUBEADM {
+        let given = [&given.requests, &given.limits].map(|it| it.get(resource).map(String::as_str));
+        let (request, limit) = (given[0].unwrap_or(usual_request), given[1].unwrap_or(usual_limit));
+        if quantity(request).zip(quantity(limit)).is_none_or(|(request, limit)| request <= limit) {
+            continue;
+        }
+        let message = format!("the request of {request} is above the limit of {limit}");
+        if given.contains(&None) {
+            // A patch may change kubeadm's amount.
+            let hint =
+                format!("one of them is kubeadm's: set {resource} in both requests and limits");
+            report.warn(path, message, hint);
+        } else {
+            report.error(path, message, "raise the limit");
+        }
+    }
 }

@@ -3,6 +3,8 @@
 //! Plans and checks depend on the configuration of the kubelet. So a patch that can be merged into
 //! `kubeletConfiguration` becomes a part of that.
 
+mod containers;
+
 use std::fs;
 use std::path::Path;
 
@@ -69,11 +71,8 @@ pub(super) fn read_all(spec: &mut file::Spec, folder: &Path, report: &mut Report
             );
             continue;
         };
-        all.push((
-            path,
-            "the patch".to_owned(),
-            Patch { target, kind, content: patch.to_string() },
-        ));
+        let content = patch.as_str().map_or_else(|| patch.to_string(), str::to_owned);
+        all.push((path, "the patch".to_owned(), Patch { target, kind, content }));
     }
     if all.iter().map(|(.., patch)| patch.content.len()).sum::<usize>() > LARGEST {
         let message = format!("the patches are larger than the limit of {} KiB", LARGEST >> 10);
@@ -97,6 +96,7 @@ pub(super) fn read_all(spec: &mut file::Spec, folder: &Path, report: &mut Report
                 continue;
             }
         };
+        containers::check(&path, &name, &patch, &documents, report);
         if patch.target == Patch::KUBELET && patch.kind != PatchKind::Json {
             for fields in documents.iter().filter_map(Value::as_object) {
                 merge_fields(&mut spec.kubeadm.kubelet_configuration, fields);

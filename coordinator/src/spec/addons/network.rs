@@ -76,6 +76,16 @@ fn cilium(file: &PluginChart, around: &Around<'_>, report: &mut Report) -> Vec<E
     if file.values.get("ipam").is_none() {
         manifest::needs_node_subnets("Cilium", around.kubeadm, report);
     }
+    let replacement = file.values.get("kubeProxyReplacement");
+    if around.kubeadm.kube_proxy == Some(false)
+        && replacement.is_some_and(|it| it == false || it == "false")
+    {
+        report.warn(
+            "spec.network.plugin.cilium.values.kubeProxyReplacement",
+            "neither Cilium nor kube-proxy serves the Services",
+            "remove this value, or spec.kubeadm.kubeProxy",
+        );
+    }
     let pods = around.network.pod_subnet;
     let has = |is_ipv4: bool| pods.iter().any(|subnet| subnet.addr().is_ipv4() == is_ipv4);
     let values = json!({

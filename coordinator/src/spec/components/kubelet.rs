@@ -184,8 +184,5 @@ fn pair(item: &str) -> (&str, &str) {
 
 /// Whether Kubernetes accepts a text as a quantity that is not negative.
 pub(in crate::spec) fn is_quantity(text: &str) -> bool {
-    const UNITS: [&str; 15] =
-        ["Ki", "Mi", "Gi", "Ti", "Pi", "Ei", "n", "u", "m", "k", "M", "G", "T", "P", "E"];
-    let number = UNITS.iter().find_map(|unit| text.strip_suffix(unit)).unwrap_or(text);
-    number.parse().is_ok_and(|number: f64| number.is_finite() && number >= 0.0)
+    quorate_proto::quantity(text).is_some_and(|value| value >= 0.0)
 }

@@ -77,9 +77,15 @@ fn hardening_adds_settings_that_the_file_lacks() {
     }
 }
 
+const INLINE: &str = "spec.kubeadm.patches.inline[0]";
+const RESOURCES: &str = "spec.kubeadm.dns.resources";
+
+fn container(fields: &str) -> String {
+    patch(&format!("target: etcd, patch: {{spec: {{containers: [{{{fields}}}]}}}}"))
+}
+
 #[test]
 fn invalid_setting_has_one_error() {
-    const INLINE: &str = "spec.kubeadm.patches.inline[0]";
     let node = |fields: &str| swapped("roles: [worker]", &format!("roles: [worker], {fields}"));
     let volume = |fields: &str| kubeadm(&format!("extraVolumes: {{scheduler: [{{{fields}}}]}}"));
     let cases = [
@@ -124,6 +130,11 @@ fn invalid_setting_has_one_error() {
         (node("kubeletConfiguration: {maxPod: 5}"), "spec.nodes[2].kubeletConfiguration.maxPod"),
         (node("kubeletConfiguration: {port: 10251}"), "spec.nodes[2].kubeletConfiguration.port"),
         (node("packages: [kubelet]"), "spec.nodes[2].packages[0]"),
+        (container("resources: {}"), INLINE),
+        (container("name: etcd, resources: {requests: {memory: 2GB}}"), INLINE),
+        (container("name: etcd, env: [{name: GOGC, value: 50}]"), INLINE),
+        (patch("target: etcd, type: merge, patch: {spec: {containers: [{name: etcd}]}}"), INLINE),
+        (kubeadm("dns: {resources: {requests: {cpu: 2}, limits: {cpu: 500m}}}"), RESOURCES),
     ];
     assert_snapshot!(messages(Severity::Error, &cases));
 }
@@ -135,6 +146,10 @@ fn doubtful_setting_has_one_warning() {
         (with(profiling), "spec.kubeadm.extraArgs.scheduler.profiling"),
         (kubeadm("certificateValidityPeriod: 720h"), "spec.kubeadm.certificateValidityPeriod"),
         (kubeadm("dns: {disabled: true, replicas: 3}"), "spec.kubeadm.dns"),
+        (kubeadm("dns: {resources: {requests: {memory: 256Mi}}}"), RESOURCES),
+        (container("name: etcd, resource: {}"), INLINE),
+        (container("name: main"), INLINE),
+        (patch("target: etcd, patch: 'spec: {containers: [{name: text}]}'"), INLINE),
     ];
     assert_snapshot!(messages(Severity::Warning, &cases));
 }

@@ -51,12 +51,7 @@ fn is_equal(one: &Value, other: &Value) -> bool {
 }
 
 fn quantity(value: &Value) -> Option<f64> {
-    let Some(text) = value.as_str() else { return value.as_f64() };
-    let binary =
-        ["Ki", "Mi", "Gi", "Ti"].into_iter().zip(1..).map(|(it, n)| (it, 1024_f64.powi(n)));
-    let decimal = [("m", 1e-3), ("k", 1e3), ("M", 1e6), ("G", 1e9), ("T", 1e12), ("", 1.0)];
-    let mut units = binary.chain(decimal);
-    units.find_map(|(unit, factor)| Some(text.strip_suffix(unit)?.parse::<f64>().ok()? * factor))
+    value.as_str().map_or_else(|| value.as_f64(), quorate_proto::quantity)
 }
 
 #[cfg(test)]
