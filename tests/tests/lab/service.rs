@@ -1,6 +1,8 @@
 //! `quorate serve --maintain` looks after the cluster, beside a person.
 
 use std::fs;
+use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use quorate_tests::lab::text;
@@ -9,6 +11,8 @@ use crate::cluster::{Cluster, until};
 use crate::server::Server;
 
 const LIMIT: Duration = Duration::from_mins(6);
+const PACKAGING: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../packaging");
+const UNIT: &str = "quorate-serve.service";
 /// It is always open.
 const WINDOW: &str = "  maintenance: {rebootWindow: {start: '00:00', duration: 24h}}\n  nodes:\n";
 const KUBELET: &str = "      failCgroupV1: false\n";
@@ -71,6 +75,37 @@ fn service_looks_after_the_cluster() {
     cluster.edit(&[(EDITED, KUBELET)]);
     cluster.must(&["apply"]);
     cluster.is_as_specified();
+}
+
+#[test]
+#[ignore = "needs the lab"]
+fn unit_works_in_its_sandbox() {
+    let cluster = Cluster::ready();
+    let (lab, folder) = (&cluster.lab, tempfile::tempdir().unwrap());
+    let (packaging, state) = (Path::new(PACKAGING), folder.path().join("state.tar"));
+    let mut tar = Command::new("tar");
+    tar.args(["--create", "--exclude=./service", "--file"]).arg(&state).arg("-C").arg(&lab.site);
+    assert!(tar.arg(".").status().unwrap().success());
+    lab.lab(&["up", "admin"]);
+    lab.copy(&state, "admin", "/root/state.tar");
+    lab.copy(&lab.program("quorate"), "admin", "/usr/bin/quorate");
+    lab.copy(&packaging.join("quorate.sysusers"), "admin", "/usr/lib/sysusers.d/quorate.conf");
+    lab.copy(&packaging.join(UNIT), "admin", &format!("/etc/systemd/system/{UNIT}"));
+    cluster.in_node(
+        "admin",
+        "set -e; chmod 755 /usr/bin/quorate; systemd-sysusers; install -d -m 700 /var/lib/quorate
+         tar --extract --file /root/state.tar -C /var/lib/quorate; systemctl enable --now quorate-serve",
+    );
+    let journal = || cluster.in_node("admin", "journalctl --unit quorate-serve --output cat");
+    let has_fetched = || cluster.in_node("admin", "quorate runs").contains("lab fetched");
+    assert!(until(LIMIT, || has_fetched().then_some(())).is_some(), "{}", journal());
+    let metrics = cluster.in_node("admin", "curl --fail --silent http://127.0.0.1:7446/metrics");
+    assert!(metrics.contains(r#"duty="fetch""#), "{metrics}");
+    cluster.in_node("admin", "systemctl stop quorate-serve");
+    println!("{}", journal());
+    let end = cluster.in_node("admin", "systemctl show --property Result,NRestarts quorate-serve");
+    assert_eq!(end, "Result=success\nNRestarts=0\n");
+    assert_eq!(cluster.in_node("admin", "find /var/lib/quorate ! -user quorate"), "");
 }
 
 /// Returns the lines of `quorate runs` without the heading, newest first.
