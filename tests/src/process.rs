@@ -11,7 +11,16 @@ pub fn processor_seconds(pid: u32) -> f64 {
 }
 
 pub fn resident_mib(pid: u32) -> f64 {
-    let status = read_to_string(format!("/proc/{pid}/status")).expect("the process runs");
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("a line");
-    line.trim().trim_end_matches(" kB").parse::<f64>().expect("a number") / 1024.0
+    memory_mib(pid, "VmRSS:").expect("the process runs")
+}
+
+/// Returns the most that was resident so far; `None` if the process has ended.
+pub fn peak_mib(pid: u32) -> Option<f64> {
+    memory_mib(pid, "VmHWM:")
+}
+
+fn memory_mib(pid: u32, field: &str) -> Option<f64> {
+    let status = read_to_string(format!("/proc/{pid}/status")).ok()?;
+    let line = status.lines().find_map(|line| line.strip_prefix(field))?;
+    Some(line.trim().trim_end_matches(" kB").parse::<f64>().ok()? / 1024.0)
 }

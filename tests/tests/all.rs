@@ -23,6 +23,7 @@ mod edits;
 mod endpoint;
 mod enrol;
 mod etcd_space;
+mod growth;
 mod house;
 mod layers;
 mod maintain;

@@ -2,16 +2,12 @@
 //! measured durations of phases.
 
 use std::collections::BTreeMap;
-use std::time::Instant;
 
 use quorate::engine::{Dispatch, Engine, Input};
 use quorate::plan::Plan;
-use quorate::procedure::{Procedure, Upgrade};
 use quorate_proto::goal::{ClusterGoal, Entry, EtcdGoal, KubeadmGoal};
-use quorate_proto::{Drift, Finding, Goal, NodeFacts, RunId, StepId, Term};
-use quorate_tests::sim::{
-    End, Log, Random, Rules, SimCluster, apply, name, pending, plan, sample, with_external_etcd,
-};
+use quorate_proto::{Finding, Goal, StepId};
+use quorate_tests::sim::{Random, Rules, SimCluster, plan, sample, with_external_etcd};
 
 const ETCD_JOIN_MS: u64 = 3_000;
 /// The check of a goal that is already satisfied.
@@ -107,64 +103,4 @@ fn machines_are_prepared_in_parallel() {
         total_ms(7, 8, false) - total_ms(1, 0, false)
             < total_ms(7, 8, true) - total_ms(1, 0, true) + 1
     );
-}
-
-/// Measures the coordinator and the simulation only: simulated machines and networks take no time.
-#[test]
-#[ignore = "takes most of a minute: make bench-fleet"]
-#[expect(clippy::print_stdout, reason = "the times are the result")]
-fn two_thousand_nodes_are_brought_up() {
-    let (rules, mut random) = (Rules::ALL, Random::new(1));
-    let mut spec = sample(3, 1_996);
-    spec.worker_joins = 50;
-    let mut world = SimCluster::new(spec, false);
-    let began = Instant::now();
-    let steps = plan(&mut world, &mut random, rules, None).unwrap().steps.len();
-    let planned = began.elapsed();
-    let term = Term { number: 1, run: RunId("run".to_owned()) };
-    let began = Instant::now();
-    let end = apply(&mut world, &mut random, rules, &term, usize::MAX, &mut Log::default());
-    assert!(matches!(end, End::Success), "{end:?}");
-    let applied = began.elapsed();
-    println!("2,000 nodes: {steps} steps planned in {planned:.1?}, applied in {applied:.1?}");
-}
-
-#[test]
-#[ignore = "takes most of a minute"]
-#[expect(clippy::print_stdout, reason = "the times are the result")]
-fn upgrade_of_five_thousand_nodes_is_planned() {
-    for workers in [1_250, 4_996] {
-        let (_, mut observed) = crate::plan::running_cluster(3, 1);
-        let mut spec = sample(3, workers);
-        spec.version.minor += 1;
-        for node in spec.nodes.iter().skip(5).map(|node| &node.name) {
-            let mut seen = observed.nodes[&name("worker-1")].clone().unwrap();
-            seen.facts.machine.machine_id = node.to_string();
-            seen.facts.kubernetes.in_force.kubelet_node = Some(node.to_string());
-            observed.nodes.insert(node.clone(), Ok(seen));
-            let object = NodeFacts { name: node.to_string(), ready: true, ..NodeFacts::default() };
-            crate::plan::facts_mut(&mut observed, "cp-1").nodes.as_mut().unwrap().push(object);
-        }
-        let began = Instant::now();
-        let desired =
-            Procedure::Upgrade(Upgrade::of(&spec)).desired_steps(&spec, &observed).unwrap();
-        let listed = began.elapsed();
-        let findings = desired.steps.iter().map(|step| {
-            let drift = Drift::new("version", "former", "specified");
-            let drift = match step.goal.kind().as_str() {
-                "kubelet-started" | "static-pods" => Some(drift.in_use()),
-                "packages" | "images" => Some(drift),
-                _ => None,
-            };
-            (step.id.clone(), Finding::from_drifts(drift))
-        });
-        let (findings, began) = (findings.collect(), Instant::now());
-        let plan = pending(&desired, &findings, &observed).unwrap();
-        let (steps, planned) = (plan.steps.len(), began.elapsed());
-        let edges: usize = plan.steps.iter().map(|it| it.step.after.len()).sum();
-        println!(
-            "{workers} workers: listed in {listed:.1?}; {steps} steps, {edges} edges in {planned:.1?}"
-        );
-        assert!(edges < 10 * steps);
-    }
 }

@@ -164,7 +164,7 @@ fn unprivileged(folder: &Path, run: impl FnOnce(Command) -> Output) -> Output {
     output
 }
 
-fn program(name: &str) -> PathBuf {
+pub(crate) fn program(name: &str) -> PathBuf {
     let path = std::env::current_exe().unwrap().parent().unwrap().with_file_name(name);
     assert!(path.exists(), "{} is missing: run `make build`", path.display());
     path

@@ -1,0 +1,93 @@
+//! Benchmarks of the real `quorate` with many agents in this process. Each prints a table.
+//!
+//! `fleet PROGRAM growth 50,500,5000`: the cost of commands for clusters of these sizes. It needs
+//! three file descriptors for each node.
+//!
+//! `fleet PROGRAM rollout`: 100 workers reboot, ten at a time, and their pods take 10 s to end.
+#![expect(
+    clippy::print_stdout,
+    clippy::unwrap_used,
+    reason = "prints its result, and stops at the first unexpected error"
+)]
+
+use std::path::Path;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use quorate_tests::fleet::tenants::Tenants;
+use quorate_tests::fleet::{Cost, FIRST, Fleet, NEXT_MINOR};
+
+#[tokio::main]
+async fn main() -> ExitCode {
+    let args: Vec<String> = std::env::args().skip(1).collect();
+    match Vec::from_iter(args.iter().map(String::as_str)).as_slice() {
+        [program, "growth", sizes] => {
+            println!(
+                "| nodes | command | processor, s | peak, MiB | took, s |\n|---|---|---|---|---|"
+            );
+            for nodes in sizes.split(',') {
+                growth(Path::new(program), nodes.parse().unwrap()).await;
+            }
+            ExitCode::SUCCESS
+        }
+        [program, "rollout"] => rollout(Path::new(program)).await,
+        _ => {
+            println!("usage: fleet PROGRAM growth NODES,... | fleet PROGRAM rollout");
+            ExitCode::from(2)
+        }
+    }
+}
+
+async fn growth(program: &Path, nodes: u16) {
+    // The last worker comes later.
+    let mut fleet = Fleet::of(program, nodes - 1).await;
+    let row = |what: &str, Cost { took, processor, peak_mib, .. }: &Cost| {
+        let (took, processor) = (took.as_secs_f64(), processor.as_secs_f64());
+        println!("| {nodes} | {what} | {processor:.2} | {peak_mib:.0} | {took:.1} |");
+    };
+    row("apply, bare nodes", &fleet.quorate(0, "apply").await);
+    let before = fleet.changes();
+    fleet.grow(1).await;
+    row("apply, a new worker", &fleet.quorate(0, "apply").await);
+    assert_eq!(before.get(3..), fleet.changes().get(3..before.len()), "other workers have changed");
+    for (what, command) in
+        [("status", "status"), ("plan", "plan"), ("apply, nothing to do", "apply")]
+    {
+        let mut costs = Vec::new();
+        for _ in 0..3 {
+            costs.push(fleet.quorate(0, command).await);
+        }
+        costs.sort_by_key(|cost| cost.processor);
+        assert!(costs.iter().all(|cost| !cost.output.contains("unreachable")), "{command}");
+        row(what, costs.get(1).unwrap());
+    }
+    let tenth = || fleet.machines.iter().skip(5).step_by(10);
+    tenth().for_each(|machine| machine.set_silent(true));
+    row("status, a tenth silent", &fleet.quorate(0, "status").await);
+    row("plan, a tenth silent", &fleet.quorate(0, "plan").await);
+    tenth().for_each(|machine| machine.set_silent(false));
+    row("maintain --all", &fleet.quorate(0, "node maintain --all --reboot --yes").await);
+    fleet.edit(FIRST, NEXT_MINOR);
+    row("upgrade", &fleet.quorate(0, "upgrade --yes").await);
+}
+
+async fn rollout(program: &Path) -> ExitCode {
+    const GRACE: Duration = Duration::from_secs(10);
+    let fleet = Fleet::of(program, 103).await;
+    fleet.edit("maxUnavailable: 10%", "maxUnavailable: 10");
+    fleet.quorate(0, "apply").await;
+    let workers = Vec::from_iter(fleet.machines.iter().skip(3).map(|it| it.name.as_str()));
+    let mut tenants = Tenants::on(workers.iter().copied(), &fleet.cluster, GRACE, 10);
+    let command = format!("node maintain {} --reboot --yes", workers.join(" "));
+    let cost = tokio::select! {
+        cost = fleet.quorate(0, &command) => cost,
+        never = tenants.run() => match never {},
+    };
+    println!("{}", fleet.quorate(0, "runs show --timeline run.svg").await.output);
+    let Tenants { evicted, most_ending, most_cordoned, most_zones, .. } = tenants;
+    println!("{evicted} pods were evicted; at most {most_ending} ended at the same time");
+    println!("at most {most_cordoned} nodes of {most_zones} zone were cordoned at the same time");
+    let ratio = cost.took.div_duration_f64(10 * GRACE);
+    println!("{:.1} s, {ratio:.2} times the ideal", cost.took.as_secs_f64());
+    ExitCode::from(u8::from(ratio > 1.25 || evicted != 100 || most_cordoned > 10 || most_zones > 1))
+}

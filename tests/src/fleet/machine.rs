@@ -1,0 +1,103 @@
+//! One machine in memory, with the front end and the executor of its agent.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use futures_util::StreamExt as _;
+use quorate::driver::now_ms;
+use quorate_agent::enrol::identity::{FOLDER, NodeIdentity};
+use quorate_agent::enrol::trusted::Trusted;
+use quorate_agent::executor::dispatch::Dispatcher;
+use quorate_agent::executor::operators::Operators;
+use quorate_agent::executor::worker::Worker;
+use quorate_agent::frontend::serve::BOUNDS;
+use quorate_agent::frontend::server;
+use quorate_agent::frontend::trust::{self, Trust};
+use quorate_agent::goal;
+use quorate_agent::host::Host;
+use quorate_agent::host::fake::FakeHost;
+use quorate_agent::host::fake::cluster::Cluster;
+use quorate_agent::socket::Execute;
+use quorate_proto::NodeName;
+use quorate_trust::incoming;
+use tokio::net::TcpListener;
+use tokio::task::JoinSet;
+use tonic::service::Routes;
+
+use super::NEXT_MINOR;
+
+const EXECUTOR: &str = "/var/lib/quorate-executor";
+
+/// A machine whose agent ends when this is dropped.
+pub struct Machine {
+    pub name: NodeName,
+    pub host: Arc<FakeHost>,
+    is_silent: Arc<AtomicBool>,
+    _agent: JoinSet<()>,
+}
+
+impl Machine {
+    pub(super) async fn start(
+        identity: NodeIdentity,
+        address: IpAddr,
+        listener: TcpListener,
+        cluster: &Cluster,
+    ) -> Self {
+        let name = identity.node.clone();
+        let fake = Arc::new(bare(&name, address, cluster));
+        let host: Arc<dyn Host> = Arc::<FakeHost>::clone(&fake);
+        let trusted =
+            Trusted { node: name.clone(), bundle: identity.trust_bundle().expect("roots") };
+        trusted.store(&*host, EXECUTOR).await.expect("a file");
+        let worker = Worker::open(Arc::clone(&host), goal::of, EXECUTOR).await.expect("no ledger");
+        let executor: Arc<dyn Execute> =
+            Arc::new(Dispatcher::new(worker, Operators::new(Arc::clone(&host), EXECUTOR)));
+        let trust =
+            Arc::new(Trust::open(host, Arc::clone(&executor), FOLDER, identity).expect("TLS"));
+
+        let (is_silent, mut unanswered) = (Arc::new(AtomicBool::new(false)), Vec::new());
+        let silence = Arc::clone(&is_silent);
+        let connections = incoming(listener, trust.config()).filter_map(move |connection| {
+            std::future::ready(if silence.load(Ordering::Relaxed) {
+                unanswered.push(connection);
+                None
+            } else {
+                unanswered.clear();
+                Some(connection)
+            })
+        });
+        let routes = Routes::new(server::service(executor, name.clone(), trust.access()));
+        let server = BOUNDS.server().add_routes(routes.add_service(trust::service(trust)));
+        let mut agent = JoinSet::new();
+        agent.spawn(async { server.serve_with_incoming(connections).await.expect("it serves") });
+        Self { name, host: fake, is_silent, _agent: agent }
+    }
+
+    /// Lets the agent accept connections and answer none, or answer again.
+    pub fn set_silent(&self, is_silent: bool) {
+        self.is_silent.store(is_silent, Ordering::Relaxed);
+    }
+}
+
+fn bare(name: &NodeName, address: IpAddr, cluster: &Cluster) -> FakeHost {
+    let host = FakeHost::bare();
+    host.follow(now_ms);
+    let mut state = host.state();
+    state.cluster = cluster.clone();
+    state.put("/etc/hosts", "127.0.0.1 localhost\n");
+    state.put("/etc/resolv.conf", "nameserver 192.0.2.53\n");
+    state.put("/sys/module/vxlan/initstate", "live\n");
+    let next = format!("{}-1.1", NEXT_MINOR.trim_start_matches('v'));
+    let offers = ["kubeadm", "kubectl", "kubelet"].map(|package| (package, next.as_str()));
+    let tools = ["conntrack", "ethtool", "iptables", "socat"].map(|package| (package, "1"));
+    for (package, version) in offers.into_iter().chain(tools) {
+        state.apt.offered.entry(package.to_owned()).or_default().push(version.to_owned());
+    }
+    let machine = &mut state.machine;
+    (machine.machine_id, machine.addresses) = (name.to_string(), vec![address]);
+    (machine.cpus, machine.memory_mib, machine.disk_free_mib) = (2, 4_096, 50_000);
+    "x86_64".clone_into(&mut machine.architecture);
+    drop(state);
+    host
+}

@@ -1,0 +1,73 @@
+//! Checks by counts that the work for a cluster grows no faster than its nodes.
+
+use quorate::procedure::{Procedure, Upgrade};
+use quorate_proto::{Drift, Finding, NodeFacts};
+use quorate_tests::fleet::Fleet;
+use quorate_tests::sim::{name, pending, sample};
+
+use crate::plan::{facts_mut, running_cluster};
+use crate::programs::site::program;
+
+/// Returns the steps and edges in the plan of a minor upgrade, and the bytes of all its goals.
+fn upgrade_of(workers: u16) -> [usize; 3] {
+    let (_, mut observed) = running_cluster(3, 1);
+    let mut spec = sample(3, workers);
+    spec.version.minor += 1;
+    for node in spec.nodes.iter().skip(5).map(|node| &node.name) {
+        let mut seen = observed.nodes[&name("worker-1")].clone().unwrap();
+        seen.facts.machine.machine_id = node.to_string();
+        seen.facts.kubernetes.in_force.kubelet_node = Some(node.to_string());
+        observed.nodes.insert(node.clone(), Ok(seen));
+        let object = NodeFacts { name: node.to_string(), ready: true, ..NodeFacts::default() };
+        facts_mut(&mut observed, "cp-1").nodes.as_mut().unwrap().push(object);
+    }
+    let desired = Procedure::Upgrade(Upgrade::of(&spec)).desired_steps(&spec, &observed).unwrap();
+    let findings = desired.steps.iter().map(|step| {
+        let drift = Drift::new("version", "former", "specified");
+        let drift = match step.goal.kind().as_str() {
+            "kubelet-started" | "static-pods" => Some(drift.in_use()),
+            "packages" | "images" => Some(drift),
+            _ => None,
+        };
+        (step.id.clone(), Finding::from_drifts(drift))
+    });
+    let plan = pending(&desired, &findings.collect(), &observed).unwrap();
+    let edges = plan.steps.iter().map(|it| it.step.after.len()).sum();
+    let bytes = desired.steps.iter().map(|it| serde_json::to_vec(&it.goal).unwrap().len()).sum();
+    [plan.steps.len(), edges, bytes]
+}
+
+#[test]
+fn plan_of_an_upgrade_grows_with_the_nodes() {
+    let (few, many) = (upgrade_of(110), upgrade_of(440));
+    for (what, (few, many)) in ["steps", "edges", "bytes"].iter().zip(few.iter().zip(many)) {
+        assert!(many * 10 < few * 42, "{few} {what}, and {many} for four times the workers");
+    }
+}
+
+/// Returns the programs that an apply without pending steps starts on the first control plane and
+/// the last worker, and its requests to the API servers.
+async fn idle_apply(fleet: &Fleet) -> [usize; 3] {
+    let counts = || {
+        let started = |at: usize| fleet.machines[at].host.state().programs_started;
+        let (first, last) = (started(0), started(fleet.machines.len() - 1));
+        [first, last, fleet.cluster.shared().requests]
+    };
+    let before = counts();
+    fleet.quorate(0, "apply").await;
+    let after = counts();
+    std::array::from_fn(|at| after[at] - before[at])
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_workers_cost_the_other_nodes_nothing() {
+    let mut fleet = Fleet::of(&program("quorate"), 5).await;
+    fleet.quorate(0, "apply").await;
+    let (few, changes) = (idle_apply(&fleet).await, fleet.changes());
+    fleet.grow(6).await;
+    fleet.quorate(0, "apply").await;
+    assert_eq!(fleet.changes()[3..5], changes[3..], "the first workers have changed");
+    let many = idle_apply(&fleet).await;
+    assert_eq!(many[..2], few[..2], "programs");
+    assert!(many[2] <= few[2] + 6 * 2, "{} and {} requests", few[2], many[2]);
+}
