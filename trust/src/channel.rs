@@ -186,7 +186,8 @@ async fn handshake(
     if stream.get_ref().1.alpn_protocol() != Some(ALPN) {
         return Err(io::Error::other("the peer does not speak HTTP/2"));
     }
-    let mut stream = BufReader::new(stream);
+    // Only the first bytes pass through it: larger reads bypass the buffer.
+    let mut stream = BufReader::with_capacity(64, stream);
     if stream.fill_buf().await?.is_empty() {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }

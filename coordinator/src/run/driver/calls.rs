@@ -6,12 +6,12 @@ use std::sync::Arc;
 use quorate_proto::goal::{ClusterGoal, Material};
 use quorate_proto::redact::Lines;
 use quorate_proto::{Event, Goal, JoinMaterial, NodeName, Redactor, Secret, Term, wire};
-use tokio::sync::OnceCell;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::sync::{OnceCell, Semaphore};
 use tokio::task::{AbortHandle, JoinSet};
 use tracing::{Instrument as _, debug, info, info_span};
 
-use super::observe::describe;
+use super::observe::{CHECKS, check_in_turn, describe};
 use crate::fleet::{Fleet, FleetError};
 use crate::run::machine::{Call, Goals, Input, OperationRequest};
 
@@ -22,6 +22,7 @@ pub(super) struct Calls {
     inputs: UnboundedReceiver<Input>,
     tasks: JoinSet<()>,
     streams: BTreeMap<Call, AbortHandle>,
+    checks: Arc<Semaphore>,
     /// Operations that wait until their records are on the disk.
     queued: BTreeMap<Call, OperationRequest>,
 }
@@ -47,7 +48,8 @@ impl Calls {
         let orders = Orders { fleet, material, redactor, control_planes, ca_pem };
         let (sender, inputs) = unbounded_channel();
         let (tasks, streams) = (JoinSet::new(), BTreeMap::new());
-        Self { orders: Arc::new(orders), sender, inputs, tasks, streams, queued: BTreeMap::new() }
+        let (checks, queued) = (Arc::new(Semaphore::new(CHECKS)), BTreeMap::new());
+        Self { orders: Arc::new(orders), sender, inputs, tasks, streams, checks, queued }
     }
 
     /// Requests the facts of a node.
@@ -65,10 +67,10 @@ impl Calls {
     /// Checks goals on a node.
     pub(super) fn check(&mut self, call: Call, node: NodeName, goals: &Goals) {
         let (fleet, sender) = (Arc::clone(&self.orders.fleet), self.sender.clone());
-        let goals: Vec<Goal> = goals.steps().map(|step| step.goal.clone()).collect();
+        let (turns, goals) = (Arc::clone(&self.checks), goals.clone());
         self.tasks.spawn(
             async move {
-                let answer = fleet.check(&node, &goals).await;
+                let answer = check_in_turn(&*fleet, &turns, &node, &goals).await;
                 sender.send(Input::Checked { call, answer }).ok();
             }
             .in_current_span(),

@@ -6,17 +6,20 @@ use std::time::{Duration, SystemTime};
 
 use futures_util::future::join_all;
 use quorate_proto::goal::Lifetime;
-use quorate_proto::{Capability, Goal, NodeName, Term};
+use quorate_proto::{Capability, Finding, Goal, NodeName, Term};
+use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
 use crate::fleet::{Fleet, FleetError};
 use crate::plan::{Blocked, ClockOffset, Observation, Observed, Step};
 use crate::procedure::Procedure;
-use crate::run::machine::{Assessment, Checks, Survey};
+use crate::run::machine::{Assessment, Checks, Goals, Survey};
 use crate::spec::ClusterSpec;
 
 /// The pause before nodes are checked again.
 pub(super) const PAUSE: Duration = Duration::from_secs(1);
+/// Nodes that are checked at the same time. They have all just answered.
+pub(super) const CHECKS: usize = 512;
 
 /// Requests the facts of all nodes in parallel. After a claim no older operation can start on a
 /// reachable node, so the result stays complete.
@@ -85,15 +88,27 @@ pub async fn check(
     survey: Survey,
 ) -> Result<Checks, Blocked> {
     let mut checks = survey.checks(spec, procedure)?;
+    let turns = Semaphore::new(CHECKS);
     let requests = checks.requests().map(async |(node, goals)| {
-        let goals: Vec<Goal> = goals.steps().map(|step| step.goal.clone()).collect();
-        let answer = fleet.check(&node, &goals).await;
+        let answer = check_in_turn(&**fleet, &turns, &node, &goals).await;
         (node, answer)
     });
     for (node, answer) in join_all(requests).await {
         checks.take(node, answer);
     }
     Ok(checks)
+}
+
+/// Checks goals on a node. They are copied only for that time: those of all nodes are large.
+pub(super) async fn check_in_turn(
+    fleet: &dyn Fleet,
+    turns: &Semaphore,
+    node: &NodeName,
+    goals: &Goals,
+) -> Result<Vec<Finding>, FleetError> {
+    let _turn = turns.acquire().await;
+    let goals: Vec<Goal> = goals.steps().map(|step| step.goal.clone()).collect();
+    fleet.check(node, &goals).await
 }
 
 /// Sends each node its goals of the specification, which it checks for drift from now on, and its
