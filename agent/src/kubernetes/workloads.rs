@@ -184,6 +184,19 @@ pub(crate) async fn of_network(host: &dyn Host) -> Result<Vec<Id>> {
     Ok(paths.iter().flat_map(|paths| paths.split(',')).filter_map(Id::of_path).collect())
 }
 
+/// Returns a DaemonSet of the cluster's network that exists and is not among these workloads.
+pub(crate) async fn other_network(host: &dyn Host, own: &[Id]) -> Result<Option<Id>> {
+    for former in of_network(host).await? {
+        if former.kind == Kind::DaemonSet
+            && !own.contains(&former)
+            && former.get(host).await?.is_some()
+        {
+            return Ok(Some(former));
+        }
+    }
+    Ok(None)
+}
+
 /// Returns the workloads that quorate installs. Only these decide a run.
 pub(crate) async fn own(host: &dyn Host) -> Result<Vec<Id>> {
     Ok([of_network(host).await?, vec![Id::kube_proxy(), Id::coredns()]].concat())

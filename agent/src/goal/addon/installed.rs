@@ -141,20 +141,15 @@ async fn second_network(
         AddonSource::Chart(_) => own.extend(chart::workloads(host, addon).await?),
     }
     let own = Vec::from_iter(own.iter().filter_map(|id| workload(id, &addon.namespace)));
-    for former in workloads::of_network(host).await? {
-        if former.kind == Kind::DaemonSet
-            && !own.contains(&former)
-            && former.get(host).await?.is_some()
-        {
-            return Ok(Some(format!(
-                "{former} belongs to the network of the cluster: it would run side by side with \
-                 {}. Set the former plugin in spec.network.plugin; to change the network, delete \
-                 that DaemonSet first, which interrupts all pods",
-                addon.name
-            )));
-        }
-    }
-    Ok(None)
+    let former = workloads::other_network(host, &own).await?;
+    Ok(former.map(|former| {
+        format!(
+            "{former} belongs to the network of the cluster: it would run side by side with \
+             {}. Set the former plugin in spec.network.plugin; to change the network, delete \
+             that DaemonSet first, which interrupts all pods",
+            addon.name
+        )
+    }))
 }
 
 /// Makes the add-on's workloads those of the network, which every procedure checks.

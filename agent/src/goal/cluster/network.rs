@@ -115,21 +115,16 @@ async fn second_network(
     objects: &[DynamicObject],
 ) -> Result<Option<String>> {
     let kept = workloads_of(objects);
-    for former in workloads::of_network(host).await? {
-        if former.kind == Kind::DaemonSet
-            && !kept.contains(&former)
-            && former.get(host).await?.is_some()
-        {
-            return Ok(Some(format!(
-                "DaemonSet {} belongs to the network of the cluster, and the manifest of {name} \
-                 does not have it: two networks would run side by side. Set the former plugin in \
-                 spec.network.plugin; to change the network, delete that DaemonSet first, which \
-                 interrupts all pods",
-                former.name
-            )));
-        }
-    }
-    Ok(None)
+    let former = workloads::other_network(host, &kept).await?;
+    Ok(former.map(|former| {
+        format!(
+            "DaemonSet {} belongs to the network of the cluster, and the manifest of {name} \
+             does not have it: two networks would run side by side. Set the former plugin in \
+             spec.network.plugin; to change the network, delete that DaemonSet first, which \
+             interrupts all pods",
+            former.name
+        )
+    }))
 }
 
 /// Returns the same for the backend in a ConfigMap of flannel.
