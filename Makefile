@@ -7,6 +7,8 @@ FAST := $(CARGO_FLAGS) --profile fast
 LAB_COMMAND := tests/lab/lab
 PROMETHEUS := $(abspath tests/lab/prometheus)
 BIN := target/debug
+MEASURED := target/measured
+SIZES := 50,500,5000
 RESTORES := $(foreach etcd,stacked external,$(foreach test,backup_replaces_later_changes survivor_is_enough \
 	backup_returns_on_new_machines restore_is_aborted,restore_matrix::$(etcd)_$(test))) \
 	$(addprefix restore_matrix::,stacked_backup_returns_at_another_address stacked_newer_survivor_is_preferred \
@@ -18,7 +20,7 @@ IN_CHROMIUM := cargo test $(CARGO_FLAGS) --test all web::browser -- --ignored --
 # Removes the nodes also if the command fails. KEEP=1 leaves them.
 DOWN_AFTER = $(if $(KEEP),,trap '$(LAB_COMMAND) down' EXIT;)
 
-.PHONY: help build test check test-all fmt lint doc deny units unit schema cases lab lab-test crash-matrix topologies doctor-matrix cilium-test drill-matrix monitoring-test rules demo demo-down web-test web-shots bench-page bench-bringup bench-failover bench-etcd bench-overhead bench-upgrade upgrade-chain restore-matrix bench-backup bench-apply bench-agent bench-storm bench-storm-lab bench-enrol bench-fleet sim fuzz packages packages-check release agent-deb vm-test
+.PHONY: help build test check test-all fmt lint doc deny units unit schema cases lab lab-test crash-matrix topologies doctor-matrix cilium-test drill-matrix monitoring-test rules demo demo-down web-test web-shots bench-page bench-bringup bench-failover bench-etcd bench-overhead bench-upgrade upgrade-chain restore-matrix bench-backup bench-apply bench-agent bench-storm bench-storm-lab bench-enrol bench-fleet bench-rollout fleet sim fuzz packages packages-check release agent-deb vm-test
 
 help:
 	@sed -n 's/^## /\n/p; s/^\([a-z-]*\):.*## /  \1\t/p' $(MAKEFILE_LIST) | tail -n +2 | expand -t 20
@@ -159,8 +161,14 @@ bench-enrol: ## 1,000 machines enrol simultaneously with a coordinator that has 
 	cargo build $(FAST) --bin quorate --bin enrol-storm
 	ulimit -n 8192; target/fast/enrol-storm target/fast/quorate
 
-bench-fleet: ## a plan and an apply for 2,000 simulated nodes
-	cargo test $(FAST) --test all two_thousand -- --ignored --nocapture
+bench-fleet: fleet ## what commands cost the coordinator with N=50,500,5000 agents on machines in memory
+	ulimit -n 20000; $(MEASURED)/fleet $(MEASURED)/quorate growth $(or $(N),$(SIZES))
+
+bench-rollout: fleet ## 100 of these machines reboot, ten at a time, over the ideal time for that
+	$(MEASURED)/fleet $(MEASURED)/quorate rollout
+
+fleet:
+	cargo build $(CARGO_FLAGS) --profile measured --bin quorate --bin fleet
 
 bench-page: ## the first paint of the page with 5,000 simulated nodes, and its delay behind a run
 	WEB_SCRIPT=bench $(IN_CHROMIUM)
@@ -183,7 +191,7 @@ bench-overhead: agent-deb ## the share of a bring-up that quorate itself takes
 bench-backup: agent-deb ## a backup of 1 GiB under load: time, memory, latency of the API
 	$(LAB_ENV) tests/lab/bench-backup
 
-bench-apply: build ## an apply that finds nothing to do, on the demo's cluster
+bench-apply: build ## an apply that finds nothing to do over a status, on the demo's cluster
 	QUORATE_BIN=$(abspath $(BIN)) tests/lab/bench-apply
 
 bench-agent: build ## size and memory of the agent as it is released, and what its socket costs a call
