@@ -20,7 +20,7 @@ IN_CHROMIUM := cargo test $(CARGO_FLAGS) --test all web::browser -- --ignored --
 # Removes the nodes also if the command fails. KEEP=1 leaves them.
 DOWN_AFTER = $(if $(KEEP),,trap '$(LAB_COMMAND) down' EXIT;)
 
-.PHONY: help build test check test-all fmt lint doc deny units unit schema cases lab lab-test crash-matrix topologies doctor-matrix cilium-test drill-matrix monitoring-test rules demo demo-down web-test web-shots bench-page bench-bringup bench-failover bench-etcd bench-overhead bench-upgrade upgrade-chain restore-matrix bench-backup bench-apply bench-agent bench-storm bench-storm-lab bench-enrol bench-fleet bench-rollout fleet sim fuzz packages packages-check release agent-deb vm-test
+.PHONY: help build test check test-all fmt lint doc deny units unit schema cases lab lab-test crash-matrix topologies doctor-matrix cilium-test drill-matrix monitoring-test rules demo demo-down web-test web-shots bench-page bench-bringup bench-failover bench-etcd bench-overhead bench-upgrade upgrade-chain restore-matrix bench-backup bench-apply bench-agent bench-storm bench-storm-lab bench-enrol bench-fleet bench-rollout fleet bench-ansible sim fuzz packages packages-check release agent-deb vm-test
 
 help:
 	@sed -n 's/^## /\n/p; s/^\([a-z-]*\):.*## /  \1\t/p' $(MAKEFILE_LIST) | tail -n +2 | expand -t 20
@@ -169,6 +169,9 @@ bench-rollout: fleet ## 100 of these machines reboot, ten at a time, over the id
 
 fleet:
 	cargo build $(CARGO_FLAGS) --profile measured --bin quorate --bin fleet
+
+bench-ansible: agent-deb ## `quorate up` over a playbook of the guide, on bare nodes and with nothing to do
+	$(DOWN_AFTER) $(LAB_ENV) tests/lab/bench-ansible
 
 bench-page: ## the first paint of the page with 5,000 simulated nodes, and its delay behind a run
 	WEB_SCRIPT=bench $(IN_CHROMIUM)
