@@ -1,5 +1,6 @@
 //! Checks by counts that the work for a cluster grows no faster than its nodes.
 
+use quorate::plan::ConcurrencyGroup;
 use quorate::procedure::{Procedure, Upgrade};
 use quorate_proto::{Drift, Finding, NodeFacts};
 use quorate_tests::fleet::Fleet;
@@ -43,6 +44,21 @@ fn plan_of_an_upgrade_grows_with_the_nodes() {
     for (what, (few, many)) in ["steps", "edges", "bytes"].iter().zip(few.iter().zip(many)) {
         assert!(many * 10 < few * 42, "{few} {what}, and {many} for four times the workers");
     }
+}
+
+#[test]
+fn joins_limit_only_new_workers() {
+    let (_, mut observed) = running_cluster(3, 1);
+    let spec = sample(3, 2);
+    let mut bare = observed.nodes[&name("worker-1")].clone().unwrap();
+    bare.facts.machine.machine_id = "worker-2".to_owned();
+    bare.facts.kubernetes = quorate_proto::KubernetesFacts::default();
+    observed.nodes.insert(name("worker-2"), Ok(bare));
+    let desired = Procedure::Upgrade(Upgrade::of(&spec)).desired_steps(&spec, &observed).unwrap();
+    let joins = desired.steps.iter();
+    let joins = joins.filter(|it| matches!(it.group, ConcurrencyGroup::WorkerJoins { .. }));
+    let joins = Vec::from_iter(joins.map(|it| it.id.to_string()));
+    assert_eq!(joins, ["worker-2/kubelet-started", "worker-2/kubelet-certificate"]);
 }
 
 /// Returns the programs that an apply without pending steps starts on the first control plane and

@@ -1,7 +1,7 @@
 //! The Node objects of kubelets, and their serving certificates.
 
 use quorate_proto::goal::{ClusterGoal, Entry, Kind, KubeadmGoal, Kubelet};
-use quorate_proto::{Capability, Goal, StepId};
+use quorate_proto::{Capability, Facts, Goal, StepId};
 use serde_json::Value;
 
 use super::ClusterSteps;
@@ -23,12 +23,8 @@ impl ClusterSteps<'_> {
     }
 
     fn can_register(&self, node: &NodeSpec) -> bool {
-        self.observed.facts(&node.name).is_some_and(|facts| {
-            let held = &facts.kubernetes;
-            held.kubelet_conf
-                && held.in_force.kubelet_node.is_some()
-                && facts.supports(Capability::NODE_REGISTRATION)
-        })
+        let facts = self.observed.facts(&node.name);
+        facts.is_some_and(|it| has_identity(it) && it.supports(Capability::NODE_REGISTRATION))
     }
 
     /// Approves the serving certificates of kubelets, each when its kubelet runs with the new
@@ -63,6 +59,11 @@ impl ClusterSteps<'_> {
             self.builder.add(by, serving, &after);
         }
     }
+}
+
+/// Returns whether the kubelet of a node has its kubeconfig and its client certificate.
+pub(super) fn has_identity(facts: &Facts) -> bool {
+    facts.kubernetes.kubelet_conf && facts.kubernetes.in_force.kubelet_node.is_some()
 }
 
 /// Returns the kubelets that request their serving certificates from the API: those of all nodes,

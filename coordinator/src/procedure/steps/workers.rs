@@ -3,7 +3,7 @@
 use quorate_proto::goal::{ClusterGoal, Entry, HookPoint, KubeadmGoal};
 use quorate_proto::{Goal, StepId};
 
-use super::{ClusterSteps, ControlPlanes, packages};
+use super::{ClusterSteps, ControlPlanes, kubelets, packages};
 use crate::plan::{ConcurrencyGroup, Observed, StepsBuilder, hooks};
 use crate::spec::{ClusterSpec, NodeSpec};
 
@@ -41,7 +41,12 @@ pub(crate) fn join(
     start: &[StepId],
     mut later: Vec<StepId>,
 ) -> StepId {
-    let group = ConcurrencyGroup::WorkerJoins { width: spec.worker_joins };
+    // The arbiter limits the restarts of kubelets, by `maxUnavailable`.
+    let group = if observed.facts(&node.name).is_some_and(kubelets::has_identity) {
+        ConcurrencyGroup::Unlimited
+    } else {
+        ConcurrencyGroup::WorkerJoins { width: spec.worker_joins }
+    };
     let kube = builder.kube(node, Entry::Worker);
     let started = packages::kubelet_started(kube.clone(), spec, observed);
     later.push(builder.add_in_group(group.clone(), &node.name, started, start));
