@@ -116,7 +116,7 @@ fn init_documents(node: &KubeNode, material: Option<&JoinMaterial>) -> [Value; 4
     merge(&mut init, &timeouts(cluster));
     merge(&mut init, &patches_below(patches::OF_PHASES, cluster));
     if let Some(JoinMaterial { token, certificate_key, .. }) = material {
-        // The run deletes the token after its joins, which take less time than its TTL.
+        // A round deletes the token after its joins, and starts none in the last 30 minutes.
         let token =
             json!({"token": token.expose(), "description": TOKEN_DESCRIPTION, "ttl": "2h0m0s"});
         let key = certificate_key.expose();

@@ -161,6 +161,17 @@ impl Engine {
         orders
     }
 
+    /// Leaves waiting steps, and those that need them, to the next plan. Returns what to do next.
+    pub(super) fn postpone(&mut self, steps: impl Iterator<Item = usize>) -> Vec<Dispatch> {
+        let graph = Arc::clone(&self.graph);
+        let over: Vec<usize> = steps.filter(|at| self.skip(*at)).collect();
+        for (step, at) in over.iter().filter_map(|at| Some((graph.step(*at)?, *at))) {
+            self.ready.remove(step, at);
+        }
+        self.propagate(over);
+        self.dispatch()
+    }
+
     /// Returns the result of the plan; `None` while an operation is running or awaited.
     pub fn outcome(&self) -> Option<Outcome> {
         let awaited = !self.cancelled && self.ready.awaits();

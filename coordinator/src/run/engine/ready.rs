@@ -89,6 +89,19 @@ impl Ready {
         }
     }
 
+    /// Removes a step, if it was added.
+    pub(super) fn remove(&mut self, step: &Vertex, at: usize) {
+        let Some(availability) = self.nodes.get(step.node).map(|it| it.availability) else {
+            return;
+        };
+        // Only free nodes are among the heads of groups.
+        self.mark(step.node, Availability::Busy);
+        if let Some(node) = self.nodes.get_mut(step.node) {
+            node.steps.remove(&(step.group, at));
+        }
+        self.mark(step.node, availability);
+    }
+
     /// Marks the node as busy, and takes a slot for the step.
     pub(super) fn begin(&mut self, step: &Vertex, at: usize) {
         self.mark(step.node, Availability::Busy);

@@ -147,6 +147,20 @@ fn tokens_are_deleted_after_failed_joins() {
 }
 
 #[test]
+fn postponed_steps_do_not_start() {
+    let deleted = "cp-1/bootstrap-token-deleted after a/j b/j b/k";
+    let (mut engine, _) =
+        start(&["a/j joins", "b/j joins", "b/k after b/j", "b/l after a/j", deleted]);
+    assert_eq!(engine.postpone(0..2), []);
+    assert_eq!(satisfy(&mut engine, "a/j"), ["b/l", "cp-1/bootstrap-token-deleted"]);
+    satisfy(&mut engine, "b/l");
+    satisfy(&mut engine, "cp-1/bootstrap-token-deleted");
+    let outcome = engine.outcome().unwrap();
+    assert_eq!(strings(&outcome.unstarted), ["b/j", "b/k"]);
+    assert_eq!(outcome.failed, []);
+}
+
+#[test]
 fn tokens_stay_while_a_join_may_be_running() {
     let (mut engine, _) = start(&["a/j", "cp-1/bootstrap-token-deleted after a/j"]);
     engine.handle(Input::Lost { node: id("a/j").node });

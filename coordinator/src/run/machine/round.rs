@@ -7,6 +7,7 @@ mod awaited;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use quorate_proto::goal::Kind;
 use quorate_proto::{Event, Finding, NodeName, OperationId, StepId, Term};
 
 use self::alarms::{Alarm, Alarms};
@@ -14,7 +15,7 @@ use self::awaited::Awaited;
 use super::RunEnd;
 use super::attempt::{Attempt, Next, retry_reason};
 use super::effect::{Call, Goals, Input, OperationRequest, Turn};
-use crate::plan::{DesiredSteps, Plan, Step};
+use crate::plan::{ConcurrencyGroup, DesiredSteps, Plan, Step};
 use crate::run::RunEvent;
 use crate::run::engine::{self, Dispatch, Engine};
 
@@ -25,6 +26,9 @@ const ATTEMPTS: u32 = 3;
 const PAUSE_MS: u64 = 10_000;
 /// A step is abandoned after this many times its expected duration.
 const GRACE: u64 = 3;
+/// A bootstrap token lasts two hours. Joins that would start later than this in a round get the
+/// token of the next one.
+const LAST_JOIN_MS: u64 = 90 * 60_000;
 
 /// How a round ended.
 #[derive(Debug)]
@@ -93,6 +97,9 @@ impl Round {
             end: None,
             answering,
         };
+        if round.plan.steps.iter().any(|it| it.step.goal.creates_token()) {
+            round.alarms.insert(Alarm::TokenExpires, turn.now_ms + LAST_JOIN_MS);
+        }
         round.dispatch(dispatches, turn);
         let end = round.end();
         (round, end)
@@ -359,6 +366,12 @@ impl Round {
                 }
             }
             Alarm::Poll(node) => self.poll(node, turn),
+            Alarm::TokenExpires => {
+                let steps = self.plan.steps.iter().enumerate();
+                let joins = steps.filter(|(_, it)| presents_token(&it.step)).map(|(at, _)| at);
+                let dispatches = self.engine.postpone(joins);
+                self.dispatch(dispatches, turn);
+            }
         }
     }
 
@@ -377,4 +390,11 @@ impl Round {
     fn step(&self, at: usize) -> Option<&Step> {
         self.plan.steps.get(at).map(|pending| &pending.step)
     }
+}
+
+/// Returns whether a step may present the bootstrap token to an API server, late in a round. The
+/// restart of a kubelet that has its certificate does not.
+fn presents_token(step: &Step) -> bool {
+    step.goal.kind() == Kind::KubeletCertificate
+        || matches!(step.group, ConcurrencyGroup::WorkerJoins { .. })
 }

@@ -12,6 +12,8 @@ pub(super) enum Alarm {
     Ask(usize),
     Retry(usize),
     Poll(NodeName),
+    /// The bootstrap token of this round is about to expire.
+    TokenExpires,
 }
 
 #[derive(Debug, Clone, Default)]
