@@ -10,6 +10,8 @@ use crate::host::{Command, Host, HostError, Profile, Result, Unit};
 
 /// Half an hour: an archive has some hundred megabytes, and the network may be slow.
 const DEADLINE: Duration = Duration::from_secs(1800);
+/// Unpacking takes seconds, or minutes on a busy disk.
+const UNPACK_DEADLINE: Duration = Duration::from_secs(600);
 
 const FOLDER: &str = "/var/lib/quorate-executor/archives";
 pub(super) const PROGRAMS: &str = "/usr/local/bin";
@@ -66,7 +68,7 @@ pub(super) async fn unpack_programs(
     args.extend(["--no-same-owner", "--strip-components=1", "--wildcards"]);
     let patterns = Vec::from_iter(names.iter().map(|name| format!("*/{name}")));
     args.extend(patterns.iter().map(String::as_str));
-    let command = Command::new("tar", &args).within(DEADLINE);
+    let command = Command::new("tar", &args).within(UNPACK_DEADLINE);
     host.run_unit(&Unit::new(Profile::Client, command), work.progress).await?;
     host.remove(path).await
 }
