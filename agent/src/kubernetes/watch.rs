@@ -39,11 +39,6 @@ impl Watched {
     pub(crate) fn at(self, at: &ApiServer) -> Self {
         Self { at: at.clone(), ..self }
     }
-
-    /// Watches with the credentials of the kubelet.
-    pub(crate) fn by_kubelet(self) -> Self {
-        Self { at: ApiServer::OfKubelet, ..self }
-    }
 }
 
 /// The events of watches. An item is false if its watch has failed.

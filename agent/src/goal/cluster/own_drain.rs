@@ -47,7 +47,7 @@ pub(super) async fn evict(
         left.clone_into(&mut held.lock().unwrap_or_else(PoisonError::into_inner));
         Ok(Finding::from_drifts(left))
     };
-    let watched = vec![Watched::all::<Pod>(selection(drain)).by_kubelet()];
+    let watched = vec![Watched::all::<Pod>(selection(drain)).at(&ApiServer::OfKubelet)];
     let what = format!("the pods of {} have moved", drain.node);
     let timeout = Duration::from_secs(drain.evictions.timeout_s);
     let waited = wait::watching(watched, attempt, host, work, &what, timeout).await;

@@ -53,7 +53,7 @@ pub(super) async fn successor(
         let drift = Drift::new(format!("request {request}"), "not signed", "signed");
         Ok(Finding::from_drifts(issued().await?.is_none().then_some(drift)))
     };
-    let watched = vec![Watched::named::<Request>(&request).by_kubelet()];
+    let watched = vec![Watched::named::<Request>(&request).at(&ApiServer::OfKubelet)];
     let what = format!("the controller manager has signed the next certificate of {name}");
     wait::watching(watched, signed, host, work, &what, SIGNING_TIMEOUT).await?;
     let certificate = issued().await?.unwrap_or_default().0;

@@ -59,7 +59,7 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> 
         let is_complete = object.is_some_and(|it| !has_flannel || !subnets(&it).is_empty());
         Ok(Finding::from_drifts((!is_complete).then(|| unregistered(name))))
     };
-    let watched = vec![Watched::named::<Node>(name.as_str()).by_kubelet()];
+    let watched = vec![Watched::named::<Node>(name.as_str()).at(&ApiServer::OfKubelet)];
     wait::watching(watched, registered, host, work, "the node is registered", TIMEOUT).await?;
     let object = nodes::own(host, name).await?.unwrap_or_default();
     restart_plugin(host, work, name, &object).await?;

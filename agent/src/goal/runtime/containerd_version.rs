@@ -13,7 +13,7 @@ use super::containerd::{self, UNIT};
 use crate::goal::host::packages;
 use crate::goal::{Work, pending_restart, wait};
 use crate::host::systemd::ServiceState;
-use crate::host::{Host, Result};
+use crate::host::{ApiServer, Host, Result};
 use crate::kubernetes::nodes::{self, is_ready};
 use crate::kubernetes::watch::Watched;
 
@@ -65,7 +65,7 @@ pub(super) async fn apply(
         let found = || async {
             Ok(reported(goal, &nodes::own(host, &goal.node).await?.unwrap_or_default()))
         };
-        let watched = vec![Watched::named::<Node>(goal.node.as_str()).by_kubelet()];
+        let watched = vec![Watched::named::<Node>(goal.node.as_str()).at(&ApiServer::OfKubelet)];
         wait::watching(watched, found, host, work, &what, TIMEOUT).await?;
     }
     host.remove(UNTESTED).await
