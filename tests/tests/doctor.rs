@@ -148,6 +148,24 @@ fn healthy_cluster_has_only_practices() {
 }
 
 #[test]
+fn many_findings_of_one_cause_are_counted() {
+    let mut cluster = Examined::healthy();
+    let pod = PodObject {
+        name: "kube-system/broken".to_owned(),
+        node: "worker-1".to_owned(),
+        owner: "ReplicaSet".to_owned(),
+        problem: Some("CrashLoopBackOff".to_owned()),
+        ..PodObject::default()
+    };
+    cluster.gathered.objects.as_mut().unwrap().pods.push(pod);
+    let one = cluster.report().findings.remove(0);
+    let lines = |count| doctor_text::findings(&vec![one.clone(); count]).lines().count();
+    assert_eq!(lines(8), 8 * lines(1));
+    assert_eq!(lines(2_000), lines(8) + 2);
+    assert!(doctor_text::findings(&vec![one.clone(); 2_000]).contains(" 1992 "));
+}
+
+#[test]
 fn only_pods_that_no_node_needs_are_peripheral() {
     for (owner, is_peripheral) in [("ReplicaSet", true), ("DaemonSet", false)] {
         let mut cluster = Examined::healthy();

@@ -14,6 +14,8 @@ use crate::doctor::{
 const LINES: usize = 4;
 /// Most characters of such a line.
 const WIDTH: usize = 240;
+/// Most findings with one cause.
+const FINDINGS: usize = 8;
 
 /// Returns the whole report; the last line is its result.
 pub fn text(report: &Report) -> String {
@@ -46,9 +48,19 @@ pub fn text(report: &Report) -> String {
     format!("{text}best practices: {counts}\ncluster {}: {result}\n", report.cluster)
 }
 
-/// Returns findings, each followed by an empty line.
+/// Returns findings, each followed by an empty line. Of many with one cause, it counts the rest.
 pub fn findings(findings: &[Finding]) -> String {
-    findings.iter().map(finding).collect()
+    let (mut text, mut counts) = (String::new(), BTreeMap::<String, usize>::new());
+    for one in findings {
+        let count = counts.entry(one.cause.to_string()).or_default();
+        *count += 1;
+        text.extend((*count <= FINDINGS).then(|| finding(one)));
+    }
+    let rest = counts.into_iter().filter(|(_, count)| *count > FINDINGS).map(|(cause, count)| {
+        format!("and {} more [{cause}]: `--output json` lists all\n\n", count - FINDINGS)
+    });
+    text.extend(rest);
+    text
 }
 
 fn finding(finding: &Finding) -> String {
