@@ -52,6 +52,9 @@ fn check_timeout(goal: &Goal) -> Duration {
         Kind::NodeLabels,
         Kind::KubeletRequests,
         Kind::PodNetwork,
+        Kind::Network,
+        Kind::Addons,
+        Kind::AddonReady,
     ];
     if lists.contains(&goal.kind()) { LIST_TIMEOUT } else { CHECK_TIMEOUT }
 }
