@@ -23,6 +23,9 @@ const READING_MS: u64 = 24_000;
 const REPLY_BYTES: usize = MESSAGE_BYTES / 4 * 3;
 /// Most characters of a message.
 const MESSAGE: usize = 400;
+/// Nearly every pod tolerates these taints, which would fill a fifth of the reply. No diagnosis
+/// places a pod on such a node.
+const OF_LOST_NODES: [&str; 2] = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
 
 /// Returns the objects of the cluster.
 ///
@@ -111,15 +114,17 @@ pub(super) fn pod(pod: &Pod) -> Option<PodObject> {
     let running = spec.containers.iter().map(requests).fold(running, |sum, it| sum + it);
     let states =
         pod.status.iter().flat_map(|it| [&it.init_container_statuses, &it.container_statuses]);
+    let is_dns = pod.metadata.namespace.as_deref() == Some(SYSTEM)
+        && pod.labels().get("k8s-app").is_some_and(|app| app == "kube-dns");
+    let tolerations = pods::tolerations(pod).map(|it| it.key.clone().unwrap_or_default());
     Some(PodObject {
-        is_dns: pod.metadata.namespace.as_deref() == Some(SYSTEM)
-            && pod.labels().get("k8s-app").is_some_and(|app| app == "kube-dns"),
+        is_dns,
         name: full_name(pod),
         node: spec.node_name.clone().unwrap_or_default(),
         owner: pod.owner_references().first().map(|it| it.kind.clone()).unwrap_or_default(),
         requests: running.at_least(starting),
         node_selector: spec.node_selector.clone().unwrap_or_default(),
-        tolerations: pods::tolerations(pod).map(|it| it.key.clone().unwrap_or_default()).collect(),
+        tolerations: tolerations.filter(|key| !OF_LOST_NODES.contains(&key.as_str())).collect(),
         is_ready: pods::is_serving(pod),
         address: pod.status.as_ref().and_then(|status| status.pod_ip.as_ref()?.parse().ok()),
         problem: states
