@@ -327,7 +327,9 @@ async fn join(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<()> {
         let why = match next {
             Next::Wait => return Ok(()),
             Next::Join if is_external(node) => return external::join(host, work, node).await,
-            Next::Join => return phase::join(host, work, node, "etcd-join").await,
+            Next::Join => {
+                return loading::join(|| phase::join(host, work, node, "etcd-join"), host).await;
+            }
             Next::Refuse(why) => return Err(HostError::Refused(format!("{name} {why}"))),
             Next::NotYet(why) => why,
         };
