@@ -12,6 +12,7 @@ use std::time::Duration;
 use quorate_proto::goal::{Entry, KubeNode};
 use quorate_proto::{
     ActivityKind, Drift, EtcdDatabase, EtcdFacts, EtcdMember as Member, Finding, RestoreStage,
+    Version,
 };
 
 use crate::backup::restore;
@@ -21,8 +22,8 @@ use crate::goal::kubeadm::manifests::Manifest;
 use crate::goal::kubeadm::{api_server, successors};
 use crate::goal::others_serve;
 use crate::goal::replacement::Replacement;
-use crate::host::{Host, HostError, MemberChange, Result};
-use crate::kubeadm::{ETCD_CONFIG, ETCD_WAL, etcd_folder, phase};
+use crate::host::{Command, Host, HostError, MemberChange, Result};
+use crate::kubeadm::{ETCD_CONFIG, ETCD_WAL, etcd_folder, manifest, phase};
 
 const MANIFEST: &str = "/etc/kubernetes/manifests/etcd.yaml";
 const REPLACEMENT: Replacement =
@@ -31,6 +32,10 @@ const REPLACEMENT: Replacement =
 const TIMEOUT: Duration = Duration::from_secs(180);
 /// The former change of the membership may not be complete yet. Elections take seconds.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
+/// Within this time the kubelet asks its API server to replace the mirror pod of a new static pod,
+/// and starts that only after the answer. The end of the former API server fails the request
+/// immediately. The next one would hold it for 10 s, since it waits for etcd.
+const MIRROR_POD_TIME: Duration = Duration::from_millis(1_500);
 
 pub(super) async fn check(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
     let drift = |found: String| {
@@ -68,6 +73,10 @@ pub(super) async fn check(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
         drifts.insert(0, drift(found));
     } else if drifts.is_empty() && replacement(node).is_pending(host).await? {
         drifts.push(Drift::new(definition, "not tested yet", "serving").in_use());
+    } else if drifts.is_empty() && awaits_kubeadm(host, node).await? {
+        // The member then changes together with the API server, which is drained only once.
+        let why = format!("kubeadm {} names the image, and is not installed", node.cluster.version);
+        return Ok(Finding::Unknown { why });
     }
     Ok(Finding::from_drifts(drifts))
 }
@@ -123,6 +132,20 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> 
     Ok(())
 }
 
+/// Returns whether the control plane of a stacked member is to be upgraded, and still has the
+/// former kubeadm.
+async fn awaits_kubeadm(host: &dyn Host, node: &KubeNode) -> Result<bool> {
+    let wanted = node.cluster.version;
+    let api_server = manifest::read(host, "kube-apiserver").await?;
+    let version = api_server.and_then(|pod| pod.tag().parse::<Version>().ok());
+    if is_external(node) || version.is_none_or(|version| version >= wanted) {
+        return Ok(false);
+    }
+    let command = Command::new("kubeadm", &["version", "--output", "short"]);
+    let installed = host.run_remembered(&command).await?.success(&command)?;
+    Ok(installed.trim().parse::<Version>().is_ok_and(|installed| installed < wanted))
+}
+
 /// Returns the reason why a member must not start with the wanted quota. It would raise an alarm
 /// that stops all writes of the cluster, until a person disarms it.
 fn exceeded_quota(node: &KubeNode, database_bytes: u64) -> Option<String> {
@@ -175,11 +198,15 @@ async fn change(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<()>
         Manifest::read(host, node, "etcd").await?.write(host, work).await?;
         let have_ended =
             successors::former_have_ended(host, work, node, &REPLACEMENT, &before).await?;
+        if have_ended {
+            successors::request(host, node, &REPLACEMENT, &before).await?;
+            host.pause(MIRROR_POD_TIME).await;
+        }
         // An API server that starts long before etcd exits after 20 s, and the kubelet delays its
         // next start.
         restart_api_server(host, node).await?;
         if have_ended {
-            successors::start(host, work, node, &REPLACEMENT, &before).await?;
+            successors::await_start(host, work, node, &REPLACEMENT, &before).await?;
         }
         let running = || running(host, node, &before, was_healthy);
         loading::until(running, host, work, &what, TIMEOUT).await?;

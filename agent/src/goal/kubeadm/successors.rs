@@ -56,12 +56,35 @@ pub(in crate::goal) async fn start(
     manifests: &Replacement,
     before: &Starts,
 ) -> Result<()> {
+    request(host, node, manifests, before).await?;
+    await_start(host, work, node, manifests, before).await
+}
+
+/// Shows the kubelet the changed manifests as new ones. If that fails, it starts their pods later.
+pub(in crate::goal) async fn request(
+    host: &dyn Host,
+    node: &KubeNode,
+    manifests: &Replacement,
+    before: &Starts,
+) -> Result<()> {
+    for path in unstarted(host, node, manifests, before).await? {
+        host.recreate(path).await.ok();
+    }
+    Ok(())
+}
+
+/// Waits for the pods after a [`request`], and repeats it if they do not start.
+pub(in crate::goal) async fn await_start(
+    host: &dyn Host,
+    work: &Work<'_>,
+    node: &KubeNode,
+    manifests: &Replacement,
+    before: &Starts,
+) -> Result<()> {
     let what = format!("the changed static pods of {} start", node.node);
-    for _ in 0..ATTEMPTS {
-        for path in unstarted(host, node, manifests, before).await? {
-            if host.recreate(path).await.is_err() {
-                return Ok(());
-            }
+    for attempt in 0..ATTEMPTS {
+        if attempt > 0 {
+            request(host, node, manifests, before).await?;
         }
         let started = async || {
             let unstarted = unstarted(host, node, manifests, before).await?.into_iter();

@@ -105,6 +105,10 @@ impl State {
             "containerd" => {
                 Ok(printed("containerd github.com/containerd/containerd 1.6.20~ds1 x\n"))
             }
+            "kubeadm" if args.starts_with(&["version"]) => {
+                let package = self.apt.installed("kubeadm").ok_or_else(missing)?;
+                Ok(printed(&format!("v{}\n", package.split('-').next().unwrap_or_default())))
+            }
             "kubeadm" if args.starts_with(&["config", "images", "list"]) => {
                 Ok(images::of_kubeadm())
             }

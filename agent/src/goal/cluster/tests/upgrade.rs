@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_proto::goal::{ClusterGoal, KubeadmGoal};
+use quorate_proto::goal::{ClusterGoal, EtcdGoal, HostGoal, KubeadmGoal, Package, Packages};
 use quorate_proto::{EtcdMember, Finding, Goal};
 use serde_json::json;
 
@@ -40,6 +40,32 @@ async fn newer_version_is_a_change_in_use() {
         let Finding::Drifted(drifts) = check(goal, &host).await else { panic!("{}", goal.id()) };
         assert!(drifts.iter().all(|drift| drift.in_use), "{drifts:?}");
     }
+}
+
+#[tokio::test]
+async fn etcd_is_unknown_until_kubeadm_is_upgraded() {
+    let host = outdated().await;
+    let node = node_with(|node| node.cluster.version = "v1.35.5".parse().unwrap());
+    let member = Goal::Etcd(EtcdGoal::EtcdMember(node));
+    let finding = check(&member, &host).await;
+    assert!(matches!(finding, Finding::Unknown { .. }), "{finding:?}");
+
+    let newer = "1.35.5-1.1";
+    host.state().apt.offered.entry("kubeadm".to_owned()).or_default().push(newer.to_owned());
+    let packages = Packages { packages: vec![Package::pinned("kubeadm", newer)] };
+    apply(&Goal::Host(HostGoal::Packages(packages)), &host, &material(&host)).await.unwrap();
+    assert_eq!(check(&member, &host).await, Finding::Satisfied);
+}
+
+#[tokio::test]
+async fn api_server_is_killed_after_etcd_is_requested() {
+    let host = initialised().await;
+    let node = node_with(|node| node.cluster.extra_args.etcd.set("log-level", "debug"));
+    apply(&Goal::Etcd(EtcdGoal::EtcdMember(node)), &host, &material(&host)).await.unwrap();
+    let history = host.history();
+    let at = |change: &str| history.iter().position(|it| it == change);
+    let requested = at("recreating /etc/kubernetes/manifests/etcd.yaml");
+    assert!(requested.is_some() && requested < at("killing kube-apiserver"), "{history:#?}");
 }
 
 /// Its arguments are those of the new one.
