@@ -20,7 +20,7 @@ IN_CHROMIUM := cargo test $(CARGO_FLAGS) --test all web::browser -- --ignored --
 # Removes the nodes also if the command fails. KEEP=1 leaves them.
 DOWN_AFTER = $(if $(KEEP),,trap '$(LAB_COMMAND) down' EXIT;)
 
-.PHONY: help build test check test-all fmt lint doc deny units unit schema cases lab lab-test crash-matrix topologies doctor-matrix cilium-test drill-matrix monitoring-test rules demo demo-down web-test web-shots bench-page bench-bringup bench-failover bench-etcd bench-overhead bench-upgrade upgrade-chain restore-matrix bench-backup bench-apply bench-agent bench-storm bench-storm-lab bench-enrol bench-fleet bench-rollout fleet bench-ansible sim fuzz packages packages-check release agent-deb vm-test
+.PHONY: help build test check test-all fmt lint doc deny units unit schema cases lab lab-test crash-matrix topologies doctor-matrix cilium-test drill-matrix monitoring-test rules demo demo-down web-test web-shots bench-page bench-bringup bench-failover bench-etcd bench-overhead bench-upgrade upgrade-chain restore-matrix bench-backup bench-apply bench-agent bench-storm bench-storm-lab bench-enrol bench-fleet bench-rollout fleet measured bench-large bench-ansible sim fuzz packages packages-check release agent-deb vm-test
 
 help:
 	@sed -n 's/^## /\n/p; s/^\([a-z-]*\):.*## /  \1\t/p' $(MAKEFILE_LIST) | tail -n +2 | expand -t 20
@@ -144,17 +144,19 @@ restore-matrix: agent-deb ## etcd is restored after each kind of loss, while eve
 
 ## Benchmarks
 
-# Those in the lab take the programs of `build`.
-bench-%: export CARGO_PROFILE_DEV_OPT_LEVEL := 1
-# It uses the unoptimised program of `make test`, so that nothing is compiled again.
-bench-page: export CARGO_PROFILE_DEV_OPT_LEVEL := 0
+# The lab's nodes get optimised programs.
+bench-%: BIN := $(MEASURED)
+
+measured:
+	cargo build $(CARGO_FLAGS) --profile measured --bin quorate --bin quorate-agent
+	PROGRAMS=$(MEASURED) packaging/build dev
 
 bench-storm: ## an agent under a flood of connections and calls
 	cargo build $(FAST) --bin storm
 	ulimit -n 20000; target/fast/storm
 
-bench-storm-lab: agent-deb ## the same of a node of the demo's cluster
-	cargo build $(CARGO_FLAGS) --bin storm
+bench-storm-lab: measured ## the same of a node of the demo's cluster
+	cargo build $(CARGO_FLAGS) --profile measured --bin storm
 	$(LAB_ENV) tests/lab/bench-storm
 
 bench-enrol: ## 1,000 machines enrol simultaneously with a coordinator that has one processor
@@ -170,34 +172,37 @@ bench-rollout: fleet ## 100 of these machines reboot, ten at a time, over the id
 fleet:
 	cargo build $(CARGO_FLAGS) --profile measured --bin quorate --bin fleet
 
-bench-ansible: agent-deb ## `quorate up` over a playbook of the guide, on bare nodes and with nothing to do
+bench-large: measured ## commands on a control plane with NODES=2000 and PODS=20000 of kwok, and the executor's memory
+	$(DOWN_AFTER) $(LAB_ENV) tests/lab/bench-large
+
+bench-ansible: measured ## `quorate up` over a playbook of the guide, on bare nodes and with nothing to do
 	$(DOWN_AFTER) $(LAB_ENV) tests/lab/bench-ansible
 
 bench-page: ## the first paint of the page with 5,000 simulated nodes, and its delay behind a run
 	WEB_SCRIPT=bench $(IN_CHROMIUM)
 
-bench-bringup: agent-deb ## bring-up by quorate over bring-up by the documented sequence
+bench-bringup: measured ## bring-up by quorate over bring-up by the documented sequence
 	$(DOWN_AFTER) $(LAB_ENV) tests/lab/bench-bringup
 
-bench-failover: agent-deb ## the longest time without an answer if a machine is lost, for each kind of load balancer
+bench-failover: measured ## the longest time without an answer if a machine is lost, for each kind of load balancer
 	$(DOWN_AFTER) $(LAB_ENV) cargo test $(CARGO_FLAGS) --test lab -- --ignored --nocapture failover::
 
-bench-etcd: agent-deb ## bring-up with an external etcd over bring-up with a stacked one
+bench-etcd: measured ## bring-up with an external etcd over bring-up with a stacked one
 	$(DOWN_AFTER) $(LAB_ENV) cargo test $(CARGO_FLAGS) --test lab -- --ignored --nocapture etcd_speed::
 
-bench-upgrade: agent-deb ## an upgrade to the next minor version by quorate over the documented one, under load
+bench-upgrade: measured ## an upgrade to the next minor version by quorate over the documented one, under load
 	$(LAB_ENV) tests/lab/bench-upgrade
 
-bench-overhead: agent-deb ## the share of a bring-up that quorate itself takes
+bench-overhead: measured ## the share of a bring-up that quorate itself takes
 	$(DOWN_AFTER) $(LAB_ENV) tests/lab/bench-overhead
 
-bench-backup: agent-deb ## a backup of 1 GiB under load: time, memory, latency of the API
+bench-backup: measured ## a backup of 1 GiB under load: time, memory, latency of the API
 	$(LAB_ENV) tests/lab/bench-backup
 
-bench-apply: build ## an apply that finds nothing to do over a status, on the demo's cluster
+bench-apply: measured ## an apply that finds nothing to do over a status, on the demo's cluster
 	QUORATE_BIN=$(abspath $(BIN)) tests/lab/bench-apply
 
-bench-agent: build ## size and memory of the agent as it is released, and what its socket costs a call
+bench-agent: measured ## size and memory of the agent as it is released, and what its socket costs a call
 	cargo build --locked --release -p quorate-agent
 	cargo bench --locked -p quorate-agent --features fake --bench split
 	QUORATE_BIN=$(abspath $(BIN)) tests/lab/bench-agent target/release/quorate-agent
