@@ -47,7 +47,7 @@ fn plan_of_an_upgrade_grows_with_the_nodes() {
 }
 
 #[test]
-fn joins_limit_only_new_workers() {
+fn joins_limit_only_new_kubelets() {
     let (_, mut observed) = running_cluster(3, 1);
     let spec = sample(3, 2);
     let mut bare = observed.nodes[&name("worker-1")].clone().unwrap();
@@ -55,10 +55,10 @@ fn joins_limit_only_new_workers() {
     bare.facts.kubernetes = quorate_proto::KubernetesFacts::default();
     observed.nodes.insert(name("worker-2"), Ok(bare));
     let desired = Procedure::Upgrade(Upgrade::of(&spec)).desired_steps(&spec, &observed).unwrap();
-    let joins = desired.steps.iter();
+    let joins = desired.steps.iter().filter(|it| it.goal.kind().as_str() == "kubelet-started");
     let joins = joins.filter(|it| matches!(it.group, ConcurrencyGroup::WorkerJoins { .. }));
     let joins = Vec::from_iter(joins.map(|it| it.id.to_string()));
-    assert_eq!(joins, ["worker-2/kubelet-started", "worker-2/kubelet-certificate"]);
+    assert_eq!(joins, ["worker-2/kubelet-started"]);
 }
 
 /// Returns the programs that an apply without pending steps starts on the first control plane and

@@ -41,15 +41,13 @@ pub(crate) fn join(
     start: &[StepId],
     mut later: Vec<StepId>,
 ) -> StepId {
+    let group = ConcurrencyGroup::WorkerJoins { width: spec.worker_joins };
     // The arbiter limits the restarts of kubelets, by `maxUnavailable`.
-    let group = if observed.facts(&node.name).is_some_and(kubelets::has_identity) {
-        ConcurrencyGroup::Unlimited
-    } else {
-        ConcurrencyGroup::WorkerJoins { width: spec.worker_joins }
-    };
+    let restarts = observed.facts(&node.name).is_some_and(kubelets::has_identity);
+    let of_start = if restarts { ConcurrencyGroup::Unlimited } else { group.clone() };
     let kube = builder.kube(node, Entry::Worker);
     let started = packages::kubelet_started(kube.clone(), spec, observed);
-    later.push(builder.add_in_group(group.clone(), &node.name, started, start));
+    later.push(builder.add_in_group(of_start, &node.name, started, start));
     let joined = Goal::Kubeadm(KubeadmGoal::KubeletCertificate, kube);
     builder.add_in_group(group, &node.name, joined, &later)
 }
