@@ -16,8 +16,8 @@ use crate::kubeadm::{config, phase};
 use crate::kubernetes::{SYSTEM, list, namespaced};
 
 pub(super) const CERTIFICATES: &str = "kubeadm-certs";
-/// A token must be valid for at least this long, so that it does not expire during a join.
-const MIN_VALIDITY_S: i64 = 600;
+/// A token must outlast the joins of a round, which start within 90 minutes.
+const MIN_VALIDITY_S: i64 = 100 * 60;
 
 /// The cluster has exactly one token of quorate, because `apply` deletes all others. The check
 /// therefore needs no secret.
