@@ -10,10 +10,12 @@ mod guards;
 mod order;
 mod unknown;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 
-use quorate_proto::goal::{BalancerGoal, ClusterGoal, Interruption, Kind};
-use quorate_proto::{Finding, Goal, NodeName, StepId};
+use quorate_proto::goal::{
+    BalancerGoal, ClusterGoal, HookPoint, HostGoal, Interruption, Kind, KubeadmGoal,
+};
+use quorate_proto::{Finding, Goal, GoalId, NodeName, StepId};
 
 pub(super) use self::guards::check;
 pub(super) use self::order::order;
@@ -84,6 +86,45 @@ fn stopped(steps: &[PendingStep], observed: &Observed) -> BTreeSet<NodeName> {
 fn stops_api_server(step: &Step) -> bool {
     step.takes_away().is_some()
         || step.goal.interrupts().is_some_and(Interruption::stops_api_server)
+        || replaces_static_pods(step)
+}
+
+/// Returns whether a step changes the kubelet of a control plane in a way that no pod survives,
+/// which is why the node is drained for it.
+fn replaces_static_pods(step: &Step) -> bool {
+    let is_own_drain = |id: &StepId| {
+        matches!(&id.goal, GoalId::Known { kind: Kind::NodeDrained, name }
+            if name.as_deref() == Some(step.id.node.as_str()))
+    };
+    matches!(&step.goal, Goal::Kubeadm(KubeadmGoal::KubeletStarted, on) if on.is_control_plane())
+        && step.after.iter().any(is_own_drain)
+}
+
+/// Leaves the kubelet of a control plane to the next round if its API server stops earlier in this
+/// one. A plan drains each backend only once.
+pub(crate) fn stop_each_once(plan: &mut Plan) {
+    let steps = || plan.steps.iter().map(|it| &it.step);
+    let balanced: BTreeSet<&NodeName> = steps().filter_map(backend).collect();
+    let kubelets = steps().filter(|it| replaces_static_pods(it)).map(|it| &it.id.node);
+    let kubelets: BTreeSet<&NodeName> = kubelets.filter(|it| balanced.contains(it)).collect();
+    let (mut stopped, mut twice) = (BTreeSet::new(), BTreeSet::new());
+    for PendingStep { step, finding } in &plan.steps {
+        twice.extend(step.drained_node().filter(|node| stopped.contains(node)).cloned());
+        if kubelets.contains(&step.id.node) && finding.is_in_use() && stops_api_server(step) {
+            stopped.insert(&step.id.node);
+        }
+    }
+    if twice.is_empty() {
+        return;
+    }
+    postpone(plan, |PendingStep { step, .. }| match &step.goal {
+        Goal::Host(HostGoal::HookRun(hook)) if hook.point == HookPoint::BeforeDrain => {
+            twice.contains(&step.id.node)
+        }
+        _ => step.drained_node().is_some_and(|node| twice.contains(node)),
+    });
+    let left: HashSet<StepId> = plan.steps.iter().map(|it| it.step.id.clone()).collect();
+    plan.steps.iter_mut().for_each(|it| it.step.after.retain(|id| left.contains(id)));
 }
 
 /// Returns whether a step stops only the controller manager and the scheduler. No request needs

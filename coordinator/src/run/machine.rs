@@ -19,7 +19,7 @@ pub use refresh::{Planner, Refresh, RefreshResult, Target};
 pub use survey::{Assessment, Checks, Survey};
 
 use self::round::{Round, RoundEnd};
-use crate::plan::{Blocked, Observed, Plan};
+use crate::plan::{Blocked, Observed, Plan, stop_each_once};
 use crate::run::engine;
 use crate::run::{Outcome, PlannedStep, RunEvent};
 
@@ -184,7 +184,8 @@ impl Machine {
         answering: BTreeSet<NodeName>,
         turn: &mut Turn<'_>,
     ) {
-        let Assessment { observed, plan } = assessment;
+        let Assessment { observed, mut plan } = assessment;
+        stop_each_once(&mut plan);
         let unreachable = survey::unreachable(&observed, |_| true);
         let (pending, blocked) = (planned(&plan), blocked_steps(&plan));
         turn.record(RunEvent::Planned { pending, blocked: blocked.clone(), unreachable });

@@ -200,6 +200,20 @@ async fn killed_upgrade_continues() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn backend_is_drained_for_a_minor_kubelet_too() {
+    let (bench, request) = upgrade(&[], "v1.36.4");
+    assert_eq!(bench.run(&request).await.unwrap(), Outcome::Satisfied);
+    for plane in ["cp-1", "cp-2", "cp-3"] {
+        let [drained, up] = ["drained", "up"].map(|it| format!("lb-1/backend-{it}:{plane}"));
+        let [pods, kubelet] = ["static-pods", "kubelet-started"].map(|it| format!("{plane}/{it}"));
+        let wanted = [&drained, &pods, &up, &drained, &kubelet, &up].map(String::clone);
+        let mut sent = bench.sent(plane);
+        sent.retain(|step| wanted.contains(step));
+        assert_eq!(sent, wanted);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn upgrade_with_a_later_gap_changes_nothing() {
     let (bench, request) = upgrade(&["v1.35.9"], "v1.37.4");
     assert_eq!(kind(bench.run(&request).await), ProblemKind::Blocked);
