@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use super::crashes::Starts;
 use super::kubelet_state::{self, CHECKPOINTS, SELF_SIGNED, outdates_checkpoints};
+use super::leadership::{CONTROLLER_MANAGER, await_leader};
 use super::{api_server, guard, pods};
 use crate::goal::etcd::hand_over_lead;
 use crate::goal::host::{hardened, packages};
@@ -264,7 +265,12 @@ impl Serving {
     async fn wait(&self, host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<()> {
         wait_until_stable(host, work).await?;
         let what = format!("{} serves with the changed kubelet", node.node);
-        wait::until(|| self.found_again(host, node), host, work, &what, TIMEOUT).await
+        wait::until(|| self.found_again(host, node), host, work, &what, TIMEOUT).await?;
+        let starts = Starts::count(host, &node.node, &[CONTROLLER_MANAGER]).await?;
+        if self.api_server && starts.has_started(&self.starts, CONTROLLER_MANAGER) {
+            await_leader(host, work).await;
+        }
+        Ok(())
     }
 
     async fn found_again(&self, host: &dyn Host, node: &KubeNode) -> Result<Finding> {

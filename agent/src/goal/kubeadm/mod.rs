@@ -16,6 +16,7 @@ mod kubelet_client_used;
 mod kubelet_credentials;
 mod kubelet_started;
 mod kubelet_state;
+mod leadership;
 pub(in crate::goal) mod manifests;
 mod marked;
 mod next_authority;

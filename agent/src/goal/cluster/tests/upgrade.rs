@@ -6,7 +6,7 @@ use quorate_proto::goal::{ClusterGoal, EtcdGoal, HostGoal, KubeadmGoal, Package,
 use quorate_proto::{EtcdMember, Finding, Goal};
 use serde_json::json;
 
-use super::{apply, bring_up, check, initialised, material, node_with};
+use super::{apply, bring_up, check, edit, initialised, material, node_with};
 use crate::host::fake::FakeHost;
 use crate::host::{Clock as _, Commands as _, HostError};
 
@@ -102,6 +102,29 @@ async fn etcd_leader_changes_before_the_kubelet() {
     let at = |change: &str| history.iter().position(|it| it == change);
     let led = at("make the member 2a the leader");
     assert!(led.is_some() && led < at("stopping kubelet"), "{history:#?}");
+}
+
+#[tokio::test]
+async fn replaced_controller_manager_awaits_a_leader() {
+    const LEASE: &str =
+        "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/kube-controller-manager";
+    let stale = json!({"metadata": {}, "spec": {"renewTime": "2026-12-29T10:00:00.000000Z"}});
+    for is_replaced in [true, false] {
+        let host = outdated().await;
+        edit(&host, LEASE, |it| *it = stale.clone());
+        let (goal, material, begun_ms) = (goals().remove(2), material(&host), host.uptime_ms());
+        let kubelet = async {
+            while host.uptime_ms() < begun_ms + 8_000 {
+                tokio::task::yield_now().await;
+            }
+            if is_replaced {
+                let pod = "/var/log/pods/kube-system_kube-controller-manager-cp-1_new";
+                host.state().put(&format!("{pod}/kube-controller-manager/0.log"), "");
+            }
+        };
+        tokio::join!(apply(&goal, &host, &material), kubelet).0.unwrap();
+        assert_eq!(host.uptime_ms() - begun_ms >= 30_000, is_replaced);
+    }
 }
 
 #[tokio::test]
