@@ -2,6 +2,7 @@
 //!
 //! Until then no controller runs: the next drain would evict pods that stay in their Services.
 
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use k8s_openapi::api::coordination::v1::Lease;
@@ -19,13 +20,11 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// Waits until the Lease is renewed. That may never happen, as with `--leader-elect=false`, so the
 /// timeout is no error.
 pub(super) async fn await_leader(host: &dyn Host, work: &Work<'_>) {
-    let first = match renewal(host).await {
-        Ok(None) => return,
-        first => first.ok().flatten(),
-    };
+    let first = OnceLock::new();
     let renewed = async || {
+        let Some(now) = renewal(host).await? else { return Ok(Finding::Satisfied) };
         let drift = Drift::new(format!("Lease {CONTROLLER_MANAGER}"), "not renewed", "renewed");
-        Ok(Finding::from_drifts((renewal(host).await? == first).then_some(drift)))
+        Ok(Finding::from_drifts((*first.get_or_init(|| now.clone()) == now).then_some(drift)))
     };
     wait::until(renewed, host, work, "a controller manager leads", TIMEOUT).await.ok();
 }
