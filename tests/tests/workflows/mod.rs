@@ -206,7 +206,8 @@ async fn backend_is_drained_for_a_minor_kubelet_too() {
     for plane in ["cp-1", "cp-2", "cp-3"] {
         let [drained, up] = ["drained", "up"].map(|it| format!("lb-1/backend-{it}:{plane}"));
         let [pods, kubelet] = ["static-pods", "kubelet-started"].map(|it| format!("{plane}/{it}"));
-        let wanted = [&drained, &pods, &up, &drained, &kubelet, &up].map(String::clone);
+        let node = format!("cp-1/node-drained:{plane}");
+        let wanted = [&drained, &pods, &up, &node, &drained, &kubelet, &up].map(String::clone);
         let mut sent = bench.sent(plane);
         sent.retain(|step| wanted.contains(step));
         assert_eq!(sent, wanted);

@@ -6,8 +6,8 @@ use quorate_proto::goal::{AddonStage, ClusterGoal, Interruption, Kind};
 use quorate_proto::{Goal, NodeFacts, NodeName, StepId};
 
 use super::{
-    awaits_api, backend, interrupted_node, is_disruptive, is_down, stops_api_server,
-    stops_only_controllers,
+    awaits_api, backend, interrupted_node, is_disruptive, is_down, replaces_static_pods,
+    stops_api_server, stops_only_controllers,
 };
 use crate::plan::edges::{ancestors, greatest_before, positions};
 use crate::plan::machines::{runs_control_plane, runs_external_etcd};
@@ -174,6 +174,13 @@ impl Disruption {
         for at in &self.ups {
             graph.add_edges(*at, &self.backend_drains);
             graph.add_edges(*at, &stopping);
+        }
+        if stopping.iter().all(|at| graph.is(*at, |it| replaces_static_pods(&it.step))) {
+            // A budget may hold the drain of the node for long, and the API server serves meanwhile.
+            let mut drains = others;
+            drains.retain(|at| graph.is(*at, |it| it.step.drained_node().is_some()));
+            self.backend_drains.iter().for_each(|at| graph.add_edges(*at, &drains));
+            return;
         }
         // Add-ons need a working control plane, and before its restart they would prolong the time
         // in which its backend is drained.
