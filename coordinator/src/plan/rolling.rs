@@ -117,11 +117,11 @@ pub(crate) fn stop_each_once(plan: &mut Plan) {
     if twice.is_empty() {
         return;
     }
-    postpone(plan, |PendingStep { step, .. }| match &step.goal {
-        Goal::Host(HostGoal::HookRun(hook)) if hook.point == HookPoint::BeforeDrain => {
-            twice.contains(&step.id.node)
-        }
-        _ => step.drained_node().is_some_and(|node| twice.contains(node)),
+    postpone(plan, |PendingStep { step, .. }| {
+        let is_hook = matches!(&step.goal, Goal::Host(HostGoal::HookRun(hook))
+            if hook.point == HookPoint::BeforeDrain);
+        let node = step.drained_node().or_else(|| is_hook.then_some(&step.id.node));
+        node.is_some_and(|node| twice.contains(node))
     });
     let left: HashSet<StepId> = plan.steps.iter().map(|it| it.step.id.clone()).collect();
     plan.steps.iter_mut().for_each(|it| it.step.after.retain(|id| left.contains(id)));

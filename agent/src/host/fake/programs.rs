@@ -107,7 +107,7 @@ impl State {
             }
             "kubeadm" if args.starts_with(&["version"]) => {
                 let package = self.apt.installed("kubeadm").ok_or_else(missing)?;
-                Ok(printed(&format!("v{}\n", package.split('-').next().unwrap_or_default())))
+                Ok(printed(format!("v{}\n", package.split('-').next().unwrap_or_default())))
             }
             "kubeadm" if args.starts_with(&["config", "images", "list"]) => {
                 Ok(images::of_kubeadm())
