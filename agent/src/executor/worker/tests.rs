@@ -306,8 +306,7 @@ async fn slow_check_times_out() {
 
 #[test]
 fn checks_of_daemon_sets_may_list_their_pods() {
-    let addons =
-        ClusterGoal::Addons(crate::kubeadm::sample::node(quorate_proto::goal::Entry::Init));
+    let addons = ClusterGoal::Addons(crate::kubeadm::sample::node(Entry::Init));
     assert_eq!(check_timeout(&Goal::Cluster(addons)), LIST_TIMEOUT);
 }
 

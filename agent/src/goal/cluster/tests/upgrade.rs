@@ -114,7 +114,7 @@ async fn replaced_controller_manager_awaits_a_leader() {
         edit(&host, LEASE, |it| *it = stale.clone());
         let (goal, material, begun_ms) = (goals().remove(2), material(&host), host.uptime_ms());
         let kubelet = async {
-            while host.uptime_ms() < begun_ms + 8_000 {
+            while !host.history().contains(&"stopping kubelet".to_owned()) {
                 tokio::task::yield_now().await;
             }
             if is_replaced {
@@ -122,8 +122,10 @@ async fn replaced_controller_manager_awaits_a_leader() {
                 host.state().put(&format!("{pod}/kube-controller-manager/0.log"), "");
             }
         };
-        tokio::join!(apply(&goal, &host, &material), kubelet).0.unwrap();
-        assert_eq!(host.uptime_ms() - begun_ms >= 30_000, is_replaced);
+        // `tokio::join!` rotates its order, and would let the goal pass its only pause.
+        futures_util::future::join(apply(&goal, &host, &material), kubelet).await.0.unwrap();
+        let took_ms = host.uptime_ms() - begun_ms;
+        assert_eq!(took_ms >= 30_000, is_replaced, "{took_ms} ms");
     }
 }
 
