@@ -198,14 +198,15 @@ async fn change(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<()>
         Manifest::read(host, node, "etcd").await?.write(host, work).await?;
         let have_ended =
             successors::former_have_ended(host, work, node, &REPLACEMENT, &before).await?;
-        if have_ended {
-            successors::request(host, node, &REPLACEMENT, &before).await?;
+        let is_requested =
+            have_ended && successors::request(host, node, &REPLACEMENT, &before).await?;
+        if is_requested {
             host.pause(MIRROR_POD_TIME).await;
         }
         // An API server that starts long before etcd exits after 20 s, and the kubelet delays its
         // next start.
         restart_api_server(host, node).await?;
-        if have_ended {
+        if is_requested {
             successors::await_start(host, work, node, &REPLACEMENT, &before).await?;
         }
         let running = || running(host, node, &before, was_healthy);

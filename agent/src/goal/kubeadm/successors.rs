@@ -56,24 +56,29 @@ pub(in crate::goal) async fn start(
     manifests: &Replacement,
     before: &Starts,
 ) -> Result<()> {
-    request(host, node, manifests, before).await?;
-    await_start(host, work, node, manifests, before).await
+    if request(host, node, manifests, before).await? {
+        await_start(host, work, node, manifests, before).await?;
+    }
+    Ok(())
 }
 
-/// Shows the kubelet the changed manifests as new ones. If that fails, it starts their pods later.
+/// Shows the kubelet the changed manifests as new ones. Returns false if that fails: the kubelet
+/// then starts their pods after its own delay, and must not be restarted for that.
 pub(in crate::goal) async fn request(
     host: &dyn Host,
     node: &KubeNode,
     manifests: &Replacement,
     before: &Starts,
-) -> Result<()> {
+) -> Result<bool> {
     for path in unstarted(host, node, manifests, before).await? {
-        host.recreate(path).await.ok();
+        if host.recreate(path).await.is_err() {
+            return Ok(false);
+        }
     }
-    Ok(())
+    Ok(true)
 }
 
-/// Waits for the pods after a [`request`], and repeats it if they do not start.
+/// Waits for the pods after a successful [`request`], and repeats it if they do not start.
 pub(in crate::goal) async fn await_start(
     host: &dyn Host,
     work: &Work<'_>,
@@ -83,8 +88,8 @@ pub(in crate::goal) async fn await_start(
 ) -> Result<()> {
     let what = format!("the changed static pods of {} start", node.node);
     for attempt in 0..ATTEMPTS {
-        if attempt > 0 {
-            request(host, node, manifests, before).await?;
+        if attempt > 0 && !request(host, node, manifests, before).await? {
+            return Ok(());
         }
         let started = async || {
             let unstarted = unstarted(host, node, manifests, before).await?.into_iter();

@@ -39,6 +39,8 @@ use crate::kubeadm::{CA_KEY, KUBELET_FLAGS, MANIFESTS, kubelet_flags};
 
 /// With this file the kubelet has not reached an API server, and replaces no static pod.
 pub const KUBELET_WITHOUT_API: &str = "/fake/kubelet-without-api";
+/// With this file the disk has no room for the copy of a manifest.
+pub(crate) const NO_ROOM_FOR_COPY: &str = "/fake/no-room-for-copy";
 
 /// The kubelet notices the end of a static pod that late.
 const SUCCESSOR_DELAY_MS: u64 = 10_000;
@@ -298,6 +300,10 @@ impl Files for FakeHost {
 
     async fn recreate(&self, path: &str) -> Result<(), HostError> {
         let mut state = self.state();
+        if state.files.contains_key(NO_ROOM_FOR_COPY) {
+            let source = io::ErrorKind::StorageFull.into();
+            return Err(HostError::Io { attempt: format!("recreating {path}"), source });
+        }
         state.change(format!("recreating {path}"))?;
         if state.files.contains_key(KUBELET_WITHOUT_API) {
             return Ok(());

@@ -358,6 +358,16 @@ async fn kubelet_that_keeps_the_former_pod_is_restarted() {
 }
 
 #[tokio::test]
+async fn failed_request_for_a_pod_restarts_no_kubelet() {
+    let host = initialised().await;
+    host.state().put(crate::host::fake::NO_ROOM_FOR_COPY, "");
+    let starts = || host.history().iter().filter(|it| it.ends_with(" kubelet")).count();
+    let before = starts();
+    apply_alone(&with_argument("v"), &host).await.unwrap();
+    assert_eq!(starts(), before);
+}
+
+#[tokio::test]
 async fn former_api_server_is_not_awaited() {
     let host = initialised().await;
     let former = host.processes("kube-apiserver").await.unwrap().remove(0);
