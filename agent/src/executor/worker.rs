@@ -3,6 +3,8 @@
 //! Goals implement how they are checked and applied, and [`Operation`] distributes events. An
 //! operation continues when its callers disconnect.
 
+mod checks;
+
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
 use std::sync::Arc;
@@ -10,7 +12,6 @@ use std::time::Duration;
 
 use futures_util::{FutureExt as _, Stream, StreamExt as _, TryStreamExt as _, stream};
 use quorate_proto::audit::{AuditEvent, FrontEndChange};
-use quorate_proto::goal::Kind;
 use quorate_proto::wire::OperationRequest;
 use quorate_proto::{
     Activity, ActivityKind, Capability, Event, Facts, Failure, Finding, Goal, JoinMaterial,
@@ -30,34 +31,11 @@ use crate::kubeadm::ADMIN_CONF;
 use crate::node::facts;
 use crate::socket::caller::Caller;
 
-/// Timeout of a check. A check that takes longer waits for an unreachable peer.
-const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
-/// For a check that reads objects of all nodes. Each of its requests has a timeout of its own.
-const LIST_TIMEOUT: Duration = Duration::from_secs(25);
-/// The checks of a call end after this time, before the caller stops waiting.
-const CHECK_CALL_MS: u64 = 29_000;
-/// Limit of parallel checks: an unreachable API costs its timeout only once, and a busy node is not
-/// overloaded.
-const PARALLEL_CHECKS: usize = 4;
 /// Limit of repeated waits for a goal that Kubernetes satisfies. It may be unsatisfied again right
 /// after the wait: while one DNS pod is on a dead machine, every second query fails.
 const MAX_WAITS: u32 = 10;
 /// Wait before a unit is followed again after systemd or the journal did not answer.
 const FOLLOW_RETRY_INTERVAL: Duration = Duration::from_secs(2);
-
-fn check_timeout(goal: &Goal) -> Duration {
-    let lists = [
-        Kind::NodesReady,
-        Kind::SystemPodsReady,
-        Kind::NodeLabels,
-        Kind::KubeletRequests,
-        Kind::PodNetwork,
-        Kind::Network,
-        Kind::Addons,
-        Kind::AddonReady,
-    ];
-    if lists.contains(&goal.kind()) { LIST_TIMEOUT } else { CHECK_TIMEOUT }
-}
 
 /// Returns the implementation of a goal.
 pub type Goals = fn(&Goal) -> &dyn Ensure;
@@ -289,21 +267,8 @@ impl Worker {
             let latest = &self.state.lock().await.latest;
             latest.as_ref().map(|latest| latest.redactor.clone()).unwrap_or_default()
         };
-        let end_ms = self.host.uptime_ms().saturating_add(CHECK_CALL_MS);
-        let check = async |goal| {
-            let left = Duration::from_millis(end_ms.saturating_sub(self.host.uptime_ms()));
-            if left < CHECK_TIMEOUT {
-                let why = "the checks before this one took too long".to_owned();
-                return Finding::Unknown { why };
-            }
-            self.check_within(goal, check_timeout(goal).min(left)).await
-        };
-        let mut checks = Vec::new();
-        for goal in goals {
-            checks.push(check(goal).boxed());
-        }
-        let findings = stream::iter(checks).buffered(PARALLEL_CHECKS);
-        findings.map(|finding| redactor.finding(finding)).collect().await
+        let findings = checks::all(&*self.host, self.goals, goals).await;
+        findings.into_iter().map(|finding| redactor.finding(finding)).collect()
     }
 
     /// Starts an operation, or attaches to it. The stream ends with `Event::Ended`.
@@ -560,28 +525,8 @@ impl Worker {
         operation.end(finding, failure);
     }
 
-    /// Checks a goal, with a timeout. All checks of goals are made here.
     async fn check_one(&self, goal: &Goal) -> Finding {
-        self.check_within(goal, check_timeout(goal)).await
-    }
-
-    async fn check_within(&self, goal: &Goal, timeout: Duration) -> Finding {
-        let check = async { (self.goals)(goal).check(&*self.host).await };
-        let check = check.instrument(tracing::debug_span!("check", goal = %goal.id()));
-        let finding = tokio::select! {
-            biased;
-            checked = AssertUnwindSafe(check).catch_unwind() => match checked {
-                Ok(Ok(finding)) => finding,
-                Ok(Err(error)) => Finding::Unknown { why: in_one_line(&error) },
-                Err(panic) => Finding::Unknown { why: failure::panicked(&*panic) },
-            },
-            () = self.host.pause(timeout) => {
-                let seconds = timeout.as_secs();
-                Finding::Unknown { why: format!("the check timed out after {seconds} s") }
-            }
-        };
-        tracing::debug!(goal = %goal.id(), satisfied = finding.is_satisfied(), "checked");
-        finding
+        checks::one(&*self.host, self.goals, goal).await
     }
 }
 

@@ -304,12 +304,6 @@ async fn slow_check_times_out() {
     assert_eq!(found, [Finding::Satisfied, Finding::Unknown { why }, Finding::Satisfied]);
 }
 
-#[test]
-fn checks_of_daemon_sets_may_list_their_pods() {
-    let addons = ClusterGoal::Addons(crate::kubeadm::sample::node(Entry::Init));
-    assert_eq!(check_timeout(&Goal::Cluster(addons)), LIST_TIMEOUT);
-}
-
 #[tokio::test]
 async fn ledger_contains_no_secrets() {
     let host = Arc::new(TestHost::default());

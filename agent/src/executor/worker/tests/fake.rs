@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Mutex;
 
 use quorate_proto::diagnosis::PortState;
+use quorate_proto::goal::Kind;
 use quorate_proto::{EtcdFacts, Machine};
 use tokio::sync::Semaphore;
 
