@@ -116,9 +116,10 @@ fn init_documents(node: &KubeNode, material: Option<&JoinMaterial>) -> [Value; 4
     merge(&mut init, &timeouts(cluster));
     merge(&mut init, &patches_below(patches::OF_PHASES, cluster));
     if let Some(JoinMaterial { token, certificate_key, .. }) = material {
-        // A round deletes the token after its joins, and starts none in the last 30 minutes.
-        let token =
-            json!({"token": token.expose(), "description": TOKEN_DESCRIPTION, "ttl": "2h0m0s"});
+        // A round deletes the token after its joins.
+        let minutes = JoinMaterial::TOKEN_TTL_MIN;
+        let ttl = format!("{}h{}m0s", minutes / 60, minutes % 60);
+        let token = json!({"token": token.expose(), "description": TOKEN_DESCRIPTION, "ttl": ttl});
         let key = certificate_key.expose();
         merge(&mut init, &json!({"certificateKey": key, "bootstrapTokens": [token]}));
     }

@@ -8,7 +8,7 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt as _;
 use kube::api::{DeleteParams, ListParams};
 use quorate_proto::goal::Offer;
-use quorate_proto::{Drift, Finding};
+use quorate_proto::{Drift, Finding, JoinMaterial};
 
 use crate::goal::Work;
 use crate::host::{Host, Result};
@@ -16,8 +16,8 @@ use crate::kubeadm::{config, phase};
 use crate::kubernetes::{SYSTEM, list, namespaced};
 
 pub(super) const CERTIFICATES: &str = "kubeadm-certs";
-/// A token must outlast the joins of a round, which start within 90 minutes.
-const MIN_VALIDITY_S: i64 = 100 * 60;
+/// A token must outlast the last join of a round, which takes less than ten minutes.
+const MIN_VALIDITY_S: i64 = (JoinMaterial::JOINS_START_WITHIN_MIN as i64 + 10) * 60;
 
 /// The cluster has exactly one token of quorate, because `apply` deletes all others. The check
 /// therefore needs no secret.

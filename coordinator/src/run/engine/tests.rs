@@ -9,7 +9,7 @@ use super::*;
 use crate::plan::{PendingStep, Step, TakenSlot};
 
 /// Parses a plan of lines such as `cp-1/a membership after cp-2/b`; all groups have width 1.
-fn plan(lines: &[&str]) -> Plan {
+pub(in crate::run) fn plan(lines: &[&str]) -> Plan {
     let pending = |line: &&str| {
         let (step, after) = line.split_once(" after ").unwrap_or((line, ""));
         let (step, group) = step.split_once(' ').unwrap_or((step, ""));

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_proto::goal::Kind;
-use quorate_proto::{Event, Finding, NodeName, OperationId, StepId, Term};
+use quorate_proto::{Event, Finding, JoinMaterial, NodeName, OperationId, StepId, Term};
 
 use self::alarms::{Alarm, Alarms};
 use self::awaited::Awaited;
@@ -26,9 +26,8 @@ const ATTEMPTS: u32 = 3;
 const PAUSE_MS: u64 = 10_000;
 /// A step is abandoned after this many times its expected duration.
 const GRACE: u64 = 3;
-/// A bootstrap token lasts two hours. Joins that would start later than this in a round get the
-/// token of the next one.
-const LAST_JOIN_MS: u64 = 90 * 60_000;
+/// Joins that would start later than this in a round get the bootstrap token of the next one.
+const LAST_JOIN_MS: u64 = JoinMaterial::JOINS_START_WITHIN_MIN as u64 * 60_000;
 
 /// How a round ended.
 #[derive(Debug)]
@@ -398,3 +397,6 @@ fn presents_token(step: &Step) -> bool {
     step.goal.kind() == Kind::KubeletCertificate
         || matches!(step.group, ConcurrencyGroup::WorkerJoins { .. })
 }
+
+#[cfg(test)]
+mod tests;
