@@ -63,9 +63,9 @@ pub struct JoinMaterial {
 
 impl JoinMaterial {
     /// The time for which a new bootstrap token is valid, in minutes.
-    pub const TOKEN_TTL_MIN: u32 = 120;
+    pub const TOKEN_TTL_MIN: u64 = 120;
     /// The time after the start of a round in which its joins may start, in minutes.
-    pub const JOINS_START_WITHIN_MIN: u32 = Self::TOKEN_TTL_MIN - 30;
+    pub const JOINS_START_WITHIN_MIN: u64 = Self::TOKEN_TTL_MIN - 30;
 
     /// Returns material with only a token and a certificate key.
     pub fn new(token: Secret, certificate_key: Secret) -> Self {

@@ -17,7 +17,7 @@ use crate::kubernetes::{SYSTEM, list, namespaced};
 
 pub(super) const CERTIFICATES: &str = "kubeadm-certs";
 /// A token must outlast the last join of a round, which takes less than ten minutes.
-const MIN_VALIDITY_S: i64 = (JoinMaterial::JOINS_START_WITHIN_MIN as i64 + 10) * 60;
+const MIN_VALIDITY_S: i64 = (JoinMaterial::JOINS_START_WITHIN_MIN.cast_signed() + 10) * 60;
 
 /// The cluster has exactly one token of quorate, because `apply` deletes all others. The check
 /// therefore needs no secret.

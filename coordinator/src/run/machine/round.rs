@@ -27,7 +27,7 @@ const PAUSE_MS: u64 = 10_000;
 /// A step is abandoned after this many times its expected duration.
 const GRACE: u64 = 3;
 /// Joins that would start later than this in a round get the bootstrap token of the next one.
-const LAST_JOIN_MS: u64 = JoinMaterial::JOINS_START_WITHIN_MIN as u64 * 60_000;
+const LAST_JOIN_MS: u64 = JoinMaterial::JOINS_START_WITHIN_MIN * 60_000;
 
 /// How a round ended.
 #[derive(Debug)]
