@@ -21,6 +21,8 @@ pub enum Fault {
     Upgrade,
     /// SIGKILL to a program that the agent runs, this time after its start.
     Program { name: &'static str, after: Duration },
+    /// SIGKILL to kubeadm, once it has added the node to etcd as a learner.
+    KubeadmWithLearner,
     /// SIGKILL to PID 1 of the node, which is then booted again.
     Node,
 }
@@ -37,11 +39,6 @@ impl Fault {
         Self::Program { name, after: Duration::from_millis(10) }
     }
 
-    /// Kills kubeadm this number of milliseconds after the start of its phase.
-    pub const fn kubeadm(after_ms: u64) -> Self {
-        Self::Program { name: "kubeadm", after: Duration::from_millis(after_ms) }
-    }
-
     /// Causes the fault.
     ///
     /// # Errors
@@ -54,6 +51,10 @@ impl Fault {
                 lab.lab(&["upgrade", node]);
             }
             Self::Program { name, after } => kill_in(lab, node, name, after)?,
+            Self::KubeadmWithLearner => {
+                await_etcd_member(lab, node)?;
+                kill_in(lab, node, "kubeadm", Duration::ZERO)?;
+            }
             Self::Node => {
                 lab.lab(&["kill", node]);
                 lab.lab(&["boot", node]);
@@ -72,9 +73,24 @@ impl fmt::Display for Fault {
             Self::Program { name, after } => {
                 write!(f, "{name} killed after {} ms", after.as_millis())
             }
+            Self::KubeadmWithLearner => f.write_str("kubeadm killed after it added the learner"),
             Self::Node => f.write_str("node killed"),
         }
     }
+}
+
+/// Waits until a joining node is a member of etcd: kubeadm writes the manifest right after it has
+/// added the learner.
+pub(super) fn await_etcd_member(lab: &Lab, node: &str) -> Result<(), String> {
+    let (manifest, since) =
+        (lab.root_of(node, "/etc/kubernetes/manifests/etcd.yaml"), Instant::now());
+    while !manifest.exists() {
+        if since.elapsed() > START_TIMEOUT {
+            return Err(format!("{node} was not added to etcd"));
+        }
+        std::thread::sleep(Duration::from_millis(2));
+    }
+    Ok(())
 }
 
 /// Kills a program of a node by its process ID on this machine, without a command in the node.

@@ -263,7 +263,7 @@ fn unpacking() -> Journey {
 /// Kills kubeadm later in its longest phase, after it has added the member.
 fn late_in_etcd_join() -> Journey {
     let moment = Moment::phase(JOINER, "join phase etcd-join");
-    life(Vec::new(), vec![(Fault::kubeadm(150), moment)], Vec::new())
+    life(Vec::new(), vec![(Fault::KubeadmWithLearner, moment)], Vec::new())
 }
 
 fn upgrades() -> Journey {

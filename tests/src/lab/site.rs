@@ -189,7 +189,7 @@ impl Lab {
         copy(from, &self.root_of(node, to));
     }
 
-    fn root_of(&self, node: &str, path: &str) -> PathBuf {
+    pub(super) fn root_of(&self, node: &str, path: &str) -> PathBuf {
         let init = self.init_of(node).expect("the node is running");
         format!("/proc/{init}/root{path}").into()
     }

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use super::fault::await_etcd_member;
 use super::journey::{summary, unverified};
 use super::matrix::{SECOND, THIRD};
 use super::moment::Moment;
@@ -27,9 +28,9 @@ pub(super) const ALL: &[(&str, Strike)] = &[
     ("clock", clock_stepped),
     ("two-runs", two_runs),
     ("stopped", stopped_and_continued),
-    ("never-again-learner", |lab, report| never_again(lab, report, "join phase etcd-join", 700)),
+    ("never-again-learner", |lab, report| never_again(lab, report, "join phase etcd-join")),
     ("never-again-voter", |lab, report| {
-        never_again(lab, report, "join phase kubelet-wait-bootstrap", 0)
+        never_again(lab, report, "join phase kubelet-wait-bootstrap")
     }),
 ];
 
@@ -237,7 +238,7 @@ fn signal(signal: &str, pid: u32) {
 }
 
 /// Kills a control plane permanently while it joins, and replaces it by another one.
-fn never_again(lab: &Lab, report: &mut dyn FnMut(&str), phase: &'static str, after_ms: u64) -> Row {
+fn never_again(lab: &Lab, report: &mut dyn FnMut(&str), phase: &'static str) -> Row {
     lab.add("cp-4");
     let fault = "node lost permanently, replaced by cp-4";
     let moment = Moment::phase("cp-3", phase);
@@ -245,7 +246,7 @@ fn never_again(lab: &Lab, report: &mut dyn FnMut(&str), phase: &'static str, aft
     let spec = lab.specify(THIRD);
     let mut run = scene.start(&spec);
     scene.await_moment(&mut run, moment);
-    std::thread::sleep(Duration::from_millis(after_ms));
+    scene.row.failed = scene.row.failed.or_else(|| await_etcd_member(lab, "cp-3").err());
     lab.lab(&["kill", "cp-3"]);
     scene.note(&run.end());
 
