@@ -110,7 +110,7 @@ schema: ## the fields, flags and feature gates of Kubernetes for `quorate spec c
 fuzz: ## every reader of strangers' bytes, for SECONDS_EACH=n (60) each (needs cargo-fuzz and g++)
 	SECONDS_EACH=$(or $(SECONDS_EACH),60) tests/fuzz/run
 
-crash-matrix: agent-deb ## everything is killed at every moment, on real nodes; PARTS="operations node" for some of it (root, Debian, an hour)
+crash-matrix: agent-deb ## everything is killed at every moment, on real nodes; PARTS="operations node" for some of it (root, Debian, two hours)
 	cargo build $(CARGO_FLAGS) --bin crash-matrix
 	$(DOWN_AFTER) $(LAB_ENV) $(BIN)/crash-matrix $(PARTS)
 
