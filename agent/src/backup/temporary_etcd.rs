@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_proto::{Restore, Version, VersionError};
 
 use super::{FOLDER, RESTORED, image, remove, servers, service};
-use crate::host::{Command, Host, HostError, Result};
+use crate::host::{Command, Host, HostError, OWN_MEMBER, Result};
 use crate::kubeadm::external_etcd;
 use crate::kubeadm::manifest::StaticPod;
 use crate::kubeadm::{ETCD_CA, ETCD_SERVER, manifest};
@@ -261,7 +261,7 @@ pub(super) async fn keys_of_member(
 ) -> Result<Option<u64>> {
     let (certificate, key) = (format!("{ETCD_SERVER}.crt"), format!("{ETCD_SERVER}.key"));
     // Without a quorum, a member answers only such queries.
-    let mut args = vec!["--consistency=s", "--endpoints", "https://127.0.0.1:2379"];
+    let mut args = vec!["--consistency=s", "--endpoints", own_url(host).await?];
     args.extend(["--cacert", ETCD_CA]);
     let revision = revision.to_string();
     args.extend(["--cert", &certificate, "--key", &key, "--rev", &revision]);
@@ -269,6 +269,15 @@ pub(super) async fn keys_of_member(
         Err(error) if is_compacted(&error) => Ok(None),
         counted => Ok(counted?.map(|contents| contents.keys)),
     }
+}
+
+/// Returns the URL of the node's member on the loopback interface. kubeadm lets a member with an
+/// IPv6 address listen only on `::1`.
+async fn own_url(host: &dyn Host) -> Result<&'static str> {
+    let pod = manifest::read(host, "etcd").await?.unwrap_or_default();
+    let listened = pod.arg("listen-client-urls").unwrap_or_default();
+    let [ipv4, ipv6] = OWN_MEMBER;
+    Ok(if listened.split(',').any(|url| url == ipv6) { ipv6 } else { ipv4 })
 }
 
 /// Counts all keys of a member.
@@ -290,7 +299,19 @@ pub(super) async fn stop(host: &dyn Host) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use super::restoring;
+    use super::{manifest, own_url, restoring};
+    use crate::host::fake::FakeHost;
+
+    #[tokio::test]
+    async fn member_is_asked_where_it_listens() {
+        let host = FakeHost::bare();
+        assert_eq!(own_url(&host).await.unwrap(), "https://127.0.0.1:2379");
+        let urls = "--listen-client-urls=https://[::1]:2379,https://[fd77::11]:2379";
+        let etcd = serde_json::json!({"name": "etcd", "image": "etcd:3.5.21-0", "command": ["etcd", urls]});
+        let pod = serde_json::json!({"spec": {"containers": [etcd]}});
+        host.state().put(&manifest::path("etcd"), &pod.to_string());
+        assert_eq!(own_url(&host).await.unwrap(), "https://[::1]:2379");
+    }
 
     #[test]
     fn image_without_etcdutl_restores_with_etcdctl() {
