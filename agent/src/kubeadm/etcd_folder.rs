@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::manifest::{self, StaticPod};
 use super::{ETCD_CLIENT, additions};
-use crate::host::{Host, Result};
+use crate::host::{Host, OWN_MEMBER, Result};
 
 /// Stands for the folder if quorate does not manage etcd. It never exists, so that no backup,
 /// restore or reset finds the data of others.
@@ -39,7 +39,7 @@ pub(crate) async fn record(host: &dyn Host, folder: &EtcdFolder) -> Result<()> {
 
 /// Returns whether these `--etcd-servers` are the stacked member of the node.
 pub(crate) fn is_local(servers: &str) -> bool {
-    ["https://127.0.0.1:2379", "https://[::1]:2379"].contains(&servers)
+    OWN_MEMBER.contains(&servers)
 }
 
 /// Returns kubeadm's `dataDir`, which has the same path on the node and in the pod.
