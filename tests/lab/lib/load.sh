@@ -88,8 +88,8 @@ stop_load() {
     done
 }
 
-# Prints for each client the number of requests, of failed ones, of those after which no request
-# within a second succeeded, and the longest time between two successes.
+# Prints for each client the number of requests, of failed ones, of those that timed out and of
+# those after which no request within a second succeeded, and the longest time between two successes.
 report_load() {
     local name
     for name in api service; do
@@ -102,11 +102,12 @@ report_load() {
                     for (i = 1; i <= NR; i++) {
                         if (good[i]) continue
                         failed++
+                        if (end[i] - start[i] >= 1000) late++
                         for (j = i + 1; j <= NR && start[j] <= end[i] + 1000; j++) if (good[j] && start[j] >= end[i]) break
                         if (j > NR || start[j] > end[i] + 1000) uncured++
                     }
                     for (i = 1; i <= NR; i++) if (good[i]) { if (last && end[i] - last > gap) gap = end[i] - last; if (end[i] > last) last = end[i] }
-                    printf "%s: %d requests, %d failed, %d of them also a second later; longest gap %.2f s\n", name, NR, failed, uncured, gap / 1000
+                    printf "%s: %d requests, %d failed, %d by timeout, %d also a second later; longest gap %.2f s\n", name, NR, failed, late, uncured, gap / 1000
                 }'
     done
 }
