@@ -102,9 +102,7 @@ impl RunsArgs {
         if file.extension().is_none_or(|extension| extension != "svg") {
             let wrong =
                 CliError::message(Exit::Usage, "--timeline needs a file that ends with .svg");
-            return Err(
-                wrong.hint("give the run before it: `quorate runs show ID --timeline run.svg`")
-            );
+            return Err(wrong.hint("for example: `quorate runs show ID --timeline run.svg`"));
         }
         let svg = timeline.svg().map_err(|error| CliError::new(Exit::Bug, &error))?;
         std::fs::write(file, svg).map_err(|error| {
