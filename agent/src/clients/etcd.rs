@@ -83,6 +83,11 @@ impl Etcd for LinuxHost {
         call(&Arc::new(credentials().await?), url, DEADLINE, put).await
     }
 
+    async fn etcd_pad(&self, url: &str, entries: u32) -> Result<()> {
+        let pad = |member| keys::pad(member, entries);
+        call(&Arc::new(credentials().await?), url, CHANGE_DEADLINE, pad).await
+    }
+
     async fn change_etcd(&self, peers: &[String], change: &MemberChange) -> Result<()> {
         let config = Arc::new(credentials().await?);
         let ask = async {

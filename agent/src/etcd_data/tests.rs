@@ -24,7 +24,7 @@ fn namespace(uid: &str) -> Vec<u8> {
 /// Returns the data of a cluster without any write of a witness.
 pub(crate) fn keys(cluster_id: u64, uid: &str, revision: i64) -> Keys {
     let values = [("/registry/namespaces/kube-system".to_owned(), (2, namespace(uid)))].into();
-    Keys { cluster_id, revision, values }
+    Keys { cluster_id, revision, values, ..Keys::default() }
 }
 
 /// Makes a machine cp-1 of three control planes.

@@ -74,6 +74,10 @@ pub trait Etcd: Send + Sync {
     async fn etcd_put(&self, url: &str, _key: &str, _value: &str) -> Result<i64> {
         Err(super::HostError::unreachable(url, "this host does not write keys"))
     }
+    /// Appends entries to the raft log that change no key and no revision.
+    async fn etcd_pad(&self, url: &str, _entries: u32) -> Result<()> {
+        Err(super::HostError::unreachable(url, "this host does not write keys"))
+    }
 }
 
 /// How the data of etcd's members are compared.

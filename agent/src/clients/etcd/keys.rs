@@ -1,7 +1,9 @@
 //! The calls of etcd that read, write and hash keys.
 
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use quorate_proto::generated::etcd::{
-    HashKvRequest, HashKvResponse, PutRequest, PutResponse, RangeRequest, RangeResponse,
+    DeleteRangeRequest, DeleteRangeResponse, HashKvRequest, HashKvResponse, PutRequest,
+    PutResponse, RangeRequest, RangeResponse,
 };
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
@@ -27,6 +29,17 @@ pub(super) async fn put(member: Channel, key: &str, value: &str) -> Result<i64, 
     let request = PutRequest { key: key.into(), value: value.into() };
     let reply: PutResponse = unary(member, "/etcdserverpb.KV/Put", request).await?;
     Ok(reply.header.unwrap_or_default().revision)
+}
+
+/// Deletes a key that never exists, so many times. Each deletion is an entry of the raft log.
+pub(super) async fn pad(member: Channel, entries: u32) -> Result<(), Status> {
+    /// etcd writes simultaneous entries with one sync of its disk.
+    const TOGETHER: usize = 64;
+    let delete = move |_| {
+        let request = DeleteRangeRequest { key: "/quorate/never".into() };
+        unary::<_, DeleteRangeResponse>(member.clone(), "/etcdserverpb.KV/DeleteRange", request)
+    };
+    stream::iter(0..entries).map(delete).buffer_unordered(TOGETHER).map_ok(drop).try_collect().await
 }
 
 pub(super) async fn hash(member: Channel, revision: i64) -> Result<HashKvResponse, Status> {

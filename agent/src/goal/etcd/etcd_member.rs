@@ -15,7 +15,7 @@ use quorate_proto::{
     RestoreStage, Version,
 };
 
-use super::{etcd_sealed, first_start, learner};
+use super::{etcd_sealed, first_start, learner, log_snapshot};
 use crate::backup::restore;
 use crate::etcd_data::witness;
 use crate::goal::Work;
@@ -26,7 +26,8 @@ use crate::goal::others_serve;
 use crate::goal::replacement::Replacement;
 use crate::host::systemd::systemctl;
 use crate::host::{Command, Host, HostError, MemberChange, Result};
-use crate::kubeadm::{ETCD_CONFIG, etcd_folder, manifest, phase};
+use crate::kubeadm::manifest::StaticPod;
+use crate::kubeadm::{ETCD_CONFIG, etcd_folder, manifest, phase, render};
 
 const MANIFEST: &str = "/etc/kubernetes/manifests/etcd.yaml";
 const REPLACEMENT: Replacement =
@@ -104,6 +105,10 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> 
         // settings when it joins, and cannot vote before.
         replacement(node).discard(host).await?;
     } else if replacement(node).is_pending(host).await? || check(host, node).await?.is_in_use() {
+        if voting(host, node).await?.is_satisfied() {
+            let version = wanted_version(host, node).await?;
+            log_snapshot::before_start_as(host, work, node, &version).await?;
+        }
         if is_external(node) {
             others_serve::wait_unless_down(host, work, node, || voting(host, node)).await?;
             return external::change(host, work, node).await;
@@ -148,6 +153,15 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> 
         ));
     }
     Ok(())
+}
+
+/// Returns the version of an external member, or the tag of a stacked one's image.
+async fn wanted_version(host: &dyn Host, node: &KubeNode) -> Result<String> {
+    if let Some(etcd) = &node.cluster.external_etcd {
+        return Ok(etcd.version.to_string());
+    }
+    let pod = StaticPod::parse(render::file(host, node, "etcd.yaml").await?.as_bytes());
+    Ok(pod.unwrap_or_default().tag().to_owned())
 }
 
 /// Returns whether the control plane of a stacked member is to be upgraded, and still has the

@@ -20,6 +20,7 @@ pub(in crate::goal) mod etcd_snapshot;
 mod etcd_stopped;
 mod first_start;
 mod learner;
+mod log_snapshot;
 mod repository_checked;
 mod restore_aborted;
 mod restore_ended;

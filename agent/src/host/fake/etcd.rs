@@ -56,11 +56,15 @@ pub struct Keys {
     pub revision: i64,
     /// Each with the revision of its last write.
     pub values: BTreeMap<String, (i64, Vec<u8>)>,
+    /// That of the running members.
+    pub version: &'static str,
+    /// The empty entries in the raft log.
+    pub entries: u32,
 }
 
 impl Default for Keys {
     fn default() -> Self {
-        Self { cluster_id: 7, revision: 1, values: BTreeMap::new() }
+        Self { cluster_id: 7, revision: 1, values: BTreeMap::new(), version: "3.6.6", entries: 0 }
     }
 }
 
@@ -93,9 +97,10 @@ impl Etcd for FakeHost {
             return Err(HostError::unreachable(&format!("etcd at {url}"), "connection refused"));
         }
         let database = state.cluster.shared().database;
+        let version = state.cluster.shared().keys.version.to_owned();
         Ok(EtcdDatabase {
             member: member.map_or(1, |member| member.id),
-            version: "3.6.6".to_owned(),
+            version,
             revision: facts.revision,
             has_leader: true,
             bytes: database.bytes(),
@@ -125,7 +130,7 @@ impl Etcd for FakeHost {
         self.etcd_database(url).await?;
         let cluster = self.state().cluster.clone();
         let shared = cluster.shared();
-        let Keys { cluster_id, revision, values } =
+        let Keys { cluster_id, revision, values, .. } =
             shared.other_keys.get(url).unwrap_or(&shared.keys);
         let (modified, value) = values.get(key).cloned().unzip();
         let value = value.unwrap_or_default();
@@ -139,6 +144,18 @@ impl Etcd for FakeHost {
         keys.revision += 1;
         keys.values.insert(key.to_owned(), (keys.revision, value.into()));
         Ok(keys.revision)
+    }
+
+    async fn etcd_pad(&self, _: &str, entries: u32) -> Result<(), HostError> {
+        let mut state = self.state();
+        state.change("padding the raft log")?;
+        let cluster = state.cluster.clone();
+        let keys = &mut cluster.shared().keys;
+        keys.entries += entries;
+        if keys.entries > 10_000 {
+            state.put("/var/lib/etcd/member/snap/0000000000000002-0000000000002711.snap", "");
+        }
+        Ok(())
     }
 }
 

@@ -209,6 +209,23 @@ async fn changed_etcd_argument_is_in_use() {
 }
 
 #[tokio::test]
+async fn young_etcd_3_5_is_snapshot_before_3_6() {
+    let restored = "/var/lib/etcd/member/snap/0000000000000001-0000000000000001.snap";
+    let regular = "/var/lib/etcd/member/snap/0000000000000002-0000000000002711.snap";
+    for (running, snapshot, is_padded) in
+        [("3.5.21", restored, true), ("3.5.21", regular, false), ("3.6.5", restored, false)]
+    {
+        let host = initialised().await;
+        host.state().put(snapshot, "");
+        host.state().cluster.shared().keys.version = running;
+        let node = node_with(|node| node.cluster.extra_args.etcd.set("log-level", "warn"));
+        apply_alone(&Goal::Etcd(EtcdGoal::EtcdMember(node)), &host).await.unwrap();
+        let entries = host.state().cluster.shared().keys.entries;
+        assert_eq!(entries > 10_000, is_padded, "{running} with {snapshot}");
+    }
+}
+
+#[tokio::test]
 async fn worker_settings_need_no_token() {
     let (host, _) = joined(Entry::Worker).await;
     let mut node = sample::node(Entry::Worker);
