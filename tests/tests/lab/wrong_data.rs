@@ -172,8 +172,9 @@ fn manifest_of_kubeadm_is_sealed(cluster: &Cluster) {
     let previous = process();
     unseal(cluster, "cp-1");
     until(START, || Some(process()).filter(|it| !it.is_empty() && *it != previous)).unwrap();
-    await_verified(cluster, "status");
-    assert!(text(&cluster.quorate(&["doctor"])).contains("etcd-sealed"));
+    // doctor omits its practices while the API server of cp-1 is down.
+    let warns = || text(&cluster.quorate(&["doctor"])).contains("etcd-sealed").then_some(());
+    assert!(until(START, warns).is_some(), "doctor does not warn");
     cluster.must(&["apply"]);
     empty_founder_boots_first(cluster, Disk::Late);
 }
@@ -331,13 +332,13 @@ fn have_all(cluster: &Cluster, nodes: &[&str], writes: &BTreeSet<String>) {
 
 fn is_whole(cluster: &Cluster, writes: &BTreeSet<String>) {
     have_all(cluster, &CONTROL_PLANES, writes);
-    await_verified(cluster, "verify");
+    await_verified(cluster);
     cluster.is_as_specified();
 }
 
-/// Waits until a command succeeds, because pods have just started.
-fn await_verified(cluster: &Cluster, command: &str) {
-    let run = || cluster.lab.quorate(&cluster.spec(), &[command]).output().unwrap();
+/// Waits until the cluster verifies, because pods have just started.
+fn await_verified(cluster: &Cluster) {
+    let run = || cluster.lab.quorate(&cluster.spec(), &["verify"]).output().unwrap();
     until(START, || run().status.success().then_some(()));
 }
 
