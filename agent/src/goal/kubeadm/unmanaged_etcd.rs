@@ -64,13 +64,23 @@ pub(super) async fn refuse_used(host: &dyn Host, node: &KubeNode) -> Result<()> 
     let key = format!("/{}/namespaces/kube-system", prefix.trim_matches('/'));
     let request = json!({"key": STANDARD.encode(&key), "count_only": true}).to_string();
     let [ca, certificate, client_key] = etcd.files();
+    let mut unanswered = Vec::new();
     for endpoint in &etcd.endpoints {
         let url = format!("{endpoint}/v3/kv/range");
         let tls = ["--cacert", ca, "--cert", certificate, "--key", client_key];
         let options =
             ["--silent", "--globoff", "--max-time", "5", "--data", &request, "--url", &url];
         let answer = host.run(&Command::new("curl", &[&tls[..], &options].concat())).await?;
+        if answer.status != 0 {
+            unanswered.push(format!("{endpoint} (curl ended with status {})", answer.status));
+            continue;
+        }
         let answer: Value = serde_json::from_str(&answer.stdout).unwrap_or_default();
+        // Without a quorum, etcd answers with an error of gRPC, whose code 5 means "not found".
+        if answer.get("code").is_some_and(|code| code != 5) {
+            let why = answer.get("message").and_then(Value::as_str).unwrap_or_default();
+            unanswered.push(format!("{endpoint} ({why})"));
+        }
         if answer.get("count").is_some_and(|count| count != "0") {
             return Err(HostError::Refused(format!(
                 "etcd at {endpoint} has {key} of another cluster: delete the keys below {prefix} \
@@ -79,5 +89,29 @@ pub(super) async fn refuse_used(host: &dyn Host, node: &KubeNode) -> Result<()> 
             )));
         }
     }
-    Ok(())
+    if unanswered.len() < etcd.endpoints.len() {
+        return Ok(());
+    }
+    Err(HostError::NotYet(format!(
+        "it is unknown whether etcd has the objects of another cluster, because no endpoint \
+         answers: {}",
+        unanswered.join(", ")
+    )))
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_proto::goal::Entry;
+
+    use super::*;
+    use crate::host::fake::FakeHost;
+    use crate::kubeadm::sample;
+
+    #[tokio::test]
+    async fn etcd_that_does_not_answer_is_not_empty() {
+        let mut node = sample::node(Entry::Init);
+        node.cluster.custom.unmanaged_etcd = Some(sample::unmanaged_etcd());
+        let error = refuse_used(&FakeHost::with_packages(&["curl"]), &node).await.unwrap_err();
+        assert!(matches!(error, HostError::NotYet(why) if why.contains("curl ended with status")));
+    }
 }
