@@ -9,6 +9,7 @@ mod etcd;
 mod host;
 mod kubeadm;
 mod merge;
+mod objects;
 mod others_serve;
 mod own_file;
 mod patched;

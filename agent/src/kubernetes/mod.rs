@@ -3,7 +3,6 @@
 
 pub(crate) mod config_maps;
 pub(crate) mod kinds;
-pub(crate) mod kubectl;
 pub(crate) mod nodes;
 pub(crate) mod pods;
 pub(crate) mod removals;

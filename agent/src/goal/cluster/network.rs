@@ -4,20 +4,25 @@
 //! it.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use jiff::Timestamp;
 use kube::api::{DynamicObject, Patch};
 use kube::{Api, ResourceExt as _};
-use quorate_proto::goal::Manifest;
-use quorate_proto::{ActivityKind, Drift, Finding};
+use quorate_proto::goal::{Manifest, ObjectId};
+use quorate_proto::{Drift, Finding};
 use serde_json::{Value, json};
 
 use super::rollout;
 use crate::goal::Work;
 use crate::goal::merge::{self, Owner};
+use crate::goal::objects::Source;
 use crate::host::{Host, HostError, Result};
 use crate::kubernetes::workloads::{self, Id, Kind, NETWORK_RECORD};
-use crate::kubernetes::{MANAGER, by_quorate, config_maps, kubectl, like, title};
+use crate::kubernetes::{MANAGER, by_quorate, config_maps, like, title};
+
+/// The API server serves the kind of a new CustomResourceDefinition within seconds.
+const NEW_KIND: Duration = Duration::from_secs(60);
 
 pub(super) async fn check(host: &dyn Host, manifest: &Manifest) -> Result<Finding> {
     let objects = objects(manifest)?;
@@ -43,7 +48,7 @@ pub(super) async fn check(host: &dyn Host, manifest: &Manifest) -> Result<Findin
 }
 
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, manifest: &Manifest) -> Result<()> {
-    let Manifest { name, yaml, sha256 } = manifest;
+    let Manifest { name, sha256, .. } = manifest;
     let objects = objects(manifest)?;
     let workloads = workloads_of(&objects);
     // A restart for an administrator's edit of a ConfigMap must not undo that edit.
@@ -51,8 +56,13 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, manifest: &Manifest)
         for id in &workloads {
             rollout::require_admission(host, id).await?;
         }
-        work.progress.doing(ActivityKind::Own, format!("kubectl apply of {name}"));
-        kubectl::apply(host, work, "manifest.yaml", yaml.clone()).await?;
+        let all = documents(manifest)?;
+        let all = all.iter().map(|it| Some((ObjectId::of(it)?, it.to_string())));
+        let lacks_id = || invalid(manifest, "an object lacks apiVersion, kind or metadata.name");
+        let all = all.collect::<Option<Vec<_>>>().ok_or_else(lacks_id)?;
+        let all = Vec::from_iter(all.iter().map(|(id, json)| (id, json.as_str())));
+        let source = Source { name, namespace: "default", mark: None, limit: NEW_KIND };
+        source.apply(host, work, &all).await?;
         let paths = Vec::from_iter(workloads.iter().map(Id::path)).join(",");
         let namespaces: BTreeSet<&str> = workloads.iter().map(|it| it.namespace.as_str()).collect();
         let namespaces = Vec::from_iter(namespaces).join(",");
@@ -159,12 +169,21 @@ async fn written(host: &dyn Host, objects: &[DynamicObject], id: &Id) -> Result<
     Ok(latest)
 }
 
+fn invalid(manifest: &Manifest, why: &str) -> HostError {
+    HostError::Refused(format!("the manifest of {} is invalid: {why}", manifest.name))
+}
+
+/// Returns the objects of a manifest as kubectl reads them, with lists replaced by their items.
+fn documents(manifest: &Manifest) -> Result<Vec<Value>> {
+    let options = serde_saphyr::options! { legacy_octal_numbers: true };
+    let read = serde_saphyr::from_multiple_with_options::<Value>(&manifest.yaml, options);
+    let read = read.map_err(|it| invalid(manifest, &it.to_string()))?;
+    Ok(read.into_iter().filter(|it| !it.is_null()).flat_map(ObjectId::unlisted).collect())
+}
+
 /// Returns the workloads and the ConfigMaps of a manifest.
-fn objects(Manifest { name, yaml, .. }: &Manifest) -> Result<Vec<DynamicObject>> {
-    let invalid =
-        |why: String| HostError::Refused(format!("the manifest of {name} is invalid: {why}"));
-    let documents: Vec<Value> =
-        serde_saphyr::from_multiple(yaml).map_err(|it| invalid(it.to_string()))?;
+fn objects(manifest: &Manifest) -> Result<Vec<DynamicObject>> {
+    let (documents, invalid) = (documents(manifest)?, |why: String| invalid(manifest, &why));
     let kinds = ["DaemonSet", "Deployment", "ConfigMap"];
     let relevant = documents.into_iter().filter(|it| kinds.iter().any(|kind| it["kind"] == *kind));
     let objects = relevant.map(|document| {
@@ -198,6 +217,13 @@ mod tests {
     use quorate_proto::Sha256;
 
     use super::*;
+
+    #[test]
+    fn manifest_is_read_as_by_kubectl() {
+        let yaml = "kind: List\nitems: [{defaultMode: 0400, optional: yes}]\n---\n".to_owned();
+        let manifest = Manifest { name: "cni".to_owned(), yaml, sha256: Sha256::of(b"") };
+        assert_eq!(documents(&manifest).unwrap(), [json!({"defaultMode": 256, "optional": true})]);
+    }
 
     #[test]
     fn workloads_are_found_in_manifest() {

@@ -1,7 +1,6 @@
 //! Goal: Kubernetes schedules no pods on a node, those that can run elsewhere have left, and their
 //! volumes are detached.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Node, Pod};
@@ -13,17 +12,15 @@ use serde_json::json;
 
 use super::evictions::{self, Obstacles};
 use super::node_scheduling::{EVICTED, annotation, maintained, set, unknown_node};
-use super::{own_drain, volumes};
+use super::{evict, volumes};
 use crate::goal::{Work, wait};
-use crate::host::{ApiServer, Host, HostError, Result};
+use crate::host::{Host, HostError, Result};
 use crate::kubernetes::nodes::{self, FOR_CHANGE, FOR_MAINTENANCE, is_cordoned};
+use crate::kubernetes::pods;
 use crate::kubernetes::watch::Watched;
-use crate::kubernetes::{kubectl, pods};
 
-/// How much longer kubectl may run.
+/// The least time for pods and volumes to go once they were forced.
 const MARGIN: Duration = Duration::from_secs(60);
-/// Most drains end earlier.
-const REPORT_INTERVAL: Duration = Duration::from_secs(3);
 /// The grace period of pods that are deleted after the timeout, without `--grace-period`.
 const LAST_GRACE_S: u32 = 30;
 /// Ends the wait for a pod soon after its grace period, because a finalizer may keep its object.
@@ -77,15 +74,6 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, drain: &Drain) -> Re
     };
     let has_moved = match move_pods(host, work, drain, false).await {
         Err(HostError::WaitTimeout(_)) if evictions.delete_after_timeout => false,
-        // A webhook that hangs has the same words, and must not end the wait for a budget.
-        Err(HostError::Failed { output, .. })
-            if has_timed_out(&output) && left() < REPORT_INTERVAL =>
-        {
-            if !evictions.delete_after_timeout {
-                return Err(timed_out(drain, &held(host, drain).await?));
-            }
-            false
-        }
         moved => moved.map(|()| true)?,
     };
     if !has_moved {
@@ -111,68 +99,22 @@ fn deletion(drain: &Drain) -> Drain {
 
 /// Evicts the pods. The last attempt does not wait for those that a finalizer keeps.
 async fn move_pods(host: &dyn Host, work: &Work<'_>, drain: &Drain, is_last: bool) -> Result<()> {
-    if nodes::server(host).await? == ApiServer::OfKubelet {
-        return match Box::pin(own_drain::evict(host, work, drain, is_last)).await? {
-            held if held.is_empty() => Ok(()),
-            held if drain.evictions.delete_after_timeout && !is_last => {
-                Err(HostError::WaitTimeout(wait::summary(&held, 5)))
-            }
-            held => Err(timed_out(drain, &held)),
-        };
+    match Box::pin(evict::evict(host, work, drain, is_last)).await? {
+        held if held.is_empty() => Ok(()),
+        held if drain.evictions.delete_after_timeout && !is_last => {
+            Err(HostError::WaitTimeout(wait::summary(&held, 5)))
+        }
+        held => Err(timed_out(drain, &held)),
     }
-    let Drain { node, evictions, pods, .. } = drain;
-    work.progress.doing(ActivityKind::Own, format!("kubectl drain {node}"));
-    let values = [
-        Some(format!("--timeout={}s", evictions.timeout_s)),
-        pods.selector.as_ref().map(|selector| format!("--pod-selector={selector}")),
-        pods.grace_period_s.map(|seconds| format!("--grace-period={seconds}")),
-        is_last.then(|| format!("--skip-wait-for-delete-timeout={SKIP_DELETED_S}")),
-    ];
-    let deadline = Duration::from_secs(evictions.timeout_s).saturating_add(MARGIN);
-    let mut args = vec!["drain", node.as_str(), "--ignore-daemonsets", "--delete-emptydir-data"];
-    args.extend(values.iter().flatten().map(String::as_str).chain(evictions.options()));
-    tokio::select! {
-        biased;
-        drained = kubectl::run(host, work, &args, Vec::new(), deadline) => drained,
-        never = report_obstacles(host, work, drain, deadline) => match never {},
-    }
-}
-
-/// Returns whether kubectl stopped waiting for pods, as opposed to losing the API server.
-fn has_timed_out(output: &[String]) -> bool {
-    let reasons = ["global timeout reached", "context deadline"];
-    output.iter().any(|line| reasons.iter().any(|reason| line.contains(reason)))
 }
 
 fn timed_out(Drain { node, evictions, .. }: &Drain, held: &[Drift]) -> HostError {
-    let why = if held.is_empty() { "pods are left".to_owned() } else { wait::summary(held, 5) };
+    let why = wait::summary(held, 5);
     HostError::Refused(format!(
         "node {node} was not drained within {} s ({why}): let these pods move, allow more time with \
          --drain-timeout, or delete them with --delete-after-timeout",
         evictions.timeout_s
     ))
-}
-
-/// Reports the pods that have not moved yet, and what holds them. The result of kubectl counts.
-async fn report_obstacles(
-    host: &dyn Host,
-    work: &Work<'_>,
-    drain: &Drain,
-    deadline: Duration,
-) -> Infallible {
-    let what = format!("the pods of {} have moved", drain.node);
-    let found = async || match held(host, drain).await? {
-        held if held.is_empty() => Ok(Finding::Unknown { why: "kubectl is running".to_owned() }),
-        held => Ok(Finding::Drifted(held)),
-    };
-    host.pause(REPORT_INTERVAL).await;
-    let watched = vec![Watched::all::<Pod>(selection(drain))];
-    wait::watching(watched, found, host, work, &what, deadline).await.ok();
-    std::future::pending().await
-}
-
-async fn held(host: &dyn Host, drain: &Drain) -> Result<Vec<Drift>> {
-    Ok(evictions::judge(host, drain, &movable(host, drain).await?).await?.waits)
 }
 
 /// Waits for the volumes of the evicted pods.

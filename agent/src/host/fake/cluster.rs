@@ -1,4 +1,4 @@
-//! The fake cluster. kubeadm and kubectl change it, and the API and etcd return its state.
+//! The fake cluster. kubeadm and requests change it, and the API and etcd return its state.
 //!
 //! kubeadm signs real certificates, so that checks can verify them. Nothing takes time: a static
 //! pod runs as soon as its manifest exists.
@@ -94,7 +94,6 @@ pub(super) fn run(state: &mut State, command: &Command) -> Option<Result<Output,
             Ok(kubeadm::kubeconfig_user(state))
         }
         "kubeadm" => kubeadm::run(state, &args),
-        "kubectl" => objects::kubectl(state, &args),
         "kubelet" => Ok(printed(format!("Kubernetes {}\n", kubelet_version(state)))),
         "journalctl" => Ok(printed(&state.systemd.journal)),
         _ => return None,

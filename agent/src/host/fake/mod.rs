@@ -364,6 +364,9 @@ impl Commands for FakeHost {
             let flags = kubelet_flags(state.text(KUBELET_FLAGS).as_bytes()).into_iter();
             found.push(flags.map(|(name, value)| format!("--{name}={value}")).collect());
         }
+        if program == "containerd" && state.systemd.active(program) {
+            found.push(Vec::new());
+        }
         let in_pods = state.in_pods.iter().filter(|(name, _)| name == program);
         found.extend(in_pods.map(|(_, arguments)| arguments.clone()));
         let process = |arguments| Process { arguments, started_ms, outdated: false };

@@ -1,16 +1,14 @@
-//! The objects of the fake cluster, as the API returns them, and the commands of kubectl.
+//! The objects of the fake cluster, as the API returns them.
 
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 
-use super::{Shared, put};
-use crate::host::fake::{State, failed, printed};
-use crate::host::{HostError, Output};
+use super::Shared;
+use crate::host::fake::State;
 use crate::kubeadm::manifest::COMPONENTS;
 use crate::kubeadm::paths::KUBELET_FLAGS;
 
 const NODES: &str = "/api/v1/nodes";
-const PODS: &str = "/api/v1/namespaces/kube-system/pods/";
 /// Most items of a page. An API server may return fewer than the limit of a request, too.
 const PAGE: usize = 3;
 
@@ -20,7 +18,7 @@ pub(super) fn get(shared: &Shared, path: &str, query: &str) -> Option<Value> {
         return Some(completed(shared, path, object));
     }
     if !is_list(path) {
-        return None;
+        return discovery(path);
     }
     let is_listed = |key: &str| {
         let (folder, _) = key.rsplit_once('/').unwrap_or_default();
@@ -90,42 +88,29 @@ pub(super) fn table_of_nodes(shared: &Shared, nodes: &Value) -> Value {
     json!({"metadata": nodes["metadata"], "columnDefinitions": columns, "rows": Vec::from_iter(rows)})
 }
 
-/// Runs `kubectl` with `apply` or `drain`.
-pub(super) fn kubectl(state: &mut State, args: &[&str]) -> Result<Output, HostError> {
-    match args {
-        [.., file] if args.contains(&"apply") => apply(state, file),
-        [_, _, "drain", node, options @ ..] => drain(state, node, options),
-        _ => Ok(failed(1, "kubectl: this is not modelled\n")),
-    }
+/// Returns the kinds of an API group, if this is its path.
+fn discovery(path: &str) -> Option<Value> {
+    let kinds: &[&str] = match path {
+        "/api/v1" => &["ConfigMap", "Namespace", "Secret", "Service", "ServiceAccount"],
+        "/apis/apps/v1" => &["DaemonSet", "Deployment"],
+        "/apis/rbac.authorization.k8s.io/v1" => &["ClusterRole", "ClusterRoleBinding"],
+        _ => return None,
+    };
+    let resources = kinds.iter().map(|kind| {
+        let namespaced = *kind != "Namespace" && !kind.starts_with("Cluster");
+        let name = kind.to_lowercase();
+        json!({
+            "name": format!("{name}s"), "singularName": name, "kind": kind,
+            "namespaced": namespaced, "verbs": [],
+        })
+    });
+    Some(json!({"groupVersion": path, "resources": Vec::from_iter(resources)}))
 }
 
 /// A budget that allows no eviction holds all pods.
 pub(super) fn has_full_budget(shared: &Shared) -> bool {
     below(shared, "/apis/policy/".to_owned())
         .any(|(_, budget)| budget.pointer("/status/disruptionsAllowed") == Some(&json!(0)))
-}
-
-fn drain(state: &mut State, node: &str, options: &[&str]) -> Result<Output, HostError> {
-    if has_full_budget(&state.cluster.shared()) && !options.contains(&"--disable-eviction") {
-        if state.cluster.shared().behind_dead_webhook.contains("eviction") {
-            return Ok(failed(1, "failed calling webhook: context deadline exceeded\n"));
-        }
-        state.uptime_ms += 1_800_000;
-        return Ok(failed(1, "error when evicting pods: global timeout reached: 30m0s\n"));
-    }
-    let selector = options.iter().find_map(|it| it.strip_prefix("--pod-selector="));
-    let is_on = |pod: &Value| is_on(pod, node) && has_labels(pod, selector);
-    let cluster = state.cluster.clone();
-    let pods = |shared: &Shared| {
-        let pods = shared.objects.iter().filter(|(path, pod)| path.starts_with(PODS) && is_on(pod));
-        pods.map(|(path, _)| path.clone()).collect::<Vec<_>>()
-    };
-    let pods = pods(&cluster.shared());
-    for pod in pods {
-        state.change(format!("evicting {pod}"))?;
-        cluster.shared().objects.remove(&pod);
-    }
-    Ok(printed("node drained\n"))
 }
 
 /// Applies a merge patch (RFC 7386).
@@ -145,26 +130,6 @@ pub(super) fn merge(object: &mut Value, patch: &Value) {
             merge(object.entry(name.as_str()).or_insert(Value::Null), value);
         }
     }
-}
-
-fn apply(state: &mut State, file: &str) -> Result<Output, HostError> {
-    let documents: Vec<Value> = serde_saphyr::from_multiple(&state.text(file)).unwrap_or_default();
-    for mut document in documents {
-        let text = |pointer| document.pointer(pointer).and_then(Value::as_str).unwrap_or_default();
-        let (namespace, name) = (text("/metadata/namespace"), text("/metadata/name"));
-        let path = match text("/kind") {
-            "DaemonSet" => format!("/apis/apps/v1/namespaces/{namespace}/daemonsets/{name}"),
-            "ConfigMap" => format!("/api/v1/namespaces/{namespace}/configmaps/{name}"),
-            kind => format!("/fake/{kind}/{namespace}/{name}"),
-        };
-        merge(&mut document, &json!({"metadata": {"managedFields": [{"manager": "quorate"}]}}));
-        let former = state.cluster.shared().objects.get(&path).cloned();
-        if let Some(fields) = former.as_ref().and_then(|it| it.pointer("/metadata/managedFields")) {
-            merge(&mut document, &json!({"metadata": {"managedFields": fields}}));
-        }
-        put(state, &path, document)?;
-    }
-    Ok(printed("serverside-applied\n"))
 }
 
 fn is_list(path: &str) -> bool {

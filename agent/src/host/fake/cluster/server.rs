@@ -94,6 +94,13 @@ fn write(state: &mut State, method: &str, path: &str, mut body: Value) -> Result
             return Ok(status(404, "not found"));
         };
         objects::merge(&mut object, &body);
+        if query.contains("fieldValidation") && object.pointer("/metadata/managedFields").is_none()
+        {
+            objects::merge(
+                &mut object,
+                &json!({"metadata": {"managedFields": [{"manager": "quorate"}]}}),
+            );
+        }
         body = object;
         write_stale_secret(state, &key, &mut body)?;
     }
@@ -110,6 +117,9 @@ fn write(state: &mut State, method: &str, path: &str, mut body: Value) -> Result
 fn evict(state: &mut State, path: &str) -> Result<ApiAnswer> {
     let cluster = state.cluster.clone();
     let mut shared = cluster.shared();
+    if shared.behind_dead_webhook.contains("eviction") {
+        return Ok(status(500, "failed calling webhook: context deadline exceeded"));
+    }
     if objects::has_full_budget(&shared) {
         return Ok(status(
             429,

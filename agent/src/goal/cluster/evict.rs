@@ -1,6 +1,7 @@
-//! Evicts the pods of a worker with the rights of its kubelet, so that workers drain simultaneously.
+//! Evicts the pods of a node: with the rights of the administrator on a control plane, and with
+//! those of its kubelet on a worker that drains itself.
 //!
-//! `kubectl drain` cannot: it reads DaemonSets, and pods that the kubelet no longer has.
+//! `kubectl drain` cannot do the latter: it reads DaemonSets, and pods that the kubelet has lost.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
@@ -18,7 +19,7 @@ use super::node_drained::{SKIP_DELETED_S, movable, selection};
 use crate::goal::{Work, wait};
 use crate::host::{ApiServer, Host, HostError, Result};
 use crate::kubernetes::watch::Watched;
-use crate::kubernetes::{full_name, pods};
+use crate::kubernetes::{full_name, nodes, pods};
 
 /// Evicts the pods that are on the node now. Returns those that are left after the timeout.
 pub(super) async fn evict(
@@ -27,7 +28,7 @@ pub(super) async fn evict(
     drain: &Drain,
     skips_deleted: bool,
 ) -> Result<Vec<Drift>> {
-    let first = movable(host, drain).await?;
+    let (at, first) = (nodes::server(host).await?, movable(host, drain).await?);
     if let Some(why) = evictions::judge(host, drain, &first).await?.objection {
         return Err(HostError::Refused(why));
     }
@@ -42,31 +43,34 @@ pub(super) async fn evict(
             skips_deleted && end_s.is_some_and(|end_s| now_s - end_s > SKIP_DELETED_S)
         };
         pods.retain(|pod| first.contains(&identity(pod)) && !is_skipped(pod));
-        let mut left = try_join_all(pods.iter().map(|pod| evict_one(host, drain, pod))).await?;
+        let mut left =
+            try_join_all(pods.iter().map(|pod| evict_one(host, &at, drain, pod))).await?;
         left.sort_by(|one, other| one.found.cmp(&other.found));
         left.clone_into(&mut held.lock().unwrap_or_else(PoisonError::into_inner));
         Ok(Finding::from_drifts(left))
     };
-    let watched = vec![Watched::all::<Pod>(selection(drain)).at(&ApiServer::OfKubelet)];
+    let watched = vec![Watched::all::<Pod>(selection(drain)).at(&at)];
     let what = format!("the pods of {} have moved", drain.node);
     let timeout = Duration::from_secs(drain.evictions.timeout_s);
     let waited = wait::watching(watched, attempt, host, work, &what, timeout).await;
     let held = held.into_inner().unwrap_or_else(PoisonError::into_inner);
     match waited {
         Err(HostError::WaitTimeout(_)) if !held.is_empty() => Ok(held),
+        // No eviction was answered, as with a webhook that hangs, so no budget has had its time.
+        Err(HostError::WaitTimeout(why)) => Err(HostError::Refused(why)),
         waited => waited.map(|()| Vec::new()),
     }
 }
 
 /// Asks for the end of a pod, and returns what keeps it on the node.
-async fn evict_one(host: &dyn Host, drain: &Drain, pod: &Pod) -> Result<Drift> {
+async fn evict_one(host: &dyn Host, at: &ApiServer, drain: &Drain, pod: &Pod) -> Result<Drift> {
     let held = |by: &str| Drift::new(format!("pod {}", full_name(pod)), by, "moved");
     let periods = drain.pods.grace_period_s.zip(pod.metadata.deletion_grace_period_seconds);
     let shortens = periods.is_some_and(|(new_s, former_s)| i64::from(new_s) < former_s);
     if let Some(by) = evictions::hold(pod, &[]).filter(|_| pods::is_terminating(pod) && !shortens) {
         return Ok(held(&by));
     }
-    let client = host.client(&ApiServer::OfKubelet).await?;
+    let client = host.client(at).await?;
     let (api, name) =
         (Api::<Pod>::namespaced(client, &pod.namespace().unwrap_or_default()), pod.name_any());
     let options = DeleteParams {
@@ -90,7 +94,8 @@ async fn evict_one(host: &dyn Host, drain: &Drain, pod: &Pod) -> Result<Drift> {
         403 if causes.any(|it| it.reason == "NamespaceTerminating") => Ok(held("terminating")),
         429 => {
             let why = causes.next().map_or(&status.message, |cause| &cause.message);
-            Ok(held(&format!("held: {why}")))
+            let named = evictions::judge(host, drain, std::slice::from_ref(pod)).await?.waits;
+            Ok(named.into_iter().next().unwrap_or_else(|| held(&format!("held: {why}"))))
         }
         // A pod with several budgets gets 500 too.
         500.. if !status.message.contains("PodDisruptionBudget") => {
