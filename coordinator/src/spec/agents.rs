@@ -4,10 +4,11 @@
 use std::collections::BTreeMap;
 
 use quorate_proto::Goal;
-use quorate_proto::goal::Invalid;
+use quorate_proto::goal::{Customisation, Invalid};
 use serde_json::{Value, json};
 
 use super::cluster::ClusterSpec;
+use super::custom::Custom;
 use super::kubeadm::{EXTRA_ARGS, ExtraArgs, KUBE_PROXY_PATH, KUBELET_PATH};
 use super::pool::Pool;
 use super::report::Report;
@@ -44,17 +45,60 @@ pub(super) const VARIABLES: &str = "quorate expands no variables: write the valu
 /// Returns each part with its path. Its fields have the names that they have in goals, on which the
 /// validation depends.
 fn parts(spec: &ClusterSpec, has_bundle: bool) -> Vec<(&'static str, Value)> {
-    let kubeadm = &spec.kubeadm;
+    // Without `..`, so that a new field does not compile until it is named here. Those with `_`
+    // reach no goal, or are validated in full when they are read.
+    let ClusterSpec {
+        name: _,
+        version: _,
+        endpoint: _,
+        api_port: _,
+        network: _,
+        plugin: _,
+        addons,
+        external_etcd,
+        load_balancer: _,
+        nodes,
+        kubeadm,
+        custom,
+        files,
+        encryption: _,
+        containerd,
+        packages,
+        images,
+        architectures: own,
+        proxy,
+        registries,
+        backups,
+        text: _,
+        worker_joins: _,
+        max_unavailable: _,
+        reboot_window: _,
+        time_sync: _,
+        firewall: _,
+        silenced: _,
+    } = spec;
+    let Custom { kubeadm: customisation, static_pods, images: own_images, hardening } = custom;
+    let Customisation {
+        patches: _,
+        extra_volumes,
+        extra_envs,
+        kubelet: _,
+        etcd_data_dir,
+        unmanaged_etcd,
+        certificates: _,
+        dns,
+        mounts_audit_log: _,
+        without_pod_subnet: _,
+    } = customisation;
     let ExtraArgs { api_server, controller_manager, scheduler, etcd, kubelet } =
         &kubeadm.extra_args;
-    let (own, custom) = (&spec.architectures, &spec.custom);
     let source = |path| if has_bundle { "spec.bundle" } else { path };
     let resolv_conf = kubeadm.of_kubelet("resolvConf").filter(|path| !path.is_empty());
-    let mut labels = Vec::from_iter(spec.nodes.iter().map(|node| &node.labels));
+    let mut labels = Vec::from_iter(nodes.iter().map(|node| &node.labels));
     labels.dedup();
     let arguments = [api_server, controller_manager, scheduler, etcd, kubelet];
     let mut parts = Vec::from_iter(arguments.map(|it| (EXTRA_ARGS, json!({"extra_args": it}))));
-    let mut pools = Vec::from_iter(spec.nodes.iter().map(|node| &node.pool));
+    let mut pools = Vec::from_iter(nodes.iter().map(|node| &node.pool));
     pools.dedup();
     parts.extend(pools.into_iter().map(|pool| {
         let Pool { kubelet_extra_args, kubelet_configuration, packages, kernel_modules, sysctls } =
@@ -74,24 +118,24 @@ fn parts(spec: &ClusterSpec, has_bundle: bool) -> Vec<(&'static str, Value)> {
         (KUBE_PROXY_PATH, json!({"kube_proxy": kubeadm.kube_proxy_configuration})),
         ("spec.kubeadm", json!([resolv_conf, kubeadm.image_repository, kubeadm.cert_sans])),
         ("spec.kubeadm.ignorePreflightErrors", json!(kubeadm.ignore_preflight_errors)),
-        ("spec.kubeadm.files", json!(spec.files)),
-        ("spec.etcd", json!([&custom.kubeadm.etcd_data_dir, &custom.kubeadm.unmanaged_etcd])),
-        ("spec.kubeadm", json!({"extra_envs": custom.kubeadm.extra_envs})),
-        ("spec.kubeadm", json!({"extra_volumes": custom.kubeadm.extra_volumes})),
-        ("spec.kubeadm", json!([&custom.kubeadm.dns, &custom.static_pods, &custom.images])),
-        ("spec.hardening", json!({"values": custom.hardening})),
+        ("spec.kubeadm.files", json!(files)),
+        ("spec.etcd", json!([etcd_data_dir, unmanaged_etcd])),
+        ("spec.kubeadm", json!({"extra_envs": extra_envs})),
+        ("spec.kubeadm", json!({"extra_volumes": extra_volumes})),
+        ("spec.kubeadm", json!([dns, static_pods, own_images])),
+        ("spec.hardening", json!({"values": hardening})),
         ("spec.loadBalancer", json!(spec.virtual_ip().map(|it| &it.interface))),
         ("spec.nodes", json!(labels)),
-        ("spec.containerd", json!(spec.containerd)),
-        ("spec.packages.kubernetes", json!({"package_version": spec.packages.kubernetes})),
-        (source("spec.packages"), json!([&spec.packages.repository, values(&own.bundles.own)])),
-        (source("spec.images"), json!([&spec.images, values(&own.images.own)])),
-        (source("spec.etcd"), json!([&spec.external_etcd, values(&own.etcd.own)])),
-        ("spec.helm", json!(spec.addons.helm)),
-        (super::addons::PATH, json!(Vec::from_iter(spec.addons.goals()))),
-        ("spec.proxy", json!(spec.proxy)),
-        ("spec.registries", json!(spec.registries.hosts)),
-        ("spec.backup", json!(spec.backups)),
+        ("spec.containerd", json!(containerd)),
+        ("spec.packages.kubernetes", json!({"package_version": packages.kubernetes})),
+        (source("spec.packages"), json!([&packages.repository, values(&own.bundles.own)])),
+        (source("spec.images"), json!([images, values(&own.images.own)])),
+        (source("spec.etcd"), json!([external_etcd, values(&own.etcd.own)])),
+        ("spec.helm", json!(addons.helm)),
+        (super::addons::PATH, json!(Vec::from_iter(addons.goals()))),
+        ("spec.proxy", json!(proxy)),
+        ("spec.registries", json!(registries.hosts)),
+        ("spec.backup", json!(backups)),
     ]);
     parts
 }

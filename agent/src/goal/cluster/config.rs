@@ -1,6 +1,6 @@
 //! Goal: the cluster has its configuration in ConfigMaps, which joining nodes read.
 
-use quorate_proto::goal::{KubeNode, Patch, Subnets};
+use quorate_proto::goal::{Customisation, KubeNode, Patch, Subnets};
 use quorate_proto::{Drift, Finding};
 use serde_json::Value;
 
@@ -80,6 +80,19 @@ fn kubeadm_differences(node: &KubeNode, mut found: Value) -> Vec<Difference> {
         }
     }
     let mut differences = differences(&found, &cluster_configuration(&node.cluster));
+    // Without `..`: a new setting that can be removed again needs its path below.
+    let Customisation {
+        patches: _,
+        extra_volumes: _,
+        extra_envs: _,
+        kubelet: _,
+        etcd_data_dir: _,
+        unmanaged_etcd: _,
+        certificates: _,
+        dns: _,
+        mounts_audit_log: _,
+        without_pod_subnet: _,
+    } = &*node.cluster.custom;
     // v1beta3 has a map of arguments, which contains removed ones.
     let (removable, defaults) =
         ([".extraArgs.", ".extraEnvs", ".extraVolumes"], certificate_defaults());
