@@ -11,7 +11,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use quorate_proto::stored::FormatError;
-use quorate_proto::{NodeName, RepositoryFile, Sha256};
+use quorate_proto::{Diagnose, Diagnostic, NodeName, RepositoryFile, Sha256};
 
 use self::deleted::Deleted;
 pub(crate) use self::deleted::KEPT_S;
@@ -38,35 +38,96 @@ pub(crate) struct Fetched {
 
 /// Why a copy is not up to date. The backups that it had are still in it.
 #[derive(Debug, thiserror::Error)]
+#[error("{}", self.diagnostic())]
 pub(crate) enum FetchError {
-    #[error("cannot read the repository of {node}: {why}\nhint: run the same command again")]
-    Node { node: NodeName, why: String },
-    #[error(
-        "{file} in the repository of {node} is damaged\nhint: `quorate backup check` shows which \
-         backups need it"
-    )]
-    Damaged { node: NodeName, file: String },
-    #[error(
-        "{folder} has another repository than {node}, which may have lost its own\nhint: keep that \
-         folder under another name, and run the same command again"
-    )]
-    Other { node: NodeName, folder: PathBuf },
-    #[error(
-        "the copies of {node} would exceed their limit of {} MiB in {folder}\nhint: check `quorate \
-         backup list`; if that size is right, raise --max-size, or --backup-max-size of `quorate serve`",
-        limit >> 20
-    )]
-    Limit { node: NodeName, folder: PathBuf, limit: u64 },
-    #[error(
-        "the backups of {node} would leave less than {} MiB free in {folder}\nhint: free space there, \
-         or select a folder on another disk",
-        reserve >> 20
-    )]
-    DiskFull { node: NodeName, folder: PathBuf, reserve: u64 },
+    Node {
+        node: NodeName,
+        why: String,
+    },
+    Damaged {
+        node: NodeName,
+        file: String,
+    },
+    Other {
+        node: NodeName,
+        folder: PathBuf,
+    },
+    Limit {
+        node: NodeName,
+        folder: PathBuf,
+        limit: u64,
+    },
+    DiskFull {
+        node: NodeName,
+        folder: PathBuf,
+        reserve: u64,
+    },
     #[error(transparent)]
     Record(#[from] FormatError),
-    #[error("cannot write to {0}\nhint: check its free space and its owner")]
     Io(PathBuf, #[source] io::Error),
+}
+
+impl Diagnose for FetchError {
+    fn diagnostic(&self) -> Diagnostic {
+        match self {
+            Self::Node { node, why } => Diagnostic::new(
+                "fetch-node",
+                format!("cannot read the repository of {node}: {why}"),
+            )
+            .on(node)
+            .hint("run the same command again"),
+            Self::Damaged { node, file } => Diagnostic::new(
+                "fetch-damaged",
+                format!("{file} in the repository of {node} is damaged"),
+            )
+            .on(node)
+            .hint("`quorate backup check` shows which backups need it"),
+            Self::Other { node, folder } => {
+                let folder = folder.display();
+                Diagnostic::new(
+                    "fetch-other",
+                    format!(
+                        "{folder} has another repository than {node}, which may have lost its own"
+                    ),
+                )
+                .on(node)
+                .hint("keep that folder under another name, and run the same command again")
+            }
+            Self::Limit { node, folder, limit } => {
+                let folder = folder.display();
+                Diagnostic::new(
+                    "fetch-limit",
+                    format!(
+                        "the copies of {node} would exceed their limit of {} MiB in {folder}",
+                        limit >> 20
+                    ),
+                )
+                .on(node)
+                .hint(
+                    "check `quorate backup list`; if that size is right, raise --max-size, or \
+                 --backup-max-size of `quorate serve`",
+                )
+            }
+            Self::DiskFull { node, folder, reserve } => {
+                let folder = folder.display();
+                Diagnostic::new(
+                    "fetch-disk-full",
+                    format!(
+                        "the backups of {node} would leave less than {} MiB free in {folder}",
+                        reserve >> 20
+                    ),
+                )
+                .on(node)
+                .hint("free space there, or select a folder on another disk")
+            }
+            Self::Record(error) => Diagnostic::new("fetch-record", error.to_string()),
+            Self::Io(path, _) => {
+                let path = path.display();
+                Diagnostic::new("fetch-io", format!("cannot write to {path}"))
+                    .hint("check its free space and its owner")
+            }
+        }
+    }
 }
 
 /// Brings the copy of a node's repository up to date. `limit` is for all its copies, in bytes.

@@ -9,6 +9,7 @@ pub mod context;
 pub mod doctor;
 pub mod drill;
 mod elapsed;
+mod event;
 mod fetch;
 pub mod fleet;
 mod kubeconfig;

@@ -1,14 +1,22 @@
 //! Random secrets, from the generator of the system.
 
 use aws_lc_rs::rand::{SecureRandom as _, SystemRandom};
+use quorate_proto::{Diagnose, Diagnostic};
 
 /// 32 of the characters `[a-z0-9]`: each is equally likely for a random byte.
 const LETTERS: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
 
 /// The random number generator of the system failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the random number generator of the system failed\nhint: see `journalctl -k`")]
+#[error("{}", self.diagnostic())]
 pub struct NoRandom;
+
+impl Diagnose for NoRandom {
+    fn diagnostic(&self) -> Diagnostic {
+        Diagnostic::new("no-random", "the random number generator of the system failed")
+            .hint("see `journalctl -k`")
+    }
+}
 
 /// Returns random bytes.
 pub(crate) fn bytes<const COUNT: usize>() -> Result<[u8; COUNT], NoRandom> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::Goal;
-use crate::goal::{ClusterGoal, HostGoal, Kind, RuntimeGoal};
+use crate::goal::{ClusterGoal, Customisation, HostGoal, Kind, RuntimeGoal};
 
 /// An ability that an agent reports in its facts. An agent rejects goals that need one it lacks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -102,47 +102,80 @@ impl Capability {
         Self::ALL.iter().map(|capability| capability.name.to_owned()).collect()
     }
 
-    /// Returns what an agent needs to understand a goal; `None` if 0.1.0 does.
+    /// Returns one of [`Self::all_needed_by`]; `None` if 0.1.0 understands the goal.
     pub fn needed_by(goal: &Goal) -> Option<Self> {
+        Self::all_needed_by(goal).into_iter().max_by_key(|it| it.since)
+    }
+
+    /// Returns all that an agent needs to understand a goal.
+    pub fn all_needed_by(goal: &Goal) -> BTreeSet<Self> {
+        let of_node =
+            goal.kube_node().into_iter().flat_map(|it| Self::of_custom(&it.cluster.custom));
+        let of_text = goal.has_free_text().then_some(Self::FREE_TEXT);
+        let of_goal = [Self::of_kind(goal.kind()), Self::of_data(goal), of_text];
+        of_goal.into_iter().flatten().chain(of_node).collect()
+    }
+
+    fn of_kind(kind: Kind) -> Option<Self> {
+        const ADDED: &[(Capability, &[Kind])] = &[
+            (Capability::ETCD_SEAL, &[Kind::EtcdSealed]),
+            (Capability::REMOVAL_RECORD, &[Kind::RemovalRecorded]),
+            (Capability::POOL_PACKAGES, &[Kind::FurtherPackages]),
+            (Capability::FURTHER_PODS, &[Kind::FurtherPods]),
+            (Capability::HARDENING, &[Kind::Hardened]),
+            (Capability::CUSTOMISATION, &[Kind::EtcdFolder]),
+            (Capability::PACKAGE_SEARCH, &[Kind::PackagesAvailable]),
+            (Capability::ETCD_SPACE, &[Kind::EtcdDefragmented, Kind::EtcdDisarmed]),
+            (Capability::RESUME, &[Kind::ServersResumed]),
+            (Capability::CONTAINERD_VERSION, &[Kind::ContainerdVersion]),
+            (Capability::ADDONS, &[Kind::AddonInstalled, Kind::AddonReady, Kind::AddonRemoved]),
+            (Capability::DESTROY, &[Kind::ClusterRemoved]),
+            (Capability::AGENT_UPGRADE, &[Kind::AgentInstalled, Kind::AgentConfirmed]),
+            (Capability::NODE_REGISTRATION, &[Kind::NodeRegistered]),
+        ];
+        ADDED.iter().find(|(_, kinds)| kinds.contains(&kind)).map(|(added, _)| *added)
+    }
+
+    /// Returns what a field needs that was added to a goal of 0.1.0.
+    fn of_data(goal: &Goal) -> Option<Self> {
         let pins_containerd = || {
             goal.packages().iter().any(|it| it.name.contains("containerd") && it.version.is_some())
         };
         match (goal.kind(), goal) {
-            (Kind::EtcdSealed, _) => Some(Self::ETCD_SEAL),
-            (Kind::FurtherPackages, _) => Some(Self::POOL_PACKAGES),
-            (Kind::FurtherPods, _) => Some(Self::FURTHER_PODS),
-            (Kind::RemovalRecorded, _) => Some(Self::REMOVAL_RECORD),
-            (Kind::Hardened, _) => Some(Self::HARDENING),
-            (Kind::EtcdFolder, _) => Some(Self::CUSTOMISATION),
             (_, Goal::Runtime(RuntimeGoal::Images(it))) if !it.release.dns.is_default() => {
                 Some(Self::CUSTOMISATION)
             }
-            _ if goal.kube_node().is_some_and(|it| !it.cluster.custom.is_default()) => {
-                Some(Self::CUSTOMISATION)
-            }
-            (Kind::PackagesAvailable, _) => Some(Self::PACKAGE_SEARCH),
-            (Kind::EtcdDefragmented | Kind::EtcdDisarmed, _) => Some(Self::ETCD_SPACE),
-            _ if goal.has_free_text() => Some(Self::FREE_TEXT),
             (Kind::StaticPods | Kind::ControllersReady, Goal::Kubeadm(_, node))
                 if node.cluster.extra_args.scheduler.names_file()
                     || node.cluster.extra_args.controller_manager.names_file() =>
             {
                 Some(Self::COMPONENT_FILES)
             }
-            (Kind::ServersResumed, _) => Some(Self::RESUME),
-            (Kind::ContainerdVersion, _) => Some(Self::CONTAINERD_VERSION),
             (Kind::Packages, _) if pins_containerd() => Some(Self::CONTAINERD_VERSION),
             (_, Goal::Host(HostGoal::PackageSource(it))) if it.upstream.is_some() => {
                 Some(Self::UPSTREAM)
             }
-            (Kind::AddonInstalled | Kind::AddonReady | Kind::AddonRemoved, _) => Some(Self::ADDONS),
-            (Kind::ClusterRemoved, _) => Some(Self::DESTROY),
-            (Kind::AgentInstalled | Kind::AgentConfirmed, _) => Some(Self::AGENT_UPGRADE),
-            (Kind::NodeRegistered, _) => Some(Self::NODE_REGISTRATION),
             (_, Goal::Cluster(ClusterGoal::NodeDrained(it))) if !it.pods.is_default() => {
                 Some(Self::DRAIN_OPTIONS)
             }
             _ => None,
         }
+    }
+
+    fn of_custom(custom: &Customisation) -> impl Iterator<Item = Self> {
+        // Without `..`, so that a new field does not compile until it has a capability of its own.
+        let Customisation {
+            patches: _,
+            extra_volumes: _,
+            extra_envs: _,
+            kubelet: _,
+            etcd_data_dir: _,
+            unmanaged_etcd: _,
+            certificates: _,
+            dns: _,
+            mounts_audit_log: _,
+            without_pod_subnet: _,
+        } = custom;
+        (!custom.is_default()).then_some(Self::CUSTOMISATION).into_iter()
     }
 }

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::diagnostic::Diagnostic;
 use crate::finding::Finding;
 
 /// An event of an operation; the last one is `Ended`.
@@ -55,4 +56,7 @@ pub struct Failure {
     pub advice: Option<String>,
     /// A retry may succeed without changes, for example after a package database was locked.
     pub transient: bool,
+    /// The causes and the advice as data. Agents before 0.3.0 send none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub diagnostic: Option<Box<Diagnostic>>,
 }

@@ -160,6 +160,9 @@ pub struct KubernetesFacts {
     /// Whether firewalld or ufw is in use; `None` if that is unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub has_firewall: Option<bool>,
+    /// The services and static pods that the node is configured for, and that are not running.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stopped: Vec<String>,
 }
 
 impl KubernetesFacts {

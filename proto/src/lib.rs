@@ -11,6 +11,7 @@ mod causes;
 pub mod compat;
 mod component_log;
 pub mod diagnosis;
+mod diagnostic;
 mod digest;
 pub mod drill;
 mod duration;
@@ -48,6 +49,7 @@ pub use backup::{
 pub use capability::Capability;
 pub use causes::{causes, in_one_line};
 pub use component_log::{Component, LogLine, LogRequest, NoSuchComponent};
+pub use diagnostic::{Diagnose, Diagnostic, Hint};
 pub use digest::{DigestError, Sha256, hex, unhex};
 pub use duration::{DurationError, parse_duration};
 pub use etcd_data::{ClusterIdentity, Contradiction, Divergence, EtcdData};

@@ -242,6 +242,23 @@ fn machine_that_peers_reach_is_not_down() {
 }
 
 #[test]
+fn jump_host_that_refuses_is_no_stopped_agent() {
+    let mut cluster = Examined::healthy();
+    cluster.lose("worker-1", "its jump host is unavailable: port 22: Connection refused");
+    assert_eq!(cluster.findings(), ["jump-host-down worker-1"]);
+}
+
+#[test]
+fn pods_of_a_broken_node_do_not_blame_a_healthy_one() {
+    let mut cluster = Examined::healthy();
+    cluster.set("worker-1", "kubelet", RunState::Stopped, &[]);
+    cluster.set_not_ready("worker-1");
+    let alone = cluster.findings();
+    cluster.node("worker-1").dns.insert(IpAddr::from(DNS[0].1), DnsAnswer::Never);
+    assert_eq!(cluster.findings(), alone);
+}
+
+#[test]
 fn stopped_agents_are_no_outage() {
     let mut cluster = Examined::healthy();
     let address = [10, 77, 0, 100].into();

@@ -7,6 +7,7 @@ mod kubelets;
 mod neighbours;
 mod packages;
 mod unknown;
+mod withheld;
 pub(crate) mod wrong_data;
 
 use std::collections::BTreeSet;

@@ -1,7 +1,7 @@
 //! Explains errors to people.
 
 use quorate_proto::diagnosis::Cause;
-use quorate_proto::{ActivityKind, Failure, causes};
+use quorate_proto::{ActivityKind, Diagnostic, Failure, causes};
 
 use crate::host::{Host, HostError};
 use crate::kubeadm::{etcd_log, journal};
@@ -26,14 +26,27 @@ pub async fn of(host: &dyn Host, activity: Option<ActivityKind>, error: &HostErr
     let of_etcd = said.iter().any(|line| line.contains("etcd"));
     let complaints = if of_etcd { etcd_log::complaints(host).await } else { Vec::new() };
     said.extend(complaints.iter().map(String::as_str));
-    let known = Cause::in_output(said).map(Cause::advice);
+    let known = Cause::in_output(said);
+    let cause = known.or_else(|| Cause::in_log(causes.first()?).filter(|it| it.is_fatal()));
     journal.extend(complaints);
     // A refusal contains its own advice.
     let refused = matches!(error, HostError::Refused(_));
-    let advice = known.or_else(|| refused.then(|| FIX_AND_REPEAT.to_owned()));
+    let advice = known.map(Cause::advice).or_else(|| refused.then(|| FIX_AND_REPEAT.to_owned()));
     let transient = matches!(error, HostError::NotYet(_)) || got_no_answer(output);
     let output = last_lines(output);
-    Failure { causes, output, journal, advice, transient }
+    let diagnostic = diagnostic(cause.map_or("step-failed", Cause::id), &causes, advice.as_deref());
+    Failure { causes, output, journal, advice, transient, diagnostic }
+}
+
+/// Returns the texts of a failure as data.
+fn diagnostic(
+    kind: &'static str,
+    causes: &[String],
+    advice: Option<&str>,
+) -> Option<Box<Diagnostic>> {
+    let (message, causes) = causes.split_first()?;
+    let diagnostic = causes.iter().fold(Diagnostic::new(kind, message), Diagnostic::because);
+    Some(Box::new(advice.into_iter().fold(diagnostic, Diagnostic::hint)))
 }
 
 /// Returns the first error of apt, dpkg or dnf, with the next line if it announces one. Their exit
@@ -75,15 +88,11 @@ const FIX_AND_REPEAT: &str = "fix that, then run the same command again, which c
 
 /// Returns the failure of a goal whose code panicked.
 pub fn of_panic(payload: &(dyn std::any::Any + Send)) -> Failure {
-    Failure {
-        causes: vec![panicked(payload)],
-        advice: Some(
-            "this is a bug of quorate, not of your machine: please report it with the lines of \
-             `journalctl -u quorate-executor` on this node"
-                .to_owned(),
-        ),
-        ..Failure::default()
-    }
+    let advice = "this is a bug of quorate, not of your machine: please report it with the lines of \
+                  `journalctl -u quorate-executor` on this node";
+    let causes = vec![panicked(payload)];
+    let diagnostic = diagnostic("panic", &causes, Some(advice));
+    Failure { causes, advice: Some(advice.to_owned()), diagnostic, ..Failure::default() }
 }
 
 /// Returns the message of a panic.
@@ -96,11 +105,9 @@ pub fn panicked(payload: &(dyn std::any::Any + Send)) -> String {
 /// Returns the failure of an operation that ended with the agent. Only its systemd units survive a
 /// restart or an upgrade.
 pub fn of_restart() -> Failure {
-    Failure {
-        causes: vec!["the agent was restarted during the operation".to_owned()],
-        transient: true,
-        ..Failure::default()
-    }
+    let causes = vec!["the agent was restarted during the operation".to_owned()];
+    let diagnostic = diagnostic("agent-restarted", &causes, None);
+    Failure { causes, transient: true, diagnostic, ..Failure::default() }
 }
 
 fn output(error: &HostError) -> &[String] {

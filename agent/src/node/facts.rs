@@ -14,6 +14,7 @@ use quorate_proto::{
 };
 use serde_json::Value;
 
+use crate::host::systemd::ServiceState;
 use crate::host::{Command, Host, Result, within};
 use crate::kubeadm::external_etcd;
 use crate::kubeadm::kubeconfig::Kubeconfig;
@@ -44,7 +45,7 @@ pub async fn kubernetes(host: &dyn Host) -> Result<KubernetesFacts> {
         // They are about the data that the restore replaces.
         state.contradictions.clear();
     }
-    Ok(KubernetesFacts {
+    let facts = KubernetesFacts {
         ca: authority(host).await?,
         ca_key: host.read(CA_KEY).await?.is_some(),
         super_admin: host.read(SUPER_ADMIN_CONF).await?.is_some(),
@@ -69,7 +70,27 @@ pub async fn kubernetes(host: &dyn Host) -> Result<KubernetesFacts> {
         additions: additions::names(host).await?,
         has_firewall: firewall::is_in_use(host).await.ok(),
         ..KubernetesFacts::default()
-    })
+    };
+    Ok(KubernetesFacts { stopped: stopped(host, &facts).await?, ..facts })
+}
+
+/// Returns the components that the files of the node are for, and that do not run.
+async fn stopped(host: &dyn Host, facts: &KubernetesFacts) -> Result<Vec<String>> {
+    let pods =
+        facts.static_pods.iter().map(String::as_str).filter(|it| manifest::COMPONENTS.contains(it));
+    let mut stopped = Vec::new();
+    for program in ["containerd", "kubelet"].into_iter().filter(|_| facts.kubelet_conf).chain(pods)
+    {
+        stopped.extend(host.processes(program).await?.is_empty().then_some(program));
+    }
+    // These rename their processes.
+    let mut units = balancers::in_use(host).await?;
+    units.extend(facts.in_force.virtual_ip.as_ref().map(|_| "keepalived"));
+    for unit in units {
+        let is_stopped = ServiceState::of(host, unit).await.is_ok_and(|state| !state.active());
+        stopped.extend(is_stopped.then_some(unit));
+    }
+    Ok(stopped.into_iter().map(str::to_owned).collect())
 }
 
 /// The goal of backups reports a file that cannot be read.

@@ -5,6 +5,7 @@ mod header;
 use std::path::{Path, PathBuf};
 use std::{fmt, io};
 
+use quorate_proto::{Diagnose, Diagnostic};
 use serde::{Deserialize, Serialize};
 
 use crate::spec::Architecture;
@@ -46,24 +47,62 @@ pub struct AgentPackages(Vec<AgentPackage>);
 
 /// Why there is no package for a node.
 #[derive(Debug, thiserror::Error)]
+#[error("{}", self.diagnostic())]
 pub enum PackageError {
-    #[error("cannot read the package {path}\nhint: select a .deb or .rpm with --agent-package")]
     Read {
         path: PathBuf,
         #[source]
         source: io::Error,
     },
-    #[error("{path} is the package {name}, not {NAME}\nhint: select another with --agent-package")]
-    Other { path: PathBuf, name: String },
-    #[error("{0} and {1} are for the same nodes\nhint: select one of them with --agent-package")]
+    Other {
+        path: PathBuf,
+        name: String,
+    },
     Ambiguous(PathBuf, PathBuf),
-    #[error("quorate has no agent for the architecture {0}\nhint: use amd64 or arm64")]
     Architecture(String),
-    #[error(
-        "this machine has no .{form} of {NAME} for {architecture}\nhint: select one with \
-         --agent-package FILE; a release and `make packages` have them"
-    )]
-    Missing { form: Form, architecture: String },
+    Missing {
+        form: Form,
+        architecture: String,
+    },
+}
+
+impl Diagnose for PackageError {
+    fn diagnostic(&self) -> Diagnostic {
+        match self {
+            Self::Read { path, .. } => {
+                let path = path.display();
+                Diagnostic::new("package-read", format!("cannot read the package {path}"))
+                    .hint("select a .deb or .rpm with --agent-package")
+            }
+            Self::Other { path, name } => {
+                let path = path.display();
+                Diagnostic::new(
+                    "package-other",
+                    format!("{path} is the package {name}, not {NAME}"),
+                )
+                .hint("select another with --agent-package")
+            }
+            Self::Ambiguous(one, other) => {
+                let one = one.display();
+                let other = other.display();
+                Diagnostic::new(
+                    "package-ambiguous",
+                    format!("{one} and {other} are for the same nodes"),
+                )
+                .hint("select one of them with --agent-package")
+            }
+            Self::Architecture(architecture) => Diagnostic::new(
+                "package-architecture",
+                format!("quorate has no agent for the architecture {architecture}"),
+            )
+            .hint("use amd64 or arm64"),
+            Self::Missing { form, architecture } => Diagnostic::new(
+                "package-missing",
+                format!("this machine has no .{form} of {NAME} for {architecture}"),
+            )
+            .hint("select one with --agent-package FILE; a release and `make packages` have them"),
+        }
+    }
 }
 
 impl AgentPackage {

@@ -8,24 +8,15 @@ use std::process::Command;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use quorate_proto::goal::{Addon, AddonContent, AddonSource, ChartOrigin, HelmArchive};
+use quorate_proto::goal::{Addon, AddonContent, ChartOrigin, HelmArchive};
 use serde_json::Value;
 use serde_saphyr::{DuplicateKeyPolicy, Options};
 
 use super::create::Parts;
 use super::programs::{fetch, files, make_folder, run, write};
 use super::{BundleError, HELM, chart_path, failed};
-use crate::spec::{Architecture, ClusterSpec, images_in};
-
-/// Returns the images in the objects of manifests.
-pub(super) fn images_of_manifests(spec: &ClusterSpec) -> BTreeSet<String> {
-    let objects = spec.addons.goals().flat_map(|addon| match &addon.source {
-        AddonSource::Manifests(objects) => objects.as_slice(),
-        AddonSource::Chart(_) => &[],
-    });
-    let objects = objects.filter_map(|it| serde_json::from_str::<Value>(it.content.as_ref()?).ok());
-    objects.flat_map(|object| images_in(&object)).collect()
-}
+use crate::spec::needs::images_of_manifests;
+use crate::spec::{Architecture, images_in};
 
 /// Adds Helm and the charts to the bundle, and returns the images of all add-ons.
 pub(super) fn collect(parts: &Parts<'_>) -> Result<BTreeSet<String>, BundleError> {

@@ -9,7 +9,7 @@ use quorate_proto::image_names;
 use super::BundleError;
 use super::create::Parts;
 use super::programs::{fetch, make_folder, run};
-use crate::procedure::further_images;
+use crate::spec::needs::further_images;
 
 /// Returns the names of the images in each archive, by its path in the bundle.
 pub(super) fn collect(

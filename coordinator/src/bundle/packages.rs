@@ -15,7 +15,7 @@ use quorate_proto::openpgp::Pinned;
 use super::create::Parts;
 use super::programs::{files, make_folder, run, write};
 use super::{BundleError, DEB, RPM, failed};
-use crate::procedure::all_packages;
+use crate::spec::needs::all_packages;
 
 /// Nodes with dnf install these to hold packages and for SELinux, unless they have them.
 const RPM_TOOLS: [&str; 2] = ["dnf-command(versionlock)", "policycoreutils-python-utils"];

@@ -7,7 +7,7 @@ use std::time::SystemTime;
 
 use futures_util::future::join_all;
 use quorate_proto::goal::Endpoint;
-use quorate_proto::{AGENT_PORT, Facts, NodeFacts, NodeName};
+use quorate_proto::{AGENT_PORT, Diagnostic, Facts, NodeFacts, NodeName};
 
 use super::{CliError, Exit, SiteArgs};
 use crate::fleet::{Fleet as _, FleetError};
@@ -84,7 +84,7 @@ impl AdoptArgs {
         for note in notes {
             ui::print_error(&format!("warning: {note}\n"));
         }
-        Ok(print(&adopted, &missing, self.site.output))
+        Ok(print(&adopted, &missing, self.site.output.format))
     }
 
     /// Returns the facts of a control plane whose API server answers.
@@ -110,12 +110,13 @@ fn other_static_pods<'a>(nodes: impl Iterator<Item = (&'a NodeName, &'a [String]
         }
     }
     let warnings = others.iter().map(|(pod, nodes)| {
-        format!(
-            "warning: the static pod {pod} on {} stays, but no join or restore creates it\n\
-             hint: copy /etc/kubernetes/manifests/{pod}.yaml to new machines; if it serves the \
-             endpoint, do so before the last of these nodes is replaced\n",
-            first_few(nodes, 5)
-        )
+        let nodes = first_few(nodes, 5);
+        let message =
+            format!("the static pod {pod} on {nodes} stays, but no join or restore creates it");
+        ui::hints::warning(&Diagnostic::new("static-pod", message).hint(format!(
+            "copy /etc/kubernetes/manifests/{pod}.yaml to new machines; if it serves the endpoint, \
+             do so before the last of these nodes is replaced"
+        )))
     });
     warnings.collect()
 }

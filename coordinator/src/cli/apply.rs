@@ -48,11 +48,14 @@ impl ApplyArgs {
                 let plan = session.assess(&Procedure::BringUp).await?.plan;
                 saved.check_equal(&SavedPlan::of(&session, &plan))?;
                 if cluster.output.is_structured() {
-                    print_plan(cluster, &session, &Procedure::BringUp, &plan, &[], Detail::Grouped);
+                    let title = Procedure::BringUp.title(&session.loaded.spec.name);
+                    print_plan(cluster, &session, &title, (&plan, None), &[], Detail::Grouped);
                 } else {
-                    cluster.output.print_text(&format!(
-                        "{}the saved plan is up to date\nnext: run the same command without --dry-run\n",
-                        plan_text::proposal(&session.loaded.spec, &plan)
+                    let (spec, hints) = (&session.loaded.spec, &cluster.output.hints);
+                    let proposal = plan_text::proposal_with(spec, &plan, Detail::Grouped, hints);
+                    cluster.output.format.print_text(&format!(
+                        "{proposal}the saved plan is up to date\n\
+                         next: run the same command without --dry-run\n"
                     ));
                 }
                 Ok(Exit::Success)
@@ -73,16 +76,17 @@ impl ApplyArgs {
         session.require_role(Procedure::BringUp.least_role())?;
         let (spec, plan) = (&session.loaded.spec, session.assess(&Procedure::BringUp).await?.plan);
         if !plan.steps.is_empty() {
-            self.cluster.output.print_text(&plan_text::proposal(spec, &plan));
+            self.cluster.output.print_proposal(spec, &plan);
             self.consent.ask(&format!("Apply this plan to cluster {}?", spec.name))?;
         }
         Ok(SavedPlan::of(session, &plan))
     }
 
     async fn apply(&self, session: &Session, seen: Seen) -> Result<Exit, CliError> {
-        let terminal = Terminal { output: self.cluster.output, timings: self.timings };
+        let terminal = Terminal::with_timings(&self.cluster.output, self.timings);
         let guard = Guard { terminal, session, seen: seen.into() };
-        Ok(Exit::of(&workflow::run_procedure(Procedure::BringUp, session, caller(&guard)).await?))
+        let outcome = workflow::run_procedure(Procedure::BringUp, session, caller(&guard)).await;
+        Ok(Exit::of(&outcome.map_err(|error| guard.terminal.explained(&error))?))
     }
 }
 

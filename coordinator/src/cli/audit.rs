@@ -114,7 +114,7 @@ impl ShowArgs {
             let entry = Entry::parse(line);
             if entry.as_ref().is_none_or(|entry| entry.at_ms >= since) {
                 let (output, text) =
-                    (self.cluster.output, || audit_text::line(entry.as_ref(), line));
+                    (self.cluster.output.format, || audit_text::line(entry.as_ref(), line));
                 match &entry {
                     Some(entry) if output.is_structured() => output.print_value(entry),
                     None if output.is_structured() => ui::print_error_verbatim(&text()),

@@ -3,7 +3,7 @@
 use std::io::{IsTerminal as _, Read as _, stdin};
 use std::path::PathBuf;
 
-use quorate_proto::Secret;
+use quorate_proto::{Diagnostic, Secret};
 use serde_json::json;
 use tokio::time::Instant;
 
@@ -16,8 +16,8 @@ use crate::plan::Observed;
 use crate::procedure::{BackUp, BackupDrill, Procedure};
 use crate::run::driver::{now_ms, survey};
 use crate::status::BackupStatus;
+use crate::ui::backup_text;
 use crate::ui::plan_text::Detail;
-use crate::ui::{self, backup_text};
 use crate::workflow::WorkflowError;
 
 /// Bytes.
@@ -144,7 +144,7 @@ impl DrillArgs {
         let exit =
             show_or_carry_out(cluster, session, procedure, Detail::Full, *dry_run, began).await?;
         if exit == Exit::Success && !dry_run && !cluster.output.is_structured() {
-            ui::print_report(&backup_text::drill(&status(cluster).await?));
+            cluster.output.print_report(&backup_text::drill(&status(cluster).await?));
         }
         Ok(exit)
     }
@@ -170,7 +170,7 @@ impl KeyArgs {
 
     fn save(&self) -> Result<Exit, CliError> {
         let (site, output, moved) =
-            (self.cluster.site()?, self.cluster.output, self.root_keys.as_deref());
+            (self.cluster.site()?, &self.cluster.output, self.root_keys.as_deref());
         let previous = site.set_backup_password(&given_password()?, moved)?;
         let previous = previous.map(|path| path.display().to_string());
         output.print_result(
@@ -183,10 +183,9 @@ impl KeyArgs {
             },
         );
         if !site.has_root_keys(moved) {
-            ui::print_error(
-                "warning: the keys of the root CAs were moved, and keep the previous password\nhint: \
-                 run the same command with --root-keys DIR\n",
-            );
+            let kept = "the keys of the root CAs were moved, and keep the previous password";
+            let kept = Diagnostic::new("root-keys-moved", kept);
+            output.print_warning(&kept.hint("run the same command with --root-keys DIR"));
         } else if previous.is_some() {
             let why = "earlier copies have another password of the backups";
             keep_safe::changed_root_keys(output, &site, moved, why);

@@ -11,6 +11,7 @@ use super::args::OutputArgs;
 use super::serve::listen_at;
 use super::{CliError, Exit, SiteArgs, load_as};
 use crate::bundle::{self, Content, Options};
+use crate::spec::bundle_index::INDEX;
 use crate::spec::{Variant, plural};
 use crate::ui::backup_text;
 
@@ -65,12 +66,12 @@ impl CreateArgs {
         let spec = load_as(&self.site.file, Variant::WithoutBundle)?.spec;
         let notify = |line: &str| self.site.output.print_text(&format!("{line}\n"));
         let index = bundle::create(&spec, &self.options, &self.out, &notify)
-            .map_err(|error| CliError::new(Exit::Failed, &error))?;
-        let (out, path) = (self.out.display(), self.site.file.with_file_name(bundle::INDEX));
+            .map_err(|error| CliError::of(Exit::Failed, &error))?;
+        let (out, path) = (self.out.display(), self.site.file.with_file_name(INDEX));
         fs::write(&path, index.text()).map_err(|error| {
             CliError::message(Exit::Failed, format!("cannot write {}", path.display()))
                 .because(error.to_string())
-                .hint(format!("extract it with `tar -xf {out} {}`", bundle::INDEX))
+                .hint(format!("extract it with `tar -xf {out} {}`", INDEX))
         })?;
         let packages = index.files.keys().filter(|it| it.ends_with(".deb") || it.ends_with(".rpm"));
         let (packages, bytes) =
@@ -100,7 +101,7 @@ impl CreateArgs {
 
 impl ServeArgs {
     async fn run(&self) -> Result<Exit, CliError> {
-        let content = Content::open(&self.bundle).map_err(|it| CliError::new(Exit::Failed, &it))?;
+        let content = Content::open(&self.bundle).map_err(|it| CliError::of(Exit::Failed, &it))?;
         let listener = listen_at(self.listen, "--listen")?;
         let (bundle, url) = (self.bundle.display().to_string(), format!("http://{}", self.listen));
         let text = || format!("serving {bundle} at {url}\n");

@@ -48,7 +48,7 @@ impl ClaimArgs {
             }
             Err(ClaimNodeError::Site(error)) => Err(error.into()),
             Err(ClaimNodeError::Code { approved, .. }) => Err(not_approved(name, approved)),
-            Err(error) => Err(CliError::new(Exit::Failed, &error)
+            Err(error) => Err(CliError::of(Exit::Failed, &error)
                 .hint("run `quorate node list` to see the state of the enrolment")),
         }
     }

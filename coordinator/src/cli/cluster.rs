@@ -18,7 +18,8 @@ use crate::context::{Choices, Context, Contexts, DEFAULT_FILE, Selection};
 use crate::fleet::TrustCalls;
 use crate::site::{Site, SiteError};
 use crate::spec::{self, ClusterSpec, Loaded};
-use crate::ui::{self, Output};
+use crate::ui::hints::Hints;
+use crate::ui::{Console, Output};
 use crate::workflow::{Paths, Problem, Session};
 
 /// The arguments of commands that call the nodes of a cluster.
@@ -30,7 +31,7 @@ pub(super) type SiteArgs = Target<false>;
 #[derive(Debug, Clone)]
 pub(super) struct Target<const CREDENTIALS: bool> {
     selection: Selection,
-    pub(super) output: Output,
+    pub(super) output: Console,
 }
 
 impl<const CREDENTIALS: bool> Deref for Target<CREDENTIALS> {
@@ -118,16 +119,20 @@ impl<const CREDENTIALS: bool> Target<CREDENTIALS> {
     #[cfg(test)]
     pub(super) fn at(state: PathBuf) -> Self {
         let chosen = Choices { state: Some(state), ..Choices::default() };
-        Self { selection: Selection::with(None, chosen), output: Output::Auto }
+        Self { selection: Selection::with(None, chosen), output: Console::default() }
     }
 
     /// Returns these arguments with a context that the command has just added. From now on hints
     /// name it.
     pub(super) fn with_context(&self, context: Context) -> Self {
         let selection = Selection::with(Some(context), self.chosen.clone());
-        ui::hints::select(selection.flags(), Cli::command);
-        Self { selection, output: self.output }
+        Self { output: console(self.output.format, &selection), selection }
     }
+}
+
+/// Returns the output whose hints select this cluster.
+pub(super) fn console(format: Output, selection: &Selection) -> Console {
+    Console { format, hints: Hints::new(selection.flags(), Cli::command) }
 }
 
 /// Returns whether two specifications have the same name and a node in common.
@@ -204,7 +209,8 @@ impl<const CREDENTIALS: bool> clap::FromArgMatches for Target<CREDENTIALS> {
         let selection = selection(matches).map_err(|error| {
             clap::Error::raw(ErrorKind::ValueValidation, error.text().trim_start_matches("error: "))
         })?;
-        Ok(Self { selection, output: matches.get_one("output").copied().unwrap_or_default() })
+        let format = matches.get_one("output").copied().unwrap_or_default();
+        Ok(Self { output: console(format, &selection), selection })
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {

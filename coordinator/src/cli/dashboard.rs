@@ -18,7 +18,7 @@ use uuid::Uuid;
 
 use super::serve::listen_at;
 use super::{CliError, ClusterArgs, Exit, SiteArgs};
-use crate::ui::{self, Output};
+use crate::ui::{self, Console};
 use crate::web::{Access, Announcement, Dashboard, ReadSpec, TeamSettings, WebError};
 use crate::workflow::{Applied, Session};
 
@@ -91,22 +91,26 @@ impl DashboardArgs {
         if !self.listen.ip().is_loopback() {
             return Err(WebError::NotLoopback(self.listen).into());
         }
-        let (session, output) = (self.cluster.open()?, self.cluster.output);
+        let (session, output) = (self.cluster.open()?, &self.cluster.output);
         let role = Role::ALL.into_iter().rfind(|role| session.require_role(*role).is_ok());
         let (listener, address) = bind(self.listen, "--listen")?;
         let access = Arc::new(Access::local(address, role.unwrap_or(Role::Viewer))?);
-        let dashboard =
-            Dashboard::start(session, reader(&self.cluster.file), self.cluster.paths())?;
+        let dashboard = Dashboard::with_hints(
+            session,
+            reader(&self.cluster.file),
+            self.cluster.paths(),
+            output.hints.clone(),
+        )?;
         let link = print_link(&access, output)?;
         let is_attended = io::stdin().is_terminal() && io::stdout().is_terminal();
         let _redirect = link.filter(|_| is_attended && !self.no_open).and_then(|it| open(&it));
         if is_attended {
             ui::print_error("Enter prints another link, and Ctrl-C ends the page.\n");
-            let access = Arc::clone(&access);
+            let (access, output) = (Arc::clone(&access), output.clone());
             std::thread::spawn(move || {
                 for _line in io::stdin().lines().map_while(Result::ok) {
-                    if let Err(error) = print_link(&access, output) {
-                        error.print(output);
+                    if let Err(error) = print_link(&access, &output) {
+                        error.print(&output);
                     }
                 }
             });
@@ -119,7 +123,7 @@ impl DashboardArgs {
     }
 }
 
-fn print_link(access: &Access, output: Output) -> Result<Option<Secret>, CliError> {
+fn print_link(access: &Access, output: &Console) -> Result<Option<Secret>, CliError> {
     let link = access.local_link(SystemTime::now())?;
     if let Some(link) = link.as_ref().map(Secret::expose) {
         let value = json!({ "url": access.announcement().url, "link": link });
@@ -184,7 +188,8 @@ impl WebArgs {
         let certificate = self.web_cert.clone().zip(self.web_key.clone());
         let settings = TeamSettings { names: self.web_name.clone(), certificate };
         let access = Arc::new(Access::team(&site.state, address, settings)?);
-        let dashboard = Dashboard::start(session, read, site.paths())?;
+        let dashboard =
+            Dashboard::with_hints(session, read, site.paths(), site.output.hints.clone())?;
         let Announcement { url, certificate } = access.announcement();
         site.output.print_result(&json!({ "web": url, "certificate_sha256": certificate }), || {
             format!("serving the page at {url}; `quorate operator link NAME` prints a link to it\n")

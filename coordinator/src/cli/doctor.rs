@@ -2,7 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
+use quorate_proto::Diagnose;
 use quorate_trust::Role;
+use serde_json::json;
 
 use super::{CliError, ClusterArgs, Exit};
 use crate::doctor::bundle::{self, Entry};
@@ -37,8 +39,11 @@ impl DoctorArgs {
         }
         let gathered = gather(&session.fleet, spec).await;
         let report = Report::of(spec, &gathered, now_ms());
-        let text = doctor_text::text(&report);
-        self.cluster.output.print_result(&report, || text.clone());
+        let (output, text) = (&self.cluster.output, doctor_text::text(&report));
+        let all = Vec::from_iter(report.findings.iter().map(Diagnose::diagnostic));
+        let verdict = report.worst().map(Diagnose::diagnostic);
+        let value = ui::json::diagnosed(json!(report), verdict.as_ref(), &all, &output.hints);
+        output.format.print_result(&value, || doctor_text::text_with(&report, &output.hints));
         if let Some(path) = &self.bundle {
             write(path, &bundle::entries(spec, &gathered, &report, &text))?;
         }

@@ -89,7 +89,8 @@ impl DrillArgs {
         }
         self.consent.ask_for_name("The faults are real.", cluster)?;
         request.consented = course.tolerated();
-        let shown = Shown { terminal: Terminal::new(self.cluster.output), report: OnceLock::new() };
+        let shown =
+            Shown { terminal: Terminal::new(&self.cluster.output), report: OnceLock::new() };
         let outcome = workflow::run(&request, &session, caller(&shown)).await;
         if let Some(report) = shown.report.get() {
             // A continued drill replaces the report of its first part.

@@ -2,7 +2,7 @@
 
 use std::error::Error;
 
-use quorate_proto::causes;
+use quorate_proto::{Diagnose, Diagnostic, Hint};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -12,8 +12,8 @@ use crate::run::Outcome;
 use crate::run::driver::{DriveError, LockError, LockHolder, now_ms};
 use crate::site::SiteError;
 use crate::store::StoreError;
-use crate::ui::lists::abridged;
-use crate::ui::{self, Output};
+use crate::ui::hints::Hints;
+use crate::ui::{self, Console, Output};
 use crate::workflow::{Problem, ProblemKind, WorkflowError};
 
 /// The result of a command. The exit codes are part of the interface.
@@ -72,58 +72,61 @@ impl Exit {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CliError {
     pub exit: Exit,
-    /// From the failed action to the innermost cause.
-    causes: Vec<String>,
+    diagnostic: Box<Diagnostic>,
     /// Independent reasons, each with its own hint.
-    reasons: Vec<String>,
-    /// What to do next.
-    hints: Vec<String>,
+    reasons: Vec<Diagnostic>,
+    /// The cause behind these, which `quorate doctor` finds.
+    verdict: Option<Box<Diagnostic>>,
     /// What was printed for people before the error, such as the problems of a specification.
     details: Option<Box<str>>,
 }
 
 impl CliError {
-    /// Creates an error with all its sources. The text of each may end with a line `hint: ...`.
+    /// Creates an error with all its sources, and the hints in their texts.
     pub fn new(exit: Exit, error: &(dyn Error + 'static)) -> Self {
-        let (mut facts, mut hints) = (Vec::new(), Vec::new());
-        for cause in causes(error) {
-            match cause.split_once("\nhint: ") {
-                Some((fact, hint)) => {
-                    facts.push(fact.to_owned());
-                    hints.push(hint.to_owned());
-                }
-                None => facts.push(cause),
-            }
-        }
-        Self { exit, causes: facts, reasons: Vec::new(), hints, details: None }
+        Self::with(exit, Diagnostic::from_text("error", &error.to_string()).with_sources(error))
+    }
+
+    /// Creates an error with its kind, its hints and all its sources.
+    pub(super) fn of(exit: Exit, error: &(impl Diagnose + Error + 'static)) -> Self {
+        Self::with(exit, error.diagnostic().with_sources(error))
     }
 
     /// Creates an error from a text.
     pub fn message(exit: Exit, message: impl Into<String>) -> Self {
+        Self::with(exit, Diagnostic::new("error", message))
+    }
+
+    pub(super) fn with(exit: Exit, diagnostic: Diagnostic) -> Self {
         Self {
             exit,
-            causes: vec![message.into()],
+            diagnostic: diagnostic.into(),
             reasons: Vec::new(),
-            hints: Vec::new(),
+            verdict: None,
             details: None,
         }
     }
 
     /// Adds a cause that is not an `Error`.
     pub fn because(mut self, cause: impl Into<String>) -> Self {
-        self.causes.push(cause.into());
+        self.diagnostic.causes.push(cause.into());
         self
     }
 
     /// Adds independent reasons.
     pub fn reasons(mut self, reasons: impl IntoIterator<Item = String>) -> Self {
-        self.reasons.extend(reasons);
+        self.reasons.extend(reasons.into_iter().map(|it| Diagnostic::from_text("blocked", &it)));
         self
+    }
+
+    /// Sets the independent reasons, and their cause.
+    pub(super) fn diagnosed(self, reasons: Vec<Diagnostic>, verdict: Option<Diagnostic>) -> Self {
+        Self { reasons, verdict: verdict.map(Box::new), ..self }
     }
 
     /// Adds a hint.
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
-        self.hints.push(hint.into());
+        self.diagnostic.hints.push(Hint::new(hint));
         self
     }
 
@@ -132,51 +135,41 @@ impl CliError {
     }
 
     /// Prints the text to standard error and, in a structured format, the error as a result.
-    pub(super) fn print(&self, output: Output) {
-        ui::print_error(&self.text());
+    pub(super) fn print(&self, output: &Console) {
+        output.print_error(&self.text());
         if output.is_structured() {
-            output.print_value(&self.value());
-        } else if output == Output::Markdown {
-            ui::print_report(&ui::plan_text::failure(self.details.as_deref(), &self.text()));
+            output.print_value(&self.value(&output.hints));
+        } else if output.format == Output::Markdown {
+            let text = output.hints.text(&self.text());
+            ui::print(&ui::plan_text::failure(self.details.as_deref(), &text));
         }
     }
 
     /// Returns the error for programs.
-    pub(super) fn value(&self) -> Value {
-        let completed =
-            |texts: &[String]| Value::from_iter(texts.iter().map(|it| ui::hints::completed(it)));
-        json!({ "error": {
-            "kind": self.exit,
-            "exit_code": self.exit.code(),
-            "message": self.causes.first(),
-            "causes": completed(self.causes.get(1..).unwrap_or_default()),
-            "reasons": completed(&self.reasons),
-            "hints": completed(&self.hints),
-            "details": self.details,
-        }})
+    pub(super) fn value(&self, hints: &Hints) -> Value {
+        let Self { exit, diagnostic, reasons, verdict, details } = self;
+        let completed = |text: &String| Value::from(hints.text(text));
+        let error = json!({
+            "kind": exit,
+            "exit_code": exit.code(),
+            "message": diagnostic.message,
+            "causes": Value::from_iter(diagnostic.causes.iter().map(completed)),
+            "reasons": Value::from_iter(reasons.iter().map(|it| completed(&it.to_string()))),
+            "hints": Value::from_iter(diagnostic.hints.iter().map(|it| completed(&it.text))),
+            "details": details,
+        });
+        let all = if reasons.is_empty() { std::slice::from_ref(&**diagnostic) } else { reasons };
+        json!({ "error": ui::json::diagnosed(error, verdict.as_deref(), all, hints) })
     }
 
     /// Returns the causes without reasons and hints, for a log.
     pub fn in_one_line(&self) -> String {
-        self.causes.join(": ")
+        self.diagnostic.in_one_line()
     }
 
     /// Returns the text of the error: one line per cause, hints last.
     pub fn text(&self) -> String {
-        let lead = |depth| if depth == 0 { "error: " } else { "  caused by: " };
-        // Libraries may repeat a cause in the message of its source.
-        let befores = std::iter::once("").chain(self.causes.iter().map(String::as_str));
-        let fresh =
-            |(cause, before): &(&String, &str)| before.is_empty() || !cause.ends_with(before);
-        let causes = self.causes.iter().zip(befores).filter(fresh).map(|(cause, _)| cause);
-        let causes = causes.enumerate();
-        let causes = causes.map(|(depth, cause)| format!("{}{cause}\n", lead(depth)));
-        let reasons = self
-            .reasons
-            .iter()
-            .map(|reason| format!("  - {}\n", ui::indented(&abridged(reason), 4)));
-        let hints = self.hints.iter().map(|hint| format!("hint: {hint}\n"));
-        causes.chain(reasons).chain(hints).collect()
+        ui::error_text::text(&self.diagnostic, &self.reasons, self.verdict.as_deref())
     }
 }
 
@@ -190,7 +183,7 @@ impl From<SiteError> for CliError {
 impl From<&SiteError> for CliError {
     fn from(error: &SiteError) -> Self {
         let of_usage = matches!(error, SiteError::Ttl(_) | SiteError::OperatorLifetime(_));
-        let shown = Self::new(if of_usage { Exit::Usage } else { Exit::Failed }, error);
+        let shown = Self::of(if of_usage { Exit::Usage } else { Exit::Failed }, error);
         if let SiteError::Store(store) = error { shown.hint(store.advice()) } else { shown }
     }
 }
@@ -201,20 +194,20 @@ impl From<ContextError> for CliError {
             error,
             ContextError::Io { .. } | ContextError::Invalid { .. } | ContextError::Format(_)
         );
-        Self::new(if of_file { Exit::Failed } else { Exit::Usage }, &error)
+        Self::of(if of_file { Exit::Failed } else { Exit::Usage }, &error)
     }
 }
 
 impl From<KubeconfigError> for CliError {
     fn from(error: KubeconfigError) -> Self {
-        Self::new(Exit::Failed, &error)
+        Self::of(Exit::Failed, &error)
     }
 }
 
 /// Errors of the store.
 impl From<StoreError> for CliError {
     fn from(error: StoreError) -> Self {
-        Self::new(Exit::Failed, &error).hint(error.advice())
+        Self::of(Exit::Failed, &error).hint(error.advice())
     }
 }
 
@@ -240,7 +233,7 @@ impl From<&WorkflowError> for CliError {
                 .reasons(reasons.iter().cloned())
                 .hint("resolve the above, then run the same command again"),
             WorkflowError::Drive(error) => error.into(),
-WorkflowError::Problem(problem) => problem.clone().into(),
+            WorkflowError::Problem(problem) => problem.clone().into(),
         }
     }
 }
@@ -301,8 +294,8 @@ impl From<Problem> for CliError {
             ProblemKind::Blocked => Exit::Blocked,
             ProblemKind::Failed => Exit::Failed,
         };
-        let causes = [message].into_iter().chain(cause).collect();
-        Self { exit, causes, reasons: Vec::new(), hints: Vec::from_iter(hint), details: None }
+        let error = cause.into_iter().fold(Self::message(exit, message), Self::because);
+        hint.into_iter().fold(error, Self::hint)
     }
 }
 

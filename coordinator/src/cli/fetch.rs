@@ -89,14 +89,14 @@ impl FetchArgs {
                     self.report(node, &folder, &fetched, is_saved);
                 }
                 Err(error) => {
-                    CliError::new(Exit::Failed, &error).print(self.cluster.output);
+                    CliError::of(Exit::Failed, &error).print(&self.cluster.output);
                     exit = Exit::Failed;
                 }
             }
         }
         // The copies are made nevertheless: the password is still on the nodes.
         match saved.and_then(|saved| backup_password::warning(saved, &observed)) {
-            Some(other) => Err(CliError::new(Exit::Failed, &other)),
+            Some(other) => Err(CliError::of(Exit::Failed, &other)),
             None => Ok(exit),
         }
     }

@@ -99,7 +99,7 @@ pub(super) struct SshArgs {
 }
 
 fn unusable(error: &PackageError) -> CliError {
-    CliError::new(Exit::Usage, error)
+    CliError::of(Exit::Usage, error)
 }
 
 impl PackageArgs {
@@ -196,7 +196,7 @@ async fn examine(
     warn(&loaded);
     let cluster = with_own_state(cluster, &loaded.spec)?;
     let session = has_site(&cluster)?.then(|| Session::open(loaded.clone(), cluster.paths()));
-    let (session, terminal) = (session.transpose()?, Terminal::new(cluster.output));
+    let (session, terminal) = (session.transpose()?, Terminal::new(&cluster.output));
     let installation = request.examine(&loaded.spec, session.as_ref(), &terminal).await?;
     Ok((cluster, loaded, installation))
 }
@@ -225,7 +225,7 @@ impl InstallArgs {
             (nodes, text)
         } else {
             let (cluster, session, installation) = prepare(&self.cluster, &request).await?;
-            let (nodes, terminal) = (installation.nodes(), Terminal::new(cluster.output));
+            let (nodes, terminal) = (installation.nodes(), Terminal::new(&cluster.output));
             if !installation.run(&session, caller(&terminal)).await? {
                 return Ok(Exit::Interrupted);
             }
@@ -260,7 +260,7 @@ impl CloudInitArgs {
         }
         cluster.output.print_data(&json!({"node": name, "user_data": data}), data.trim_end());
         let minutes = self.ttl.as_secs() / 60;
-        ui::print_error(&format!(
+        cluster.output.print_error(&format!(
             "next: boot {name} with it, and run `quorate up` within {minutes} min\n"
         ));
         Ok(Exit::Success)

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::ClusterArgs;
 use crate::site::Site;
-use crate::ui::Output;
+use crate::ui::Console;
 use crate::workflow::Session;
 
 const RUNBOOK: &str = "docs/runbooks/everything-lost.md";
@@ -33,7 +33,7 @@ pub(super) fn cluster(cluster: &ClusterArgs, session: &Session) {
 }
 
 /// Prints that copies of the root keys are outdated.
-pub(super) fn changed_root_keys(output: Output, site: &Site, moved: Option<&Path>, why: &str) {
+pub(super) fn changed_root_keys(output: &Console, site: &Site, moved: Option<&Path>, why: &str) {
     output.print_text(&format!(
         "Copy {} to another machine again, and keep it secret: {why}.\n",
         root_keys(site, moved)

@@ -16,7 +16,7 @@ use crate::fleet::FleetError;
 use crate::kubeconfig::{self, Access, Merged, User};
 use crate::site::replace_private;
 use crate::spec::{ClusterSpec, NodeSpec, Role as NodeRole};
-use crate::ui::{self, Output};
+use crate::ui::{self, Console};
 use crate::workflow::Session;
 
 /// Kubernetes signs no certificate for a shorter time.
@@ -64,7 +64,7 @@ fn lifetime(text: &str) -> Result<Duration, String> {
 
 impl KubeconfigArgs {
     pub(super) async fn run(&self) -> Result<Exit, CliError> {
-        let (session, output) = (self.cluster.open()?, self.cluster.output);
+        let (session, output) = (self.cluster.open()?, &self.cluster.output);
         let (admin, cluster) = (fetch(&session).await?, &session.loaded.spec.name);
         let access = match &self.user {
             Some(name) => {
@@ -86,7 +86,7 @@ impl KubeconfigArgs {
 }
 
 /// Merges the admin kubeconfig into the file of kubectl, and prints a line about it for people.
-pub(super) async fn merge(session: &Session, output: Output) -> Result<Merged, CliError> {
+pub(super) async fn merge(session: &Session, output: &Console) -> Result<Merged, CliError> {
     let (path, access) = (kubeconfig::default_file()?, Access::of(&fetch(session).await?)?);
     let merged = kubeconfig::merge(&path, &access, &session.loaded.spec.name, None).await?;
     output.print_text(&merged_text(&merged));
@@ -122,7 +122,7 @@ fn for_this_machine(kubeconfig: Secret, spec: &ClusterSpec, node: &NodeSpec) -> 
     Secret::new(kubeconfig.expose().replace(&endpoint, &format!("https://{server}")))
 }
 
-fn hand_out(kubeconfig: &Secret, out: Option<&Path>, output: Output) -> Result<Exit, CliError> {
+fn hand_out(kubeconfig: &Secret, out: Option<&Path>, output: &Console) -> Result<Exit, CliError> {
     let Some(path) = out else {
         output.print_document(kubeconfig.expose());
         return Ok(Exit::Success);
@@ -207,7 +207,7 @@ mod tests {
         let path = folder.path().join("config");
         std::fs::write(&path, old).unwrap();
         let new = kubeconfig("https://10.0.0.1:6443", "one", "new").to_string();
-        let ended = hand_out(&Secret::new(new.clone()), Some(&path), Output::Auto);
+        let ended = hand_out(&Secret::new(new.clone()), Some(&path), &Console::default());
         let content = std::fs::read_to_string(&path).unwrap();
         if ended == Ok(Exit::Success) {
             assert_eq!(content, new);

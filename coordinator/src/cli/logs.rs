@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 use super::args::duration;
 use super::{CliError, ClusterArgs, Exit};
 use crate::fleet::FleetError;
-use crate::plan::{Blocked, skew};
+use crate::plan::skew;
 use crate::ui::Output;
 use crate::workflow::Session;
 
@@ -77,7 +77,7 @@ impl LogsArgs {
 
     fn text(&self, lines: &[LogLine]) -> String {
         let Self { node, component, .. } = self;
-        let output = self.cluster.output;
+        let output = self.cluster.output.format;
         let shown = |LogLine { at_us, text }: &LogLine| {
             let time = || format!("{:.6}", Timestamp::from_microsecond(*at_us).unwrap_or_default());
             if output.is_structured() {
@@ -109,11 +109,10 @@ impl LogsArgs {
             );
         }
         match session.fleet.describe(node, None).await {
-            Ok(facts) if !facts.supports(Capability::LOGS) => {
-                let reason =
-                    skew::too_old(&[node.to_string()], &facts.agent_version, Capability::LOGS);
-                CliError::new(Exit::Blocked, &Blocked::AgentsTooOld(vec![reason]))
-            }
+            Ok(facts) if !facts.supports(Capability::LOGS) => CliError::with(
+                Exit::Blocked,
+                skew::too_old([node], &facts.agent_version, Capability::LOGS),
+            ),
             Ok(_) | Err(_) => {
                 failed.hint("`quorate status` shows the roles and the state of the nodes")
             }

@@ -64,7 +64,7 @@ use terminal::Loading;
 pub(crate) use terminal::Terminal;
 
 use crate::spec::{Loaded, Variant};
-use crate::ui::{self, Output};
+use crate::ui::{self, Console};
 use crate::workflow;
 
 /// Build and operate highly available Kubernetes clusters with kubeadm
@@ -200,7 +200,8 @@ fn load(file: &Path) -> Result<Loaded, CliError> {
 }
 
 fn load_as(file: &Path, variant: Variant) -> Result<Loaded, CliError> {
-    let observer = Loading { terminal: Terminal::new(Output::Plain), problems: OnceLock::new() };
+    let observer =
+        Loading { terminal: Terminal::new(&Console::default()), problems: OnceLock::new() };
     let loaded = workflow::load(file, variant, &observer);
     loaded.map_err(|error| CliError::from(error).details(observer.problems.into_inner()))
 }

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use quorate_proto::{ENROL_PORT, NodeName, Secret};
+use quorate_proto::{Diagnostic, ENROL_PORT, NodeName, Secret};
 use serde_json::json;
 
 use super::args::duration;
@@ -18,7 +18,6 @@ use super::{CliError, Exit, SiteArgs};
 use crate::site::TokenTerms;
 use crate::spec::{self, Role};
 use crate::store::Approval;
-use crate::ui;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum NodeCommand {
@@ -87,7 +86,7 @@ impl TokenArgs {
         self.site
             .output
             .print_data(&json!({ "node": self.name, "token": token.expose() }), token.expose());
-        ui::print_error(&hint);
+        self.site.output.print_error(&hint);
         Ok(Exit::Success)
     }
 
@@ -140,10 +139,12 @@ impl TokenArgs {
         let role = spec::load(file).ok().and_then(|it| Some(it.spec.node(name)?.main_role()));
         if let Some(role) = role.filter(|role| *role != Role::ControlPlane) {
             let (file, role) = (file.display(), role.as_str());
-            ui::print_error(&format!(
-                "warning: this token is for a control plane, but {name} has the role {role} in {file}\n\
-                 hint: run `quorate node token {name} -f {file}` for a token with that role\n"
-            ));
+            let message = format!(
+                "this token is for a control plane, but {name} has the role {role} in {file}"
+            );
+            let hint =
+                format!("run `quorate node token {name} -f {file}` for a token with that role");
+            self.site.output.print_warning(&Diagnostic::new("other-role", message).hint(hint));
         }
     }
 

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use super::cluster::also_as;
-use super::procedure::print_plan;
+use super::procedure::{assess, exit_of, print_plan};
 use super::{CliError, ClusterArgs, Exit, warn};
 use crate::procedure::Procedure;
 use crate::ui::plan_text::{self, Detail};
@@ -34,7 +34,7 @@ impl PlanArgs {
         let session = cluster.open()?;
         warn(&session.loaded);
         let (spec, procedure) = (&session.loaded.spec, Procedure::BringUp);
-        let plan = session.assess(&procedure).await?.plan;
+        let (plan, verdict) = assess(cluster, &session, &procedure).await?;
         let mut title = procedure.title(&spec.name);
         if let Some(path) = &self.out {
             SavedPlan::of(&session, &plan).write(path)?;
@@ -44,21 +44,17 @@ impl PlanArgs {
         }
         let detail = if self.full { Detail::Full } else { Detail::Grouped };
         let defaults = &session.loaded.defaults;
-        if cluster.output.is_structured() {
-            print_plan(cluster, &session, &procedure, &plan, defaults, detail);
-        } else if cluster.output == Output::Markdown {
-            ui::print_report(&plan_text::markdown(spec, &plan, detail));
+        if cluster.output.format == Output::Markdown {
+            ui::print(&plan_text::markdown(spec, &plan, detail));
         } else {
-            if self.full && !defaults.is_empty() {
+            if self.full && !defaults.is_empty() && !cluster.output.is_structured() {
                 ui::print(&format!("{}\n", plan_text::defaults(defaults).trim_start()));
             }
-            ui::print_report(&plan_text::text(spec, &title, &plan, detail));
+            print_plan(cluster, &session, &title, (&plan, verdict.as_ref()), defaults, detail);
         }
-        Ok(if self.detailed_exitcode && !plan.is_complete() {
-            Exit::Pending
-        } else {
-            Exit::Success
-        })
+        let exit = exit_of(&plan);
+        let is_pending = self.detailed_exitcode && !plan.is_complete();
+        Ok(if exit == Exit::Success && is_pending { Exit::Pending } else { exit })
     }
 }
 

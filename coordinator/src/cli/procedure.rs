@@ -1,11 +1,13 @@
 //! Shows the plan of a procedure, and runs procedures and workflows.
 
+use quorate_proto::{Diagnose, Diagnostic};
 use tokio::time::Instant;
 
 use super::terminal::{Terminal, caller};
 use super::{CliError, ClusterArgs, Exit};
-use crate::plan::Plan;
-use crate::procedure::Procedure;
+use crate::plan::{PendingStep, Plan};
+use crate::procedure::{Procedure, Title};
+use crate::run::driver::{Assessment, Survey};
 use crate::ui;
 use crate::ui::plan_text::{self, Detail};
 use crate::workflow::{self, Caller, Session, Workflow};
@@ -33,25 +35,58 @@ pub(super) async fn show(
     defaults: &[(String, String)],
     detail: Detail,
 ) -> Result<Exit, CliError> {
-    let plan = session.assess(procedure).await?.plan;
-    print_plan(args, session, procedure, &plan, defaults, detail);
-    Ok(Exit::Success)
+    let (plan, verdict) = assess(args, session, procedure).await?;
+    let title = procedure.title(&session.loaded.spec.name);
+    print_plan(args, session, &title, (&plan, verdict.as_ref()), defaults, detail);
+    Ok(exit_of(&plan))
+}
+
+/// Returns the plan of a procedure and, for that of `apply`, the cause of the cluster's trouble.
+pub(super) async fn assess(
+    args: &ClusterArgs,
+    session: &Session,
+    procedure: &Procedure,
+) -> Result<(Plan, Option<Diagnostic>), CliError> {
+    let terminal = Terminal::new(&args.output);
+    let assessed = session.assess_for(procedure, Some(&terminal)).await;
+    let Assessment { observed, plan } = assessed.map_err(|error| terminal.explained(&error))?;
+    if *procedure != Procedure::BringUp {
+        return Ok((plan, None));
+    }
+    // Without a change before it, such a step waits for a component that has failed.
+    let only_waits = |it: &PendingStep| {
+        it.step.goal.is_awaited() && it.step.after.is_empty() && !it.finding.is_satisfied()
+    };
+    let survey = Survey { observed, ..Survey::default() };
+    let verdict = session.verdict(&survey, plan.steps.iter().any(only_waits)).await;
+    Ok((plan, verdict))
+}
+
+/// A plan that withholds steps has the exit code of one that is blocked as a whole.
+pub(super) fn exit_of(plan: &Plan) -> Exit {
+    if plan.warnings.iter().any(|it| it.withheld().is_some()) {
+        Exit::Blocked
+    } else {
+        Exit::Success
+    }
 }
 
 /// Prints a plan in the selected format. Only JSON and YAML have the defaults.
 pub(super) fn print_plan(
     args: &ClusterArgs,
     session: &Session,
-    procedure: &Procedure,
-    plan: &Plan,
+    title: &Title,
+    (plan, verdict): (&Plan, Option<&Diagnostic>),
     defaults: &[(String, String)],
     detail: Detail,
 ) {
+    let hints = &args.output.hints;
     if args.output.is_structured() {
-        args.output.print_json(&ui::json::plan(plan, defaults));
+        let warnings = Vec::from_iter(plan.warnings.iter().map(Diagnose::diagnostic));
+        let report = ui::json::plan_value(plan, defaults);
+        args.output.print_value(&ui::json::diagnosed(report, verdict, &warnings, hints));
     } else {
-        let spec = &session.loaded.spec;
-        ui::print_report(&plan_text::text(spec, &procedure.title(&spec.name), plan, detail));
+        ui::print(&plan_text::text_with(&session.loaded.spec, title, plan, detail, verdict, hints));
     }
 }
 
@@ -63,9 +98,10 @@ pub(super) async fn carry_out(
     began: Instant,
     timings: bool,
 ) -> Result<Exit, CliError> {
-    let terminal = Terminal { output: args.output, timings };
+    let terminal = Terminal::with_timings(&args.output, timings);
     let caller = Caller { began, ..caller(&terminal) };
-    Ok(Exit::of(&workflow::run_procedure(procedure, &session, caller).await?))
+    let outcome = workflow::run_procedure(procedure, &session, caller).await;
+    Ok(Exit::of(&outcome.map_err(|error| terminal.explained(&error))?))
 }
 
 /// Carries out a request, and shows it in the selected format.
@@ -75,8 +111,9 @@ pub(super) async fn run(
     request: &impl Workflow,
     timings: bool,
 ) -> Result<Exit, CliError> {
-    let terminal = Terminal { output: args.output, timings };
-    Ok(Exit::of(&workflow::run(request, session, caller(&terminal)).await?))
+    let terminal = Terminal::with_timings(&args.output, timings);
+    let outcome = workflow::run(request, session, caller(&terminal)).await;
+    Ok(Exit::of(&outcome.map_err(|error| terminal.explained(&error))?))
 }
 
 /// Returns what a request would do, for `--dry-run`.
@@ -85,5 +122,5 @@ pub(super) async fn judge<W: Workflow>(
     session: &Session,
     request: &W,
 ) -> Result<W::Course, CliError> {
-    Ok(workflow::judge(request, session, &Terminal::new(args.output)).await?)
+    Ok(workflow::judge(request, session, &Terminal::new(&args.output)).await?)
 }

@@ -61,7 +61,8 @@ impl RestoreArgs {
         }
         let (procedure, Assessment { observed, plan }) =
             judge(&self.cluster, &session, &request).await?;
-        print_plan(&self.cluster, &session, &procedure, &plan, &[], Detail::Full);
+        let title = procedure.title(&session.loaded.spec.name);
+        print_plan(&self.cluster, &session, &title, (&plan, None), &[], Detail::Full);
         if let Procedure::Restore(restoration) = &procedure
             && !self.cluster.output.is_structured()
         {

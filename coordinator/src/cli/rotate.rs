@@ -61,7 +61,7 @@ impl RotateArgs {
             if generation().is_ok_and(|after| after != before) {
                 let why = "earlier copies lack the keys that nodes now trust, and cannot recover the site";
                 let moved = request.root_keys.as_deref();
-                keep_safe::changed_root_keys(self.cluster.output, &site, moved, why);
+                keep_safe::changed_root_keys(&self.cluster.output, &site, moved, why);
             }
             return exit;
         }
@@ -69,9 +69,13 @@ impl RotateArgs {
         if self.cluster.output.is_structured() {
             self.cluster.output.print_json(&ui::json::rotation(phase, &late));
         } else {
-            ui::print_report(&format!("{}\nnext: {}\n", phase_text(phase), next(phase)));
+            self.cluster.output.print_report(&format!(
+                "{}\nnext: {}\n",
+                phase_text(phase),
+                next(phase)
+            ));
             if !late.is_empty() {
-                ui::print_report(&format!("waiting for nodes:\n{}", names(&late)));
+                self.cluster.output.print_report(&format!("waiting for nodes:\n{}", names(&late)));
             }
         }
         Ok(if late.is_empty() { Exit::Success } else { Exit::Blocked })

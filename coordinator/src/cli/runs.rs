@@ -65,7 +65,7 @@ impl RunsArgs {
         if self.site.output.is_structured() {
             self.site.output.print_json(&ui::json::runs(&past, now_ms()));
         } else {
-            ui::print_report(&runs_text::list(&past, runs.len(), now_ms()));
+            self.site.output.print_report(&runs_text::list(&past, runs.len(), now_ms()));
         }
         Ok(Exit::Success)
     }
@@ -81,7 +81,7 @@ impl RunsArgs {
         } else if self.site.output.is_structured() {
             self.site.output.print_json(&events.iter().map(ui::json::stored).collect::<String>());
         } else {
-            ui::print_report(&runs_text::replay(&events, args.timings));
+            ui::print(&runs_text::replay_with(&events, args.timings, &self.site.output.hints));
         }
         // Standard output has exactly the original output.
         match PastRun::of(run.clone(), &events, running(&self.site.state, run)?).fate {
@@ -89,7 +89,7 @@ impl RunsArgs {
             Fate::Running { pid } => {
                 ui::print_error(&format!("run {} is still active (process {pid})\n", run.id));
             }
-            Fate::Aborted => ui::print_error(&format!(
+            Fate::Aborted => self.site.output.print_error(&format!(
                 "run {} was aborted here: its process was killed, or could not write to the store\n\
                  next: run `quorate status` to see the state of the cluster, then `quorate apply` to continue\n",
                 run.id

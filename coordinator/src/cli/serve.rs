@@ -26,7 +26,7 @@ use crate::service::{LimitedNetwork, Service, Settings, add_readings};
 use crate::site::{Clock, EnrolEvent, FETCHED, Site, SiteError, serve_enrolment};
 use crate::spec::Loaded;
 use crate::store::seconds;
-use crate::ui::Output;
+use crate::ui::{Console, Output};
 use crate::web::serve_scrapes;
 use crate::workflow::{AutoJoin, Caller, Paths, Session};
 
@@ -121,8 +121,9 @@ impl ServeArgs {
             self.serve_metrics(address)?;
         }
         self.web.serve(&self.site)?;
-        let output = self.site.output;
-        let terminal = Terminal::new(if output.is_structured() { output } else { Output::Plain });
+        let output = &self.site.output;
+        let format = if output.is_structured() { output.format } else { Output::Plain };
+        let terminal = Terminal::new(&Console { format, hints: output.hints.clone() });
         let caller = Caller { interrupts: signals()?, ..Caller::new(&terminal) };
         let stop = caller.unless_interrupted(std::future::pending::<()>()).map(drop);
         let notify = |value: Value, line: &str| output.print_result(&value, || format!("{line}\n"));

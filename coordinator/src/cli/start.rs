@@ -6,9 +6,10 @@ use std::process::ExitCode;
 use clap::{ArgMatches, Command, CommandFactory as _, FromArgMatches as _, ValueEnum as _};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
-use super::cluster::{OUTPUT_VARIABLE, selection};
+use super::cluster::{OUTPUT_VARIABLE, console, selection};
 use super::{Cli, CliError, Exit};
-use crate::ui::{self, Output};
+use crate::ui::hints::Hints;
+use crate::ui::{self, Console, Output};
 
 /// Runs the command of this process's arguments.
 pub fn main() -> ExitCode {
@@ -19,9 +20,12 @@ pub fn main() -> ExitCode {
     };
     let output =
         with_arg(&command, &matches, "output").and_then(|it| it.try_get_one("output").ok());
-    let output: Output = output.flatten().copied().unwrap_or_default();
+    let format: Output = output.flatten().copied().unwrap_or_default();
     let exit = run(&command, &matches).unwrap_or_else(|error| {
-        error.print(output);
+        // Only now, because the command may have added the context.
+        let selected = with_arg(&command, &matches, "context").and_then(|it| selection(it).ok());
+        let plain = || Console { format, ..Console::default() };
+        error.print(&selected.map_or_else(plain, |it| console(format, &it)));
         error.exit
     });
     ExitCode::from(exit.code())
@@ -34,7 +38,6 @@ fn run(command: &Command, matches: &ArgMatches) -> Result<Exit, CliError> {
             let file = selection.file.display();
             ui::print_error(&format!("note: using {file}, not the current context {current}\n"));
         }
-        ui::hints::select(selection.flags(), Cli::command);
     }
     let cli = Cli::from_arg_matches(matches).map_err(|error| usage_error(&error))?;
     raise_file_limit();
@@ -80,7 +83,7 @@ fn print_usage(error: &clap::Error) -> Exit {
     let output =
         requested_output(std::env::var(OUTPUT_VARIABLE).ok().as_deref(), std::env::args_os());
     if output.is_structured() {
-        output.print_value(&usage_error(error).value());
+        output.print_value(&usage_error(error).value(&Hints::default()));
     }
     Exit::Usage
 }

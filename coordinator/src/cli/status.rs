@@ -1,17 +1,18 @@
 //! `quorate status`: shows the state of the cluster by the facts of its nodes, so that an active
-//! run is not disturbed and unreachable nodes cost only seconds.
+//! run is not disturbed and unreachable nodes cost only seconds. If the facts show trouble, it
+//! asks `doctor` for the cause.
 
 use std::error::Error;
 use std::time::Duration;
 
-use quorate_proto::in_one_line;
+use quorate_proto::{Diagnostic, in_one_line};
 use tokio::time::{Instant, sleep};
 
 use super::args::StrictArgs;
 use super::cluster::also_as;
 use super::{CliError, ClusterArgs, Exit};
 use crate::run::driver::{RunLock, now_ms, survey};
-use crate::status::{Runs, Status};
+use crate::status::{self, Runs, Status};
 use crate::store::Store;
 use crate::ui::{self, Output, status_text};
 use crate::workflow::Session;
@@ -44,9 +45,9 @@ impl StatusArgs {
         if self.watch {
             return self.watch(session).await;
         }
-        let status = self.status(&session).await?;
-        self.print(&status, &session);
-        Ok(self.strict.exit(status.nodes.iter().all(|node| node.unreachable.is_none())))
+        let found = self.status(&session).await?;
+        self.print(&found, &session);
+        Ok(self.strict.exit(found.status.nodes.iter().all(|node| node.unreachable.is_none())))
     }
 
     async fn watch(&self, mut session: Session) -> Result<Exit, CliError> {
@@ -56,15 +57,15 @@ impl StatusArgs {
             if opened.elapsed() > SESSION {
                 (session, opened) = (session.reopened()?, Instant::now());
             }
-            let status = self.status(&session).await?;
-            let state = status_text::state(&status);
+            let found = self.status(&session).await?;
+            let state = status_text::state(&found.status);
             if redraws {
                 ui::clear_screen();
             } else if !shown.is_empty() && shown != state && !self.cluster.output.is_structured() {
                 ui::print("\n");
             }
             if redraws || shown != state {
-                self.print(&status, &session);
+                self.print(&found, &session);
             }
             shown = state;
             sleep(PAUSE).await;
@@ -72,7 +73,7 @@ impl StatusArgs {
         Ok(Exit::Success)
     }
 
-    async fn status(&self, session: &Session) -> Result<Status, CliError> {
+    async fn status(&self, session: &Session) -> Result<Found, CliError> {
         let survey = survey(&session.fleet, &session.loaded.spec, None).await;
         // The facts are shown even if these cannot be read.
         let recorded = |store: &Store| Runs {
@@ -80,20 +81,35 @@ impl StatusArgs {
             recorded: or_warn("past runs are unknown", store.runs()),
         };
         let runs = session.store()?.as_ref().map(recorded).unwrap_or_default();
-        Ok(Status::of(&session.loaded.spec, &survey, &runs, now_ms()))
+        let (spec, output) = (&session.loaded.spec, &self.cluster.output);
+        let status = Status::of(spec, &survey, &runs, now_ms());
+        let verdict =
+            if runs.holder.is_none() { session.verdict(&survey, false).await } else { None };
+        let needs_data = output.is_structured() && !status.blocked.is_empty();
+        let blocked = if needs_data { status::blocked(spec, &survey) } else { Vec::new() };
+        Ok(Found { status: status.with_verdict(verdict.as_ref()), verdict, blocked })
     }
 
-    fn print(&self, status: &Status, session: &Session) {
-        let output = self.cluster.output;
+    fn print(&self, Found { status, verdict, blocked }: &Found, session: &Session) {
+        let (output, hints) = (&self.cluster.output, &self.cluster.output.hints);
         if output.is_structured() {
-            let completed = |text: &String| ui::hints::completed(text).into_owned();
-            let (next, blocked) = (completed(&status.next), status.blocked.iter().map(completed));
-            let status = Status { next, blocked: blocked.collect(), ..status.clone() };
-            output.print_json(&ui::json::status(&status, session.loaded.spec.version));
+            let texts = status.blocked.iter().map(|it| hints.text(it)).collect();
+            let status =
+                Status { next: hints.text(&status.next), blocked: texts, ..status.clone() };
+            let report = ui::json::status_value(&status, session.loaded.spec.version);
+            output.print_value(&ui::json::diagnosed(report, verdict.as_ref(), blocked, hints));
         } else {
-            ui::print_report(&status_text::text(status, self.machines || output == Output::Wide));
+            let machines = self.machines || output.format == Output::Wide;
+            ui::print(&status_text::text_with(status, machines, verdict.as_ref(), hints));
         }
     }
+}
+
+/// The status, the cause of the cluster's trouble, and the reasons that block `apply` as data.
+struct Found {
+    status: Status,
+    verdict: Option<Diagnostic>,
+    blocked: Vec<Diagnostic>,
 }
 
 fn or_warn<T: Default>(warning: &str, read: Result<T, impl Error + 'static>) -> T {

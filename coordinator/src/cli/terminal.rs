@@ -1,26 +1,45 @@
 //! The terminal as the caller of workflows: prints their events, and passes on Ctrl-C.
 
-use std::sync::OnceLock;
+use std::sync::{Mutex, OnceLock, PoisonError};
 
+use quorate_proto::Diagnostic;
 use tokio::sync::watch;
 
 use super::CliError;
 use crate::run::View;
 use crate::run::driver::now_ms;
 use crate::spec::plural;
-use crate::ui::{self, Output, backup_text, doctor_text, plan_text, trust_text};
-use crate::workflow::{Caller, Notice, Observer};
+use crate::ui::{self, Console, backup_text, doctor_text, plan_text, trust_text};
+use crate::workflow::{Caller, Notice, Observer, WorkflowError};
 
 /// Prints the events of a workflow in one format.
 pub(crate) struct Terminal {
-    pub(super) output: Output,
+    pub(super) output: Console,
     /// Whether to print the duration of each step after a run.
-    pub(super) timings: bool,
+    timings: bool,
+    /// The reasons of the last plan that was blocked, and their cause.
+    blocked: Mutex<Option<(Vec<Diagnostic>, Option<Diagnostic>)>>,
 }
 
 impl Terminal {
-    pub(crate) fn new(output: Output) -> Self {
-        Self { output, timings: false }
+    pub(crate) fn new(output: &Console) -> Self {
+        Self::with_timings(output, false)
+    }
+
+    pub(super) fn with_timings(output: &Console, timings: bool) -> Self {
+        Self { output: output.clone(), timings, blocked: Mutex::default() }
+    }
+
+    /// Returns the error of a workflow, with the data of its reasons if it was blocked.
+    pub(super) fn explained(&self, error: &WorkflowError) -> CliError {
+        let last = self.blocked.lock().unwrap_or_else(PoisonError::into_inner).take();
+        match (error, last) {
+            (
+                WorkflowError::Blocked(_) | WorkflowError::BlockedLater(_),
+                Some((reasons, verdict)),
+            ) => CliError::from(error).diagnosed(reasons, verdict),
+            _ => error.into(),
+        }
     }
 }
 
@@ -32,9 +51,9 @@ impl Observer for Terminal {
     fn notify(&self, notice: Notice<'_>) {
         match notice {
             Notice::NotPushed(generation, nodes) => {
-                ui::print_error(&trust_text::pushed(generation, nodes));
+                self.output.print_error(&trust_text::pushed(generation, nodes));
             }
-            Notice::Renewed(nodes) => ui::print_error(&trust_text::renewed(nodes)),
+            Notice::Renewed(nodes) => self.output.print_error(&trust_text::renewed(nodes)),
             Notice::NotWatched(failed) => {
                 if let Some(first) = failed.first() {
                     let (nodes, why) = (plural(failed.len(), "node"), first.why());
@@ -46,16 +65,23 @@ impl Observer for Terminal {
             Notice::Planned(spec, plan) => {
                 let has_news = !plan.is_complete() || !plan.warnings.is_empty();
                 if !self.output.is_structured() && has_news {
-                    ui::print_report(&plan_text::brief(spec, plan));
+                    self.output.print_report(&plan_text::brief(spec, plan));
                 }
             }
             Notice::InvalidSpec(problems) => ui::print_error(&problems.render(ui::use_colours())),
-            Notice::Unhealthy(findings) => ui::print_error(&doctor_text::findings(findings)),
+            Notice::Unhealthy(findings) => {
+                ui::print_error(&doctor_text::findings_with(findings, &self.output.hints))
+            }
             // `quorate drill` prints it together with the former reports.
             Notice::Drilled(_) => {}
-            Notice::Note(text) => ui::print_error(&format!("{text}\n")),
+            Notice::Note(text) => self.output.print_error(&format!("{text}\n")),
             Notice::Result(text) => self.output.print_text(&format!("{text}\n")),
-            Notice::Error(error) => ui::print_error(&CliError::from(error).text()),
+            Notice::Error(error) => self.output.print_error(&self.explained(error).text()),
+            Notice::Warning(warning) => self.output.print_warning(warning),
+            Notice::Blocked(reasons, verdict) => {
+                let mut last = self.blocked.lock().unwrap_or_else(PoisonError::into_inner);
+                *last = Some((reasons.to_vec(), verdict.cloned()));
+            }
             Notice::Restored(backup) => {
                 self.output.print_text(&backup_text::loss(backup, now_ms()));
             }

@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use quorate_proto::{NodeName, Sha256, unhex};
+use quorate_proto::{Diagnostic, NodeName, Sha256, unhex};
 use quorate_trust::{KeyDigest, OperatorName};
 use serde_json::json;
 
@@ -14,7 +14,7 @@ use super::{CliError, ClusterArgs, Exit, SiteArgs};
 use crate::fleet::{FleetError, Pushed, TrustCalls};
 use crate::site::{Deny, Site, TrustReport};
 use crate::spec::first_few;
-use crate::ui::{self, Output, trust_text};
+use crate::ui::{self, Console, trust_text};
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum TrustCommand {
@@ -128,7 +128,7 @@ impl StatusArgs {
         } else if self.cluster.output.is_structured() {
             self.cluster.output.print_json(&ui::json::trust(&report));
         } else {
-            ui::print_report(&trust_text::text(&report));
+            self.cluster.output.print_report(&trust_text::text(&report));
         }
         Ok(self.strict.exit(report.reported.iter().all(|node| node.generation.is_some())))
     }
@@ -151,11 +151,15 @@ impl DenyTarget {
         // It is denied anyway, because a recovered store lacks earlier certificates.
         let is_known = site.has_issued(&deny)?;
         if !is_known {
-            ui::print_error(
-                "warning: this site has no record of such a certificate\nhint: compare the spelling with `quorate trust status`\n",
+            let unknown = Diagnostic::new(
+                "unknown-certificate",
+                "this site has no record of such a certificate",
             );
+            with.cluster
+                .output
+                .print_warning(&unknown.hint("compare the spelling with `quorate trust status`"));
         }
-        let output = with.cluster.output;
+        let output = &with.cluster.output;
         if with.dry_run {
             let nodes = Vec::from_iter(spec.nodes.iter().map(|node| node.name.to_string()));
             let text =
@@ -188,7 +192,7 @@ impl DenyTarget {
 impl PushArgs {
     async fn run(&self) -> Result<Exit, CliError> {
         let site = self.cluster.site()?;
-        push(&site, &self.cluster.trust_calls(&site)?, self.cluster.output).await
+        push(&site, &self.cluster.trust_calls(&site)?, &self.cluster.output).await
     }
 }
 
@@ -205,7 +209,7 @@ impl ReissueArgs {
 }
 
 /// Sends the newest bundle to all nodes. Returns exit code 1 if a node was not updated.
-async fn push(site: &Site, calls: &TrustCalls, output: Output) -> Result<Exit, CliError> {
+async fn push(site: &Site, calls: &TrustCalls, output: &Console) -> Result<Exit, CliError> {
     let (bundle, signed) = site.bundle()?;
     let statuses = calls.statuses().await;
     let pushed = calls.push(statuses, bundle.generation, &signed.to_json()).await;

@@ -8,7 +8,6 @@ use super::install::{LoginArgs, prepare};
 use super::terminal::{Terminal, caller};
 use super::{CliError, ClusterArgs, Exit, keep_safe, kubeconfig};
 use crate::plan::Plan;
-use crate::ui::plan_text;
 use crate::workflow::install::InstallRequest;
 use crate::workflow::{SavedPlan, up};
 
@@ -38,14 +37,14 @@ impl UpArgs {
         let request = InstallRequest { tolerates_lost_nodes: true, ..self.login.request()? };
         let (cluster, session, installation) = prepare(&self.cluster, &request).await?;
         let (consent, spec) = (self.consent, &session.loaded.spec);
-        let terminal = Terminal::new(cluster.output);
+        let terminal = Terminal::new(&cluster.output);
         let guard = Guard { terminal, session: &session, seen: OnceLock::new() };
         let confirm = async |plan: &Plan| {
             guard.seen.get_or_init(|| Seen::Confirmed(SavedPlan::of(&session, plan)));
             if plan.steps.is_empty() {
                 return Ok(());
             }
-            cluster.output.print_text(&plan_text::proposal(spec, plan));
+            cluster.output.print_proposal(spec, plan);
             let question = format!("Apply this plan to cluster {}?", spec.name);
             // On a thread of its own, so that Ctrl-C ends the question.
             let answer = tokio::task::spawn_blocking(move || consent.ask(&question)).await;
@@ -55,7 +54,7 @@ impl UpArgs {
         let run = up::run_with(installation, &session, caller(&guard), confirm, !self.no_survey);
         let exit = Exit::of(&run.await?);
         if exit == Exit::Success && !self.no_kubeconfig {
-            kubeconfig::merge(&session, cluster.output).await?;
+            kubeconfig::merge(&session, &cluster.output).await?;
         }
         if exit == Exit::Success {
             keep_safe::cluster(&cluster, &session);

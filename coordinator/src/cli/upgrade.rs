@@ -4,7 +4,7 @@ use quorate_proto::{NodeName, Version};
 
 use super::args::{BackupArgs, EvictionArgs};
 use super::confirm::Consent;
-use super::procedure::{judge, print_plan, run};
+use super::procedure::{exit_of, judge, print_plan, run};
 use super::{CliError, ClusterArgs, Exit, warn};
 use crate::procedure::Procedure;
 use crate::ui;
@@ -98,7 +98,8 @@ impl UpgradeArgs {
             ui::print(&plan_text::outlook(&assessed.plan, &assessed.observed, &took_ms));
         }
         let defaults = &session.loaded.defaults;
-        print_plan(&self.cluster, session, procedure, &assessed.plan, defaults, Detail::Grouped);
-        Ok(Exit::Success)
+        let (title, plan) = (procedure.title(&session.loaded.spec.name), &assessed.plan);
+        print_plan(&self.cluster, session, &title, (plan, None), defaults, Detail::Grouped);
+        Ok(exit_of(plan))
     }
 }

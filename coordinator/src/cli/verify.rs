@@ -53,7 +53,8 @@ impl VerifyArgs {
             if self.explain {
                 ui::print(&format!("{}\n", plan_text::commands(spec, desired).trim_start()));
             }
-            ui::print_report(&drift_text::text(spec, desired, findings, observed));
+            let hints = &self.cluster.output.hints;
+            ui::print(&drift_text::text_with(spec, desired, findings, observed, hints));
         }
         Ok(if satisfied { Exit::Success } else { Exit::Failed })
     }

@@ -5,8 +5,8 @@ use quorate_proto::NodeName;
 use quorate_proto::compat::{Names, rename_keys, rename_value};
 use serde_json::{Value, json};
 
+use crate::event::{Outcome, RunEvent};
 use crate::procedure::{Procedure, Title};
-use crate::run::{Outcome, RunEvent};
 
 const KINDS: &Names = &[
     ("began", "started"),

@@ -13,6 +13,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use quorate_proto::stored::FormatError;
+use quorate_proto::{Diagnose, Diagnostic};
 pub use selection::{Choices, DEFAULT_FILE, SYSTEM_STATE, Selection};
 use serde::{Deserialize, Serialize};
 
@@ -38,42 +39,110 @@ pub struct Context {
 /// Why contexts cannot be read, changed or selected.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
+#[error("{}", self.diagnostic())]
 pub enum ContextError {
-    #[error(
-        "there is no folder for contexts\nhint: set HOME, or XDG_CONFIG_HOME and XDG_DATA_HOME, to an absolute path"
-    )]
     NoHome,
-    #[error("cannot {attempt} {path}\nhint: check its owner, its mode and the free disk space")]
     Io {
         attempt: &'static str,
         path: PathBuf,
         #[source]
         source: io::Error,
     },
-    #[error("{path} is invalid: {why}\nhint: correct the file, or move it away")]
-    Invalid { path: PathBuf, why: String },
+    Invalid {
+        path: PathBuf,
+        why: String,
+    },
     #[error(transparent)]
     Format(FormatError),
-    #[error(
-        "{0:?} is not the name of a context\nhint: use up to 63 letters, digits, `-`, `_` and `.`, beginning with a letter or a digit"
-    )]
     Name(String),
-    #[error("there is no context {0}\nhint: run `quorate context list` to see all contexts")]
     Unknown(String),
-    #[error(
-        "context {name} already exists, for {file}\nhint: choose another name, or run `quorate context remove {name}`, which keeps its state folder"
-    )]
-    Exists { name: String, file: PathBuf },
-    #[error(
-        "{state} is the state folder of context {other}, which has another specification\nhint: give each cluster a state folder of its own"
-    )]
-    SharedSite { state: PathBuf, other: String },
-    #[error("several contexts have the file {file}: {}\nhint: select one with --context", .names.join(", "))]
-    Ambiguous { file: PathBuf, names: Vec<String> },
-    #[error(
-        "{file} is the file of context {owner}, not of context {name}\nhint: omit --context or --file"
-    )]
-    OtherFile { file: PathBuf, owner: String, name: String },
+    Exists {
+        name: String,
+        file: PathBuf,
+    },
+    SharedSite {
+        state: PathBuf,
+        other: String,
+    },
+    Ambiguous {
+        file: PathBuf,
+        names: Vec<String>,
+    },
+    OtherFile {
+        file: PathBuf,
+        owner: String,
+        name: String,
+    },
+}
+
+impl Diagnose for ContextError {
+    fn diagnostic(&self) -> Diagnostic {
+        match self {
+            Self::NoHome => Diagnostic::new("context-no-home", "there is no folder for contexts")
+                .hint("set HOME, or XDG_CONFIG_HOME and XDG_DATA_HOME, to an absolute path"),
+            Self::Io { attempt, path, .. } => {
+                let path = path.display();
+                Diagnostic::new("context-io", format!("cannot {attempt} {path}"))
+                    .hint("check its owner, its mode and the free disk space")
+            }
+            Self::Invalid { path, why } => {
+                let path = path.display();
+                Diagnostic::new("context-invalid", format!("{path} is invalid: {why}"))
+                    .hint("correct the file, or move it away")
+            }
+            Self::Format(error) => Diagnostic::new("context-format", error.to_string()),
+            Self::Name(name) => Diagnostic::new(
+                "context-name",
+                format!("{name:?} is not the name of a context"),
+            )
+            .hint(
+                "use up to 63 letters, digits, `-`, `_` and `.`, beginning with a letter or a \
+                 digit",
+            ),
+            Self::Unknown(name) => {
+                Diagnostic::new("context-unknown", format!("there is no context {name}"))
+                    .hint("run `quorate context list` to see all contexts")
+            }
+            Self::Exists { name, file } => {
+                let file = file.display();
+                Diagnostic::new(
+                    "context-exists",
+                    format!("context {name} already exists, for {file}"),
+                )
+                .hint(format!(
+                    "choose another name, or run `quorate context remove {name}`, which keeps its \
+                     state folder"
+                ))
+            }
+            Self::SharedSite { state, other } => {
+                let state = state.display();
+                Diagnostic::new(
+                    "context-shared-site",
+                    format!(
+                        "{state} is the state folder of context {other}, which has another \
+                     specification"
+                    ),
+                )
+                .hint("give each cluster a state folder of its own")
+            }
+            Self::Ambiguous { file, names } => {
+                let file = file.display();
+                Diagnostic::new(
+                    "context-ambiguous",
+                    format!("several contexts have the file {file}: {}", names.join(", ")),
+                )
+                .hint("select one with --context")
+            }
+            Self::OtherFile { file, owner, name } => {
+                let file = file.display();
+                Diagnostic::new(
+                    "context-other-file",
+                    format!("{file} is the file of context {owner}, not of context {name}"),
+                )
+                .hint("omit --context or --file")
+            }
+        }
+    }
 }
 
 /// The folders of one user.

@@ -12,9 +12,9 @@ use tokio::time::timeout;
 
 use super::{Gathered, exists, measure, probes};
 use crate::fleet::Fleet;
-use crate::plan::{Observed, Step};
+use crate::plan::{Blocked, Observed, Step};
 use crate::procedure::Procedure;
-use crate::run::driver::survey;
+use crate::run::driver::{Survey, survey};
 use crate::spec::ClusterSpec;
 
 /// The checks of a node take a second or two, and five more for each server that hangs.
@@ -22,7 +22,18 @@ const CHECKS: Duration = Duration::from_secs(12);
 
 /// Calls all nodes. Changes nothing.
 pub async fn gather(fleet: &Arc<dyn Fleet>, spec: &ClusterSpec) -> Gathered {
-    let survey = survey(fleet, spec, None).await;
+    let mut gathered = gather_after(survey(fleet, spec, None).await, fleet, spec).await;
+    // Last, because a check closes the ports of a survey.
+    gathered.measurements = measure(&**fleet, spec, &gathered.survey.observed).await;
+    gathered
+}
+
+/// Makes the calls that follow the facts, without the survey of new machines.
+pub(crate) async fn gather_after(
+    survey: Survey,
+    fleet: &Arc<dyn Fleet>,
+    spec: &ClusterSpec,
+) -> Gathered {
     let observed = &survey.observed;
     let (steps, blocked) = match Procedure::BringUp.desired_steps(spec, observed) {
         // Without a cluster all steps differ, but those of the machine may also be refused.
@@ -30,7 +41,10 @@ pub async fn gather(fleet: &Arc<dyn Fleet>, spec: &ClusterSpec) -> Gathered {
             desired.steps.retain(|step| matches!(step.goal, Goal::Host(_)));
             (desired.lasting(), Vec::new())
         }
-        Ok(desired) => (desired.lasting(), Vec::new()),
+        Ok(desired) => {
+            let withheld = desired.require_all_nodes().err();
+            (desired.lasting(), withheld.iter().flat_map(Blocked::reasons).collect())
+        }
         Err(blocked) => (BTreeMap::new(), blocked.reasons()),
     };
     let (mut failed_calls, mut failed_checks) = (Vec::new(), Vec::new());
@@ -39,9 +53,7 @@ pub async fn gather(fleet: &Arc<dyn Fleet>, spec: &ClusterSpec) -> Gathered {
         check(&**fleet, steps, observed, &mut failed_checks),
     );
     failed_calls.extend(failed_checks);
-    // Last, because a check closes the ports of a survey.
-    let measurements = measure(&**fleet, spec, observed).await;
-    Gathered { survey, evidence, objects, differences, blocked, failed_calls, measurements }
+    Gathered { survey, evidence, objects, differences, blocked, failed_calls, measurements: None }
 }
 
 /// The objects come first, because the nodes probe the pods of CoreDNS.

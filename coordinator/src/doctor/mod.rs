@@ -2,7 +2,8 @@
 //! the cluster does not follow.
 //!
 //! `gather` and `survey` make the calls. All else is pure: `symptoms` lists everything that is
-//! wrong, and `findings` keeps what nothing else explains.
+//! wrong, and `findings` keeps what nothing else explains. `verdict` gives the worst finding to
+//! `status`, plans and failed runs.
 
 pub mod bundle;
 mod capacity;
@@ -14,11 +15,13 @@ mod probes;
 mod survey;
 mod symptom;
 mod symptoms;
+pub(crate) mod verdict;
 
 use std::collections::BTreeMap;
 
 pub use findings::Finding;
 pub use gather::gather;
+pub(crate) use gather::gather_after;
 pub use practices::{PracticeResult, Verdict};
 pub use probes::dns_query;
 use quorate_proto::diagnosis::{Evidence, NodeObject, Objects};
@@ -87,7 +90,10 @@ impl Report {
             cluster: spec.name.clone(),
             exists: cluster.exists(),
             is_complete: failed.clone().next().is_none(),
-            findings: findings::of(spec, &symptoms::of(cluster)),
+            findings: verdict::with_remedy_of_etcd(
+                findings::of(spec, &symptoms::of(cluster)),
+                cluster,
+            ),
             practices: practices::of(cluster),
             operations: operations.collect(),
             not_examined: failed.chain(skipped).cloned().chain(missing).collect(),

@@ -2,7 +2,7 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use quorate_proto::{AuditHead, NodeName, in_one_line};
+use quorate_proto::{AuditHead, Diagnostic, NodeName, in_one_line};
 
 use super::FleetError;
 use crate::store::{Store, StoreError};
@@ -57,12 +57,15 @@ impl AuditLogs {
 }
 
 fn distrusted(node: &NodeName, seq: u64, now: &str) -> FleetError {
-    let why = format!(
+    let message = format!(
         "the audit log of {node} was truncated or rewritten: it had {seq} entries when it was last \
-         seen, and {now}\nhint: investigate with `quorate audit verify {node}` and `quorate audit show \
-         {node}`; if the change is expected, for example after a reinstallation, run `quorate audit \
-         accept {node}`"
+         seen, and {now}"
     );
+    let why = Diagnostic::new("audit-log-changed", message).hint(format!(
+        "investigate with `quorate audit verify {node}` and `quorate audit show {node}`; if the \
+         change is expected, for example after a reinstallation, run `quorate audit accept {node}`"
+    ));
+    let why = why.to_string();
     FleetError::AuditLogChanged { node: node.clone(), why }
 }
 

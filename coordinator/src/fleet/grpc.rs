@@ -29,7 +29,9 @@ use super::admission::admitted;
 use super::audit_logs::AuditLogs;
 use super::replies::{self, Knowledge, Reply, line};
 use super::{Channels, Fleet, FleetError, KnownKeys};
+use crate::plan::AbsenceCause;
 use crate::spec::ClusterSpec;
+use crate::ssh::JumpError;
 use crate::store::Store;
 
 /// An agent reads the facts from memory and a few small files.
@@ -352,7 +354,16 @@ fn meaning(node: &NodeName, status: &Status) -> FleetError {
             let why = format!("{}: raise the hard limit of this machine, `ulimit -Hn`", line(&why));
             return FleetError::Unreachable { node, why };
         }
-        Contact::Unreachable { why } => return unreachable(&node, &line(&why)),
+        Contact::Unreachable { why } => {
+            let why = match JumpError::within(status) {
+                Some(it @ JumpError::Login(_)) => AbsenceCause::JumpHost.reason(&it.to_string()),
+                Some(it @ JumpError::Target(_)) => {
+                    AbsenceCause::BehindJumpHost.reason(&it.to_string())
+                }
+                None => why,
+            };
+            return unreachable(&node, &line(&why));
+        }
         Contact::WrongPeer { why } => return FleetError::WrongPeer { node, why: line(&why) },
         Contact::Answered => {}
     }

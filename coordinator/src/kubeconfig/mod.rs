@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 pub(crate) use merge::{Merged, default_file, merge};
-use quorate_proto::Secret;
+use quorate_proto::{Diagnose, Diagnostic, Secret};
 use serde_json::{Value, json};
 pub(crate) use user::{User, issue};
 
@@ -25,40 +25,87 @@ pub(crate) struct Access {
 
 /// Why a kubeconfig cannot be created or stored.
 #[derive(Debug, thiserror::Error)]
+#[error("{}", self.diagnostic())]
 pub(crate) enum KubeconfigError {
-    #[error(
-        "the admin kubeconfig has no embedded certificates\nhint: run `quorate apply`, which writes it again"
-    )]
     NotEmbedded,
-    #[error("kubectl's file is unknown\nhint: set HOME or KUBECONFIG, or name a file with --out")]
     NoFile,
-    #[error("cannot {attempt} {path}\nhint: check its owner, its mode and the free disk space")]
     Io {
         attempt: &'static str,
         path: PathBuf,
         #[source]
         source: io::Error,
     },
-    #[error(
-        "{0} exists, so another program is changing the kubeconfig\nhint: if none is running, remove this file"
-    )]
     Locked(PathBuf),
-    #[error(
-        "{path} is not a kubeconfig, and was not changed: {why}\nhint: correct it, or name another file with --out"
-    )]
-    Invalid { path: PathBuf, why: String },
-    #[error("cannot create the key of the user")]
+    Invalid {
+        path: PathBuf,
+        why: String,
+    },
     Key(#[source] rcgen::Error),
-    #[error(
-        "cannot reach the API server at {server}: {why}\nhint: this machine has to reach the endpoint of the cluster; `quorate status` shows the control planes"
-    )]
-    Unreachable { server: String, why: String },
-    #[error("the API server rejected the request for a certificate: {0}")]
+    Unreachable {
+        server: String,
+        why: String,
+    },
     Rejected(String),
-    #[error(
-        "the request for a certificate was approved, but not signed within {0} s\nhint: kube-controller-manager signs it, with /etc/kubernetes/pki/ca.key; run `quorate doctor`"
-    )]
     NotSigned(u64),
+}
+
+impl Diagnose for KubeconfigError {
+    fn diagnostic(&self) -> Diagnostic {
+        match self {
+            Self::NotEmbedded => Diagnostic::new(
+                "kubeconfig-not-embedded",
+                "the admin kubeconfig has no embedded certificates",
+            )
+            .hint("run `quorate apply`, which writes it again"),
+            Self::NoFile => Diagnostic::new("kubeconfig-no-file", "kubectl's file is unknown")
+                .hint("set HOME or KUBECONFIG, or name a file with --out"),
+            Self::Io { attempt, path, .. } => {
+                let path = path.display();
+                Diagnostic::new("kubeconfig-io", format!("cannot {attempt} {path}"))
+                    .hint("check its owner, its mode and the free disk space")
+            }
+            Self::Locked(path) => {
+                let path = path.display();
+                Diagnostic::new(
+                    "kubeconfig-locked",
+                    format!("{path} exists, so another program is changing the kubeconfig"),
+                )
+                .hint("if none is running, remove this file")
+            }
+            Self::Invalid { path, why } => {
+                let path = path.display();
+                Diagnostic::new(
+                    "kubeconfig-invalid",
+                    format!("{path} is not a kubeconfig, and was not changed: {why}"),
+                )
+                .hint("correct it, or name another file with --out")
+            }
+            Self::Key(_) => Diagnostic::new("kubeconfig-key", "cannot create the key of the user"),
+            Self::Unreachable { server, why } => Diagnostic::new(
+                "kubeconfig-unreachable",
+                format!("cannot reach the API server at {server}: {why}"),
+            )
+            .hint(
+                "this machine has to reach the endpoint of the cluster; `quorate status` shows \
+                 the control planes",
+            ),
+            Self::Rejected(why) => Diagnostic::new(
+                "kubeconfig-rejected",
+                format!("the API server rejected the request for a certificate: {why}"),
+            ),
+            Self::NotSigned(seconds) => Diagnostic::new(
+                "kubeconfig-not-signed",
+                format!(
+                    "the request for a certificate was approved, but not signed within {seconds} \
+                     s"
+                ),
+            )
+            .hint(
+                "kube-controller-manager signs it, with /etc/kubernetes/pki/ca.key; run `quorate \
+                 doctor`",
+            ),
+        }
+    }
 }
 
 impl Access {

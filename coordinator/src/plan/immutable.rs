@@ -4,8 +4,9 @@
 use std::fmt;
 
 use quorate_proto::goal::{Subnets, encryption_keys, node_ip};
-use quorate_proto::{Facts, NodeName};
+use quorate_proto::{Diagnose, Diagnostic, Facts, NodeName};
 
+use crate::plan::confined::ADDRESS;
 use crate::plan::machines::{runs_api_server, runs_external_etcd, uses_own_etcd};
 use crate::plan::{Blocked, Observed};
 use crate::spec::class::{Class, Field, class_of};
@@ -35,27 +36,34 @@ pub struct Edit {
 
 impl fmt::Display for Edit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.diagnostic().fmt(f)
+    }
+}
+
+impl Diagnose for Edit {
+    fn diagnostic(&self) -> Diagnostic {
         let Self { field, in_force, nodes, specified, class, why } = self;
-        let nodes = nodes.iter().map(NodeName::as_str).collect::<Vec<_>>().join(", ");
-        write!(f, "{field} is {in_force} on {nodes}, but {specified} in cluster.yaml: ")?;
-        match class {
-            Class::Fixed => write!(
-                f,
-                "it cannot change once a cluster is initialised ({why})\nhint: set it back to {in_force}, or \
-                 create a new cluster with {specified}"
+        let back = format!("set it back to {in_force}");
+        let (why, hint) = match class {
+            Class::Fixed => (
+                format!("it cannot change once a cluster is initialised ({why})"),
+                format!("{back}, or create a new cluster with {specified}"),
             ),
-            Class::Procedure => {
-                write!(
-                    f,
-                    "`quorate apply` does not change it on a running cluster ({why})\nhint: "
-                )?;
-                if let Some(command) = command(field) {
-                    write!(f, "run `{command}` or, if it has changed no component, ")?;
-                }
-                write!(f, "set it back to {in_force}")
-            }
-            Class::Rolling | Class::Free => write!(f, "{why}\nhint: set it back to {in_force}"),
-        }
+            Class::Procedure => (
+                format!("`quorate apply` does not change it on a running cluster ({why})"),
+                match command(field) {
+                    Some(command) => {
+                        format!("run `{command}` or, if it has changed no component, {back}")
+                    }
+                    None => back,
+                },
+            ),
+            Class::Rolling | Class::Free => ((*why).to_owned(), back),
+        };
+        let names = Vec::from_iter(nodes.iter().map(NodeName::as_str)).join(", ");
+        let message =
+            format!("{field} is {in_force} on {names}, but {specified} in cluster.yaml: {why}");
+        nodes.iter().fold(Diagnostic::new("edited", message), Diagnostic::on).hint(hint)
     }
 }
 
@@ -213,7 +221,7 @@ fn differences(
             driver.map(|driver| (driver == "systemd").to_string()),
             spec.containerd.systemd_cgroup.to_string(),
         ),
-        ("spec.nodes[].address", found.node_ip, address),
+        (ADDRESS, found.node_ip, address),
         ("spec.nodes[].roles", roles, specified_role),
     ];
     let known = values.into_iter();

@@ -3,16 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use quorate_proto::wire::Statement;
 use quorate_proto::{Facts, NodeName};
 
-use super::{Blocked, Observed};
+use super::{Blocked, Clocks, Observed};
 use crate::spec::{ClusterSpec, NodeSpec, Role};
 
-/// Certificates are valid from the second in which they are created, and etcd warns from 1 s on.
-const CLOCK_LIMIT_MS: u64 = 1_000;
-/// Nodes reject commands that were signed by a clock further from theirs.
-const SIGNATURE_LIMIT_S: u64 = Statement::LIFETIME.as_secs();
 /// kubeadm's own preflight check `NumCPU`.
 const CONTROL_PLANE_CPUS: u32 = 2;
 /// kubeadm's own preflight check `Mem`.
@@ -22,9 +17,14 @@ const ETCD_DISK_MIB: u64 = 2_048;
 
 /// Checks all reachable nodes.
 pub(crate) fn check(spec: &ClusterSpec, observed: &Observed) -> Result<(), Blocked> {
+    check_without_clocks(spec, observed)?;
+    Clocks::of(spec, observed)?.wrong.into_iter().next().map_or(Ok(()), |(_, wrong)| Err(wrong))
+}
+
+/// Checks what no step can change.
+pub(crate) fn check_without_clocks(spec: &ClusterSpec, observed: &Observed) -> Result<(), Blocked> {
     different(spec, observed)?;
     observed.all_facts().try_for_each(|facts| spec.check_sources(facts))?;
-    one_time(observed)?;
     spec.nodes.iter().try_for_each(|node| large_enough(spec, observed, node))
 }
 
@@ -45,30 +45,6 @@ fn different(spec: &ClusterSpec, observed: &Observed) -> Result<(), Blocked> {
         }
     }
     Ok(())
-}
-
-fn one_time(observed: &Observed) -> Result<(), Blocked> {
-    let clocks = observed.nodes.iter();
-    let clocks = clocks.filter_map(|(node, answer)| Some((&answer.as_ref().ok()?.clock, node)));
-    let last = clocks.clone().max_by_key(|(clock, _)| clock.least_ms);
-    let first = clocks.min_by_key(|(clock, _)| clock.most_ms);
-    let (Some((early, behind)), Some((late, ahead))) = (first, last) else { return Ok(()) };
-    // The smallest possible difference: a slow answer is not a wrong clock.
-    let apart_ms = u64::try_from(late.least_ms.saturating_sub(early.most_ms)).unwrap_or_default();
-    if apart_ms > CLOCK_LIMIT_MS {
-        return Err(Blocked::ClocksApart {
-            behind: behind.clone(),
-            ahead: ahead.clone(),
-            apart_ms,
-            limit_ms: CLOCK_LIMIT_MS,
-        });
-    }
-    // The clocks of all nodes are the same now, so one node stands for all of them.
-    let (apart_s, limit_s) = (late.certain_ms().unsigned_abs() / 1_000, SIGNATURE_LIMIT_S);
-    if apart_s < limit_s {
-        return Ok(());
-    }
-    Err(Blocked::ClockOfNode { node: ahead.clone(), apart_s, limit_s })
 }
 
 /// Checks a node that will run etcd or an API server.

@@ -2,14 +2,17 @@
 //! out.
 //!
 //! `builder` collects the steps of a procedure; `pending` keeps those that are pending; `rolling`
-//! orders interruptions; `quorum` projects memberships of etcd; `lint` judges the result.
+//! orders interruptions; `quorum` projects memberships of etcd; `confined` and `withheld` keep the
+//! problem of one node from stopping the others; `lint` judges the result.
 
 mod absence;
 pub(crate) mod backup_password;
 mod blocked;
 mod builder;
 mod ca_rotation;
+mod clocks;
 mod cluster_state;
+mod confined;
 mod edges;
 mod encryption;
 mod fitness;
@@ -31,26 +34,30 @@ pub(crate) mod static_pods;
 mod unchecked;
 mod versions;
 mod warnings;
+mod withheld;
 pub(crate) mod wrong_data;
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 
-pub(crate) use absence::absence;
 pub use absence::{Absence, REJECTED};
+pub(crate) use absence::{AbsenceCause, absence};
 pub(crate) use blocked::CLEAR;
 pub use blocked::{Blocked, MemberAt};
 pub(crate) use builder::StepsBuilder;
+pub(crate) use clocks::Clocks;
 pub(crate) use cluster_state::ClusterState;
+pub(crate) use confined::check_apart;
 pub use fitness::fitness_warnings;
 pub(crate) use fitness::{containerd_releases, old_containerd, restricted_folders};
 pub use immutable::Edit;
 pub(crate) use immutable::{ENDPOINT, VERSION, VERSIONS, check as check_immutable};
 use machines::runs_external_etcd;
-pub(crate) use machines::{check as check_machines, runs_control_plane};
+pub(crate) use machines::{check as check_machines, check_without_clocks, runs_control_plane};
 pub(crate) use membership::{check_joins, view as etcd_view, votes};
 pub use node_list::{NodeList, Unlisted};
 pub use pending::pending;
+pub(crate) use pending::pending_apart;
 use quorate_proto::goal::{ClusterGoal, DrainPurpose, EtcdGoal, Lifetime, Material};
 use quorate_proto::{
     BackupRecord, Capability, EtcdData, EtcdFacts, Facts, Finding, Goal, NodeFacts, NodeName,
@@ -62,6 +69,7 @@ pub(crate) use rolling::stop_each_once;
 pub use scope::Scope;
 use serde::{Deserialize, Serialize};
 pub(crate) use versions::{check as check_versions, check_etcd, check_kubelets, older_kubelets};
+pub(crate) use withheld::Confinement;
 
 /// A node, the goal that must be satisfied there, and the steps that come first.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -276,7 +284,7 @@ pub struct DesiredSteps {
     pub zones: BTreeMap<NodeName, String>,
     #[serde(default)]
     pub scope: Scope,
-    /// What the procedure leaves undone.
+    /// What the procedure leaves undone, and the nodes whose steps are withheld.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<Warning>,
 }

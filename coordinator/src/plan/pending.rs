@@ -1,6 +1,6 @@
 //! Determines which steps are pending, from the checks of all nodes.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use quorate_proto::goal::{ClusterGoal, Lifetime, Material};
 use quorate_proto::{Finding, Goal, NodeName, StepId, UnderWay};
@@ -9,10 +9,14 @@ use super::membership::{self, MembershipPlan};
 use super::result::{BlockedStep, PendingStep, Plan, Tolerance};
 use super::slots::taken_slots;
 use super::warnings::warnings;
+use super::withheld::{Confinement, Withheld};
 use super::{
     Blocked, ConcurrencyGroup, DesiredSteps, Findings, Observed, Scope, Step, edges, hooks,
     rolling, scope, skew, unchecked,
 };
+
+/// If the checks of so many workers have no result, the cause is not theirs.
+const UNDETERMINED_NODES: usize = 10;
 
 /// Plans the pending steps.
 ///
@@ -23,8 +27,35 @@ pub fn pending(
     findings: &Findings,
     observed: &Observed,
 ) -> Result<Plan, Blocked> {
+    pending_apart(desired, findings, observed, Confinement::None)
+}
+
+/// Does the same, and withholds the steps that a problem is confined to instead of all.
+pub(crate) fn pending_apart(
+    desired: &DesiredSteps,
+    findings: &Findings,
+    observed: &Observed,
+    confinement: Confinement,
+) -> Result<Plan, Blocked> {
     let findings = &*unchecked::until_packages(desired, findings);
-    check_refusals(desired, findings)?;
+    let mut withheld = Withheld::of(desired, &refusals(desired, findings), observed, confinement)?;
+    for _ in 0..UNDETERMINED_NODES {
+        match plan(desired, findings, observed, &withheld) {
+            Ok(plan) => return withheld.finish(plan),
+            Err(blocked) if confinement != Confinement::None && withheld.add(&blocked) => {}
+            // A guard may only miss the steps that are withheld.
+            Err(blocked) => return Err(withheld.whole().unwrap_or(blocked)),
+        }
+    }
+    Err(withheld.whole().unwrap_or(Blocked::NoApiServer))
+}
+
+fn plan(
+    desired: &DesiredSteps,
+    findings: &Findings,
+    observed: &Observed,
+    withheld: &Withheld,
+) -> Result<Plan, Blocked> {
     skew::check_managers(&desired.steps, findings, observed)?;
     let findings = &*unchecked::with_facts(desired, findings, observed);
     check_clients(desired, findings)?;
@@ -37,7 +68,8 @@ pub fn pending(
     };
     let under_way = under_way(observed);
     let before = edges::positions(desired.steps.iter());
-    let decisions = decide(desired, &before, findings, observed);
+    let withheld = withheld.steps(desired, findings, observed);
+    let decisions = decide(desired, &before, findings, observed, &withheld);
     check_determined(desired, &before, &decisions, &under_way)?;
 
     let steps = desired.steps.iter().zip(&decisions);
@@ -104,6 +136,7 @@ fn decide(
     edges: &[Vec<usize>],
     findings: &Findings,
     observed: &Observed,
+    withheld: &HashMap<&StepId, NodeName>,
 ) -> Vec<Decision> {
     let mut decisions: Vec<Decision> = Vec::with_capacity(desired.steps.len());
     let mut blocked_above: Vec<Option<NodeName>> = Vec::with_capacity(desired.steps.len());
@@ -122,6 +155,8 @@ fn decide(
         let unknown = matches!(finding, Finding::Unknown { .. });
         let decision = if observed.why_unreachable(&step.id.node).is_some() {
             Decision::Blocked(step.id.node.clone())
+        } else if let Some(node) = withheld.get(&step.id) {
+            Decision::Blocked(node.clone())
         } else if finding.is_satisfied() && rolling::backend(step).is_some() {
             // Whether it is needed nevertheless depends on the disruptions of the plan.
             Decision::Pending(finding)
@@ -185,9 +220,8 @@ fn decide_transient(desired: &DesiredSteps, decisions: &mut [Decision]) {
     }
 }
 
-/// Blocks the plan if a check was refused, before any node is changed.
-fn check_refusals(desired: &DesiredSteps, findings: &Findings) -> Result<(), Blocked> {
-    let mut refused: Vec<(NodeName, String)> = Vec::new();
+/// Returns the steps whose check was refused, with each reason.
+fn refusals<'a>(desired: &'a DesiredSteps, findings: &'a Findings) -> Vec<(&'a Step, &'a str)> {
     let is_open = |step: &&Step| {
         !step.transient && !findings.get(&step.id).is_some_and(Finding::is_satisfied)
     };
@@ -196,16 +230,10 @@ fn check_refusals(desired: &DesiredSteps, findings: &Findings) -> Result<(), Blo
     // A drain for a change runs only while that change is pending.
     let may_run =
         |it: &&Step| it.drained_node().is_none() || !it.transient || needed.contains(&it.id);
-    for step in desired.steps.iter().filter(may_run) {
-        for why in findings.get(&step.id).into_iter().flat_map(Finding::refusals) {
-            let reason = (step.id.node.clone(), why.to_owned());
-            // Several goals of a node may report the same reason.
-            if !refused.contains(&reason) {
-                refused.push(reason);
-            }
-        }
-    }
-    if refused.is_empty() { Ok(()) } else { Err(Blocked::Refused(refused)) }
+    let reasons = |step: &'a Step| {
+        findings.get(&step.id).into_iter().flat_map(Finding::refusals).map(move |why| (step, why))
+    };
+    desired.steps.iter().filter(may_run).flat_map(reasons).collect()
 }
 
 /// Blocks the plan if clients use APIs that the new version does not have, or if that is unknown.

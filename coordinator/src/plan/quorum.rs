@@ -1,6 +1,6 @@
 //! Projects how a change of membership affects etcd's quorum.
 
-use quorate_proto::EtcdFacts;
+use quorate_proto::{Diagnose, Diagnostic, EtcdFacts};
 use serde::{Deserialize, Serialize};
 
 /// The number of members by state.
@@ -52,21 +52,35 @@ pub enum Change {
 
 /// Why a change must not be made.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("{}", self.diagnostic())]
 pub enum Refusal {
-    #[error("a member has not finished joining\nhint: complete its join, or remove it first")]
     Unfinished,
-    #[error(
-        "a voter is unhealthy\nhint: bring it back or, if its machine is permanently lost, remove it from \
-         cluster.yaml and run `quorate node remove NODE` for it first"
-    )]
     Unhealthy,
-    #[error(
-        "{healthy} healthy voters would remain, but {quorum} are needed for a quorum\nhint: bring a voter \
-         back first"
-    )]
     LosesQuorum { healthy: usize, quorum: usize },
-    #[error("it is the last member")]
     LastMember,
+}
+
+impl Diagnose for Refusal {
+    fn diagnostic(&self) -> Diagnostic {
+        match self {
+            Self::Unfinished => {
+                Diagnostic::new("quorum-unfinished", "a member has not finished joining")
+                    .hint("complete its join, or remove it first")
+            }
+            Self::Unhealthy => Diagnostic::new("quorum-unhealthy", "a voter is unhealthy").hint(
+                "bring it back or, if its machine is permanently lost, remove it from \
+                 cluster.yaml and run `quorate node remove NODE` for it first",
+            ),
+            Self::LosesQuorum { healthy, quorum } => Diagnostic::new(
+                "quorum-loses-quorum",
+                format!(
+                    "{healthy} healthy voters would remain, but {quorum} are needed for a quorum"
+                ),
+            )
+            .hint("bring a voter back first"),
+            Self::LastMember => Diagnostic::new("quorum-last-member", "it is the last member"),
+        }
+    }
 }
 
 /// Projects a change by the rule of Cluster API's control plane controller: the resulting

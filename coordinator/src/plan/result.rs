@@ -1,15 +1,16 @@
 //! The plan: pending and blocked steps, taken slots and warnings. It is plain data without secrets,
 //! so it can be printed, compared and stored.
 
+mod diagnostics;
+
 use std::collections::BTreeMap;
 
 use quorate_proto::diagnosis::RestrictedFolder;
-use quorate_proto::{Finding, GoalId, NodeName, StepId, UnderWay, Version};
+use quorate_proto::{Diagnose, Diagnostic, Finding, GoalId, NodeName, StepId, UnderWay, Version};
 use serde::{Deserialize, Serialize};
 
 use super::quorum::Count;
-use super::{ConcurrencyGroup, Step, absence};
-use crate::spec::first_few;
+use super::{ConcurrencyGroup, Step};
 
 /// The pending steps of a procedure, and what blocks the others.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,8 +19,7 @@ pub struct Plan {
     pub steps: Vec<PendingStep>,
     /// Steps that are already satisfied.
     pub satisfied: Vec<StepId>,
-    /// Steps that cannot run because a node is unreachable. A run that leaves any ends with exit
-    /// code 1.
+    /// Steps that cannot run because a node is unreachable or [withheld](Warning::Withheld).
     pub blocked: Vec<BlockedStep>,
     /// Operations that are running on nodes. The run continues with these.
     pub under_way: BTreeMap<NodeName, UnderWay>,
@@ -44,11 +44,11 @@ pub struct PendingStep {
     pub finding: Finding,
 }
 
-/// A step that waits for an unreachable node.
+/// A step that waits for an unreachable or withheld node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BlockedStep {
     pub step: StepId,
-    /// The unreachable node: of this step, or of a step before it.
+    /// The unreachable or withheld node: of this step, or of a step before it.
     pub unreachable: NodeName,
 }
 
@@ -80,42 +80,33 @@ pub struct Tolerance {
 /// A condition that does not block the plan.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(rename_all = "kebab-case")]
+#[error("{}", self.diagnostic())]
 pub enum Warning {
-    #[error("{node} is {} ({why}): its steps are skipped", absence(why))]
-    Unreachable { node: NodeName, why: String },
-    #[error(
-        "{node} stays drained until its agent answers\nhint: `quorate node uncordon {node}` lets it \
-         accept pods before"
-    )]
-    StaysDrained { node: NodeName },
-    #[error(
-        "{healthy} of {voters} etcd voters are healthy, {}\nhint: bring the unhealthy voters back first",
-        if *healthy > voters / 2 { "and no other may fail" } else { "the quorum is lost" }
-    )]
-    NoTolerance { voters: usize, healthy: usize },
-    #[error(
-        "{node} is unreachable and may be joining etcd: no control plane can join until it is back or \
-         removed from cluster.yaml"
-    )]
-    MembershipBlocked { node: NodeName },
-    #[error(
-        "unreachable workers may be joining ({}): no other worker can join until they are back or removed \
-         from cluster.yaml",
-        nodes.iter().map(NodeName::as_str).collect::<Vec<_>>().join(", ")
-    )]
-    WorkerJoinsBlocked { nodes: Vec<NodeName> },
-    #[error(
-        "node {node} ({}) is in the cluster but not in cluster.yaml\nhint: add it to cluster.yaml, or run \
-         `quorate node remove {node}`", if *ready { "Ready" } else { "NotReady" }
-    )]
-    Unspecified { node: String, ready: bool },
-    #[error("{node} is still {} for an earlier run, and this run follows it", goal.doing())]
-    UnderWay { node: NodeName, goal: GoalId },
-    #[error(
-        "containerd {} on {} is older than its makers recommend for Kubernetes {kubernetes} ({} or \
-         newer)\nhint: set spec.containerd.version in cluster.yaml, and run `quorate apply`",
-        found.join(", "), some_of(nodes), recommended.join(", ")
-    )]
+    Unreachable {
+        node: NodeName,
+        why: String,
+    },
+    StaysDrained {
+        node: NodeName,
+    },
+    NoTolerance {
+        voters: usize,
+        healthy: usize,
+    },
+    MembershipBlocked {
+        node: NodeName,
+    },
+    WorkerJoinsBlocked {
+        nodes: Vec<NodeName>,
+    },
+    Unspecified {
+        node: String,
+        ready: bool,
+    },
+    UnderWay {
+        node: NodeName,
+        goal: GoalId,
+    },
     OldContainerd {
         nodes: Vec<NodeName>,
         found: Vec<String>,
@@ -123,61 +114,53 @@ pub enum Warning {
         /// The first release of each branch.
         recommended: Vec<String>,
     },
-    #[error(
-        "etcd {found} changes to v3.6, for which its makers require {least} or newer: members that were once \
-         removed could return\nhint: upgrade to the newest patch version of Kubernetes v1.33 first, and look \
-         for such members with `quorate etcd status` after `quorate upgrade --canary NODE`"
-    )]
-    OldEtcd { found: Version, least: Version },
-    #[error("{}: {folder}", some_of(nodes))]
-    RestrictedFolder { nodes: Vec<NodeName>, folder: RestrictedFolder },
-    #[error(
-        "{} nodes are in the cluster but not in cluster.yaml, and quorate does not change them: {}",
-        nodes.len(), first_few(nodes, 3)
-    )]
-    ManyUnspecified { nodes: Vec<String> },
-    #[error(
-        "workloads of others in kube-system are not ready, and quorate does not wait for them: {}",
-        first_few(workloads, 5)
-    )]
-    TroubledWorkloads { workloads: Vec<String> },
-    #[error(
-        "no API server has listed the nodes: drains, and the changes that need them, are planned when \
-         one does"
-    )]
+    OldEtcd {
+        found: Version,
+        least: Version,
+    },
+    RestrictedFolder {
+        nodes: Vec<NodeName>,
+        folder: RestrictedFolder,
+    },
+    ManyUnspecified {
+        nodes: Vec<String>,
+    },
+    TroubledWorkloads {
+        workloads: Vec<String>,
+    },
     DrainsPostponed,
-    #[error(
-        "{on} has the static pod {pod}, which quorate does not create on {}\nhint: if it is needed \
-         there, copy /etc/kubernetes/manifests/{pod}.yaml",
-        some_of(nodes)
-    )]
-    StaticPodMissing { pod: String, on: NodeName, nodes: Vec<NodeName> },
-    #[error(
-        "nodes that are not in cluster.yaml keep the former endpoint: {}\nhint: keep it working until \
-         they are replaced, and give an autoscaler the new one",
-        first_few(nodes, 3)
-    )]
-    KeepFormerEndpoint { nodes: Vec<String> },
-    #[error(
-        "the serving certificate of the kubelet is not checked on {}: {why}\nhint: run the same \
-         command again when that is settled",
-        some_of(nodes)
-    )]
-    KubeletsNotRenewed { nodes: Vec<NodeName>, why: String },
-    #[error(
-        "quorate does not manage etcd, and saves no snapshot of it\nhint: make one before you \
-         continue"
-    )]
+    StaticPodMissing {
+        pod: String,
+        on: NodeName,
+        nodes: Vec<NodeName>,
+    },
+    KeepFormerEndpoint {
+        nodes: Vec<String>,
+    },
+    KubeletsNotRenewed {
+        nodes: Vec<NodeName>,
+        why: String,
+    },
     EtcdNotSaved,
-    #[error(
-        "the password of the backups on {} is not the saved one, which `quorate backup key` prints: their \
-         backups cannot be read after the loss of these nodes\nhint: pipe /etc/quorate/backup.key of {} \
-         into `quorate backup key --set`",
-        some_of(nodes), nodes.first().map_or("NODE", NodeName::as_str)
-    )]
-    OtherBackupPassword { nodes: Vec<NodeName> },
+    OtherBackupPassword {
+        nodes: Vec<NodeName>,
+    },
+    ClockDiffers {
+        node: NodeName,
+        apart_ms: u64,
+    },
+    /// A problem of one node withholds its steps, and those that need them. The others run, and the
+    /// run ends as blocked.
+    Withheld {
+        node: NodeName,
+        reason: Box<Diagnostic>,
+    },
 }
 
-fn some_of(nodes: &[NodeName]) -> String {
-    first_few(&Vec::from_iter(nodes.iter().map(ToString::to_string)), 3)
+impl Warning {
+    /// Returns the node whose steps are withheld, and the reason.
+    pub(crate) fn withheld(&self) -> Option<(&NodeName, &Diagnostic)> {
+        let Self::Withheld { node, reason } = self else { return None };
+        Some((node, reason))
+    }
 }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_proto::{Facts, NodeName};
+use quorate_proto::{Diagnostic, Facts, NodeName};
 
 use super::{Blocked, Observed, Warning};
 use crate::spec::{ClusterSpec, Role};
@@ -55,12 +55,12 @@ pub(crate) fn check_kept(
     };
     let lost = foreign(leaving, spec).filter(|pod| leaving.kubernetes.ca_key && !is_kept(pod));
     let reasons = Vec::from_iter(lost.map(|pod| {
-        let why = format!(
-            "no other reachable control plane has its static pod {pod}\nhint: copy \
-             /etc/kubernetes/manifests/{pod}.yaml to the control planes that stay, or delete it on \
-             {node}; then run the same command again"
-        );
-        (node.clone(), why)
+        let message = format!("no other reachable control plane has its static pod {pod}");
+        let why = Diagnostic::new("last-static-pod", message).hint(format!(
+            "copy /etc/kubernetes/manifests/{pod}.yaml to the control planes that stay, or delete \
+             it on {node}; then run the same command again"
+        ));
+        (node.clone(), why.to_string())
     }));
     if reasons.is_empty() { Ok(()) } else { Err(Blocked::Refused(reasons)) }
 }

@@ -3,7 +3,9 @@
 //! `status`, plans, `doctor`, the dashboard and the service all take this one judgement.
 
 use quorate_proto::diagnosis::Cause;
-use quorate_proto::{ClusterIdentity, Contradiction, EtcdData, EtcdMember, Facts, NodeName};
+use quorate_proto::{
+    ClusterIdentity, Contradiction, Diagnostic, EtcdData, EtcdMember, Facts, NodeName,
+};
 
 use super::{Blocked, Observed};
 use crate::spec::{ClusterSpec, NodeSpec};
@@ -78,7 +80,7 @@ impl WrongData {
         let reason = |it: &Defect| (it.node.clone(), it.evidence.clone());
         let mut reasons = Vec::from_iter(self.defects.iter().map(reason));
         if let Some((_, last)) = reasons.last_mut() {
-            last.extend(["\nhint: ", &self.remedy]);
+            *last = Diagnostic::new("wrong-data", &*last).hint(&self.remedy).to_string();
         }
         Blocked::Refused(reasons)
     }

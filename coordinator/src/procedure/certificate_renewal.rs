@@ -14,7 +14,7 @@ use super::etcd_certificate::certify_for_external_etcd;
 use super::steps::{kubelets, packages};
 use super::{Steps, Title};
 use crate::plan::{
-    Blocked, ClusterState, DesiredSteps, Observed, StepsBuilder, VERSIONS, Warning,
+    Blocked, ClusterState, DesiredSteps, Observed, StepsBuilder, VERSIONS, Warning, check_apart,
     check_immutable, runs_control_plane, votes,
 };
 use crate::spec::{ClusterSpec, NodeSpec, Role};
@@ -54,8 +54,10 @@ impl Steps for Renewal {
     fn steps(&self, spec: &ClusterSpec, observed: &Observed) -> Result<DesiredSteps, Blocked> {
         let state = ClusterState::of_existing(spec, observed)?;
         // The certificates contain settings that cannot change, such as the service subnet.
-        check_immutable(spec, observed, &VERSIONS)?;
+        let ((), withheld) =
+            check_apart(spec, observed, |it| check_immutable(spec, it, &VERSIONS))?;
         let mut builder = StepsBuilder::new(spec, &state).renewing(self.before_s);
+        builder.warn(withheld);
         // `quorate apply` adds new nodes.
         let has = |node: &NodeSpec, joined: fn(&Facts) -> bool| {
             observed.facts(&node.name).is_none_or(joined)

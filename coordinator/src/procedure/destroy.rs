@@ -4,7 +4,7 @@
 //! end while their network plugin still reaches the API.
 
 use quorate_proto::goal::{EtcdFolder, HostGoal};
-use quorate_proto::{Facts, Goal, NodeName, Role as OperatorRole, StepId};
+use quorate_proto::{Diagnostic, Facts, Goal, NodeName, Role as OperatorRole, StepId};
 
 use super::{Steps, Title};
 use crate::plan::{Blocked, CLEAR, DesiredSteps, Observed, Step, absence};
@@ -65,7 +65,8 @@ fn unreachable(observed: &Observed) -> Vec<(NodeName, String)> {
     let reason = |(node, why): (&NodeName, &str)| {
         let hint = "start its machine and its agent or, if it is permanently lost, remove it from \
                     cluster.yaml";
-        (node.clone(), format!("it is {}: {why}\nhint: {hint}", absence(why)))
+        let why = Diagnostic::new("unreachable", format!("it is {}: {why}", absence(why)));
+        (node.clone(), why.hint(hint).to_string())
     };
     observed.unreachable().map(reason).collect()
 }
@@ -93,7 +94,9 @@ fn of_other_clusters(spec: &ClusterSpec, observed: &Observed) -> Vec<(NodeName, 
     let reason = |facts: &Facts| {
         let why = difference(facts)?;
         let hint = format!("correct cluster.yaml or, if its data is not needed, {CLEAR} there");
-        Some((facts.node.clone(), format!("it belongs to another cluster: {why}\nhint: {hint}")))
+        let why =
+            Diagnostic::new("foreign-cluster", format!("it belongs to another cluster: {why}"));
+        Some((facts.node.clone(), why.hint(hint).to_string()))
     };
     observed.all_facts().filter_map(reason).collect()
 }

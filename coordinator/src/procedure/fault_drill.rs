@@ -3,7 +3,7 @@
 
 use quorate_proto::drill::Fault;
 use quorate_proto::goal::{Entry, HostGoal, Injection, Reboot};
-use quorate_proto::{Goal, NodeName, Role as OperatorRole};
+use quorate_proto::{Diagnostic, Goal, NodeName, Role as OperatorRole};
 
 use super::{Steps, Title};
 use crate::plan::{Blocked, ClusterState, Count, DesiredSteps, Observed, StepsBuilder};
@@ -141,11 +141,9 @@ impl Steps for FaultDrill {
         // The claim of this run would end that of another coordinator.
         let mut others = observed.all_facts().filter(|facts| facts.node != name);
         if let Some((node, it)) = others.find_map(|it| Some((&it.node, it.under_way.as_ref()?))) {
-            let why = format!(
-                "it is {}\nhint: wait until `quorate status` shows no operation",
-                it.goal.doing()
-            );
-            return Err(Blocked::Refused(vec![(node.clone(), why)]));
+            let why = Diagnostic::new("busy", format!("it is {}", it.goal.doing()))
+                .hint("wait until `quorate status` shows no operation");
+            return Err(Blocked::Refused(vec![(node.clone(), why.to_string())]));
         }
         let entry = match node.main_role() {
             Role::ControlPlane => state.entry(&name),

@@ -45,7 +45,6 @@ pub use forget::Forget;
 pub use hand_over::HandOver;
 pub use join::Join;
 pub use maintain::Maintenance;
-pub(crate) use prepare::{all_packages, further_images};
 use quorate_proto::Goal;
 use quorate_proto::goal::{ClusterGoal, Drain, Reset, Scheduling};
 use quorate_trust::Role;
@@ -63,7 +62,7 @@ use self::destroy::Destruction;
 use self::endpoint_change::EndpointChange;
 use self::steps::prepare;
 use crate::plan::wrong_data::WrongData;
-use crate::plan::{Blocked, ClusterState, DesiredSteps, Observed, StepsBuilder, skew};
+use crate::plan::{Blocked, ClusterState, Confinement, DesiredSteps, Observed, StepsBuilder, skew};
 use crate::spec::ClusterSpec;
 
 /// The option of commands that back up the cluster first, as it is appended to them.
@@ -203,6 +202,19 @@ impl Procedure {
         )
     }
 
+    /// Returns which problems leave its other steps to run. A new endpoint or authority would lock
+    /// a withheld node out, and other procedures have a single subject.
+    pub(crate) fn confinement(&self) -> Confinement {
+        let plain = self.plain();
+        if matches!(plain, Self::BringUp | Self::Replace(_)) {
+            Confinement::Steps
+        } else if matches!(plain, Self::Upgrade(_) | Self::Renew(_)) {
+            Confinement::Nodes
+        } else {
+            Confinement::None
+        }
+    }
+
     /// Returns whether it could spread wrong data, act on them, or needs all members.
     fn is_stopped_by(&self, wrong: &WrongData) -> bool {
         // Backups and resets compare the data themselves, on their node.
@@ -246,8 +258,11 @@ impl Procedure {
         if needs_etcd && !spec.manages_etcd() {
             return Err(Blocked::UnmanagedEtcd);
         }
-        let desired = self.of().steps(spec, observed)?;
-        skew::check(&desired.steps, observed)?;
+        let mut desired = self.of().steps(spec, observed)?;
+        desired.warnings.extend(skew::check(spec, &desired.steps, observed)?);
+        if self.confinement() == Confinement::None {
+            desired.require_all_nodes()?;
+        }
         Ok(desired)
     }
 }

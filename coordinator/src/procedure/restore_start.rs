@@ -5,8 +5,8 @@
 
 use quorate_proto::goal::{EtcdGoal, Resumption};
 use quorate_proto::{
-    Backup, Capability, CertificateFacts, EtcdDatabase, Goal, Restore, RestoreSource, RestoreStage,
-    Servers, StepId, Version,
+    Backup, Capability, CertificateFacts, Diagnostic, EtcdDatabase, Goal, Restore, RestoreSource,
+    RestoreStage, Servers, StepId, Version,
 };
 
 use super::restore::members;
@@ -108,12 +108,14 @@ impl<'a> Start<'a> {
         match check_immutable(&servers, observed, &begun) {
             Err(Blocked::Edited(edits)) => {
                 let refusal = |edit: crate::plan::Edit| {
-                    let why = format!(
-                        "it has to start as in cluster.yaml, where {} is {}, but ran with {2}\nhint: set \
-                         it back to {2} until the restore is complete",
-                        edit.field, edit.specified, edit.in_force
+                    let crate::plan::Edit { field, specified, in_force, nodes, .. } = edit;
+                    let message = format!(
+                        "it has to start as in cluster.yaml, where {field} is {specified}, but ran \
+                         with {in_force}"
                     );
-                    (edit.nodes.first().unwrap_or(&self.node.name).clone(), why)
+                    let why = Diagnostic::new("edited", message)
+                        .hint(format!("set it back to {in_force} until the restore is complete"));
+                    (nodes.first().unwrap_or(&self.node.name).clone(), why.to_string())
                 };
                 return Err(Blocked::Refused(edits.into_iter().map(refusal).collect()));
             }

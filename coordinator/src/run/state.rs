@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use quorate_proto::{Activity, ActivityKind, Event, Failure, Finding, NodeName, StepId};
+use quorate_proto::{
+    Activity, ActivityKind, Diagnostic, Event, Failure, Finding, NodeName, StepId,
+};
 
-use super::account::Working;
 use super::{Account, PendingSteps, RunEvent, RunStarted, Stamped, UnreachableNode};
+use crate::event::Working;
 use crate::plan::ConcurrencyGroup;
 use crate::procedure::Title;
 
@@ -29,6 +31,10 @@ pub struct RunState {
     pub account: Account,
     /// The time of the newest event.
     pub at_ms: u64,
+    /// The steps of the newest plan that cannot run.
+    pub(crate) blocked: Vec<StepId>,
+    /// Why the run ends incomplete, if that is known.
+    pub(crate) diagnostics: Vec<Diagnostic>,
     working: Working,
     /// The length of the longest name of a node.
     name_width: usize,
@@ -99,7 +105,8 @@ impl RunState {
                     ..Self::default()
                 };
             }
-            RunEvent::Planned { pending, unreachable, .. } => {
+            RunEvent::Planned { pending, blocked, unreachable } => {
+                self.blocked.clone_from(blocked);
                 self.rounds += 1;
                 self.pending = PendingSteps::of(pending);
                 self.failed.retain(|failed| self.pending.get(&failed.step).is_some());
@@ -136,6 +143,7 @@ impl RunState {
                 }
             }
             RunEvent::Interrupted => self.interrupted = true,
+            RunEvent::Diagnosed { diagnostics } => self.diagnostics.clone_from(diagnostics),
             RunEvent::Finished { .. } => {}
         }
     }

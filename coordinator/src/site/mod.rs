@@ -35,9 +35,9 @@ pub(crate) use folder::replace_private;
 pub use keys::ROOT_KEYS;
 pub use operator::OperatorCredentials;
 pub(crate) use operator::{history, own_history};
-use quorate_proto::NodeName;
 use quorate_proto::Secret;
 use quorate_proto::stored::FormatError;
+use quorate_proto::{Diagnose, Diagnostic, NodeName};
 use quorate_trust::{
     BundleError, Credentials, EnrolToken, IdentityError, OperatorName, Role, RootKeys, Roots,
     SiteId, TrustError,
@@ -72,97 +72,213 @@ const RUN: Duration = Duration::from_hours(24);
 
 /// Why the state folder cannot be used.
 #[derive(Debug, thiserror::Error)]
+#[error("{}", self.diagnostic())]
 pub enum SiteError {
-    #[error(
-        "{folder} already contains a site, no changes were made\nhint: select another folder with --state"
-    )]
-    Exists { folder: PathBuf },
-    #[error(
-        "{folder} contains no site\nhint: select the state folder of your site with --state or, for a new \
-         site, run `quorate init --state {folder}`"
-    )]
-    Missing { folder: PathBuf },
-    #[error("{path} is missing\nhint: restore the state folder from a backup")]
-    Incomplete { path: PathBuf },
-    #[error(
-        "the keys of the root CAs are not in {folder}\nhint: select the folder to which they were moved \
-         with --root-keys DIR"
-    )]
-    NoRootKeys { folder: PathBuf },
-    #[error(
-        "{folder} has the keys of the root CAs, but no trust.json\nhint: copy trust.json to it from any copy of \
-         the state folder, or from /var/lib/quorate-agent/identity on a node"
-    )]
-    OnlyRootKeys { folder: PathBuf },
-    #[error(
-        "no node answers, and only nodes have the newest trust bundle\nhint: check the addresses in the \
-         specification; if all nodes are lost, follow docs/runbooks/everything-lost.md"
-    )]
+    Exists {
+        folder: PathBuf,
+    },
+    Missing {
+        folder: PathBuf,
+    },
+    Incomplete {
+        path: PathBuf,
+    },
+    NoRootKeys {
+        folder: PathBuf,
+    },
+    OnlyRootKeys {
+        folder: PathBuf,
+    },
     NoBundle,
-    #[error(
-        "{path} is missing\nhint: copy /etc/quorate/backup.key to this path, from a node that makes backups; if \
-         none has ever made one, write a new random password to it, with mode 0600"
-    )]
-    NoPassword { path: PathBuf },
-    #[error(
-        "the keys in {folder} are older than the root CAs that nodes trust\nhint: use the copy from after the \
-         last `quorate trust rotate`"
-    )]
-    OlderRootKeys { folder: PathBuf },
-    #[error("{path} already exists and is not overwritten\nhint: select an empty folder")]
-    KeysExist { path: PathBuf },
-    #[error("{path} is accessible by other users\nhint: run `chmod go= {path}`")]
-    Exposed { path: PathBuf },
-    #[error("{path} is damaged\nhint: restore the state folder from a backup")]
+    NoPassword {
+        path: PathBuf,
+    },
+    OlderRootKeys {
+        folder: PathBuf,
+    },
+    KeysExist {
+        path: PathBuf,
+    },
+    Exposed {
+        path: PathBuf,
+    },
     Damaged {
         path: PathBuf,
         #[source]
         source: IdentityError,
     },
-    #[error("cannot {attempt} {path}\nhint: check its owner, its mode and the free disk space")]
     Io {
         attempt: &'static str,
         path: PathBuf,
         #[source]
         source: io::Error,
     },
-    #[error(
-        "the lifetime of a token is 1 minute to 24 hours, not {0:?}\nhint: choose another --ttl"
-    )]
     Ttl(Duration),
-    #[error("the lifetime of credentials is 1 minute to 90 days\nhint: choose another --ttl")]
     OperatorLifetime(Duration),
-    #[error("{path} does not exist\nhint: select the file that `quorate operator issue` wrote")]
-    NoCredentials { path: PathBuf },
-    #[error(
-        "{path} contains no credentials of `quorate operator issue`\nhint: copy the file again"
-    )]
-    NotCredentials { path: PathBuf },
-    #[error(
-        "the credentials in {path} have expired\nhint: ask an administrator of the site to run `quorate \
-         operator issue {name} --role {role} --out FILE`"
-    )]
-    Ended { path: PathBuf, name: OperatorName, role: Role },
-    #[error(
-        "the trust bundle of the site, trust.json, is invalid\nhint: restore the state folder from a backup"
-    )]
+    NoCredentials {
+        path: PathBuf,
+    },
+    NotCredentials {
+        path: PathBuf,
+    },
+    Ended {
+        path: PathBuf,
+        name: OperatorName,
+        role: Role,
+    },
     Bundle(#[source] BundleError),
     #[error(transparent)]
     Random(NoRandom),
     #[error(transparent)]
     Format(FormatError),
-    #[error("cannot use the certificate authorities of the site")]
     Trust(#[source] TrustError),
-    #[error("cannot use the store of the site")]
     Store(#[source] StoreError),
-    #[error("cannot listen on {address}\nhint: select another address with --listen")]
     Listen {
         address: String,
         #[source]
         source: io::Error,
     },
-    #[error("the enrolment service failed\nhint: run `quorate serve` again")]
     Serve(#[source] tonic::transport::Error),
+}
+
+impl Diagnose for SiteError {
+    fn diagnostic(&self) -> Diagnostic {
+        match self {
+            Self::Exists { folder } => {
+                let folder = folder.display();
+                Diagnostic::new(
+                    "site-exists",
+                    format!("{folder} already contains a site, no changes were made"),
+                )
+                .hint("select another folder with --state")
+            }
+            Self::Missing { folder } => {
+                let folder = folder.display();
+                Diagnostic::new("site-missing", format!("{folder} contains no site")).hint(format!(
+                    "select the state folder of your site with --state or, for a new site, run \
+                     `quorate init --state {folder}`"
+                ))
+            }
+            Self::Incomplete { path } => {
+                let path = path.display();
+                Diagnostic::new("site-incomplete", format!("{path} is missing"))
+                    .hint("restore the state folder from a backup")
+            }
+            Self::NoRootKeys { folder } => {
+                let folder = folder.display();
+                Diagnostic::new(
+                    "site-no-root-keys",
+                    format!("the keys of the root CAs are not in {folder}"),
+                )
+                .hint("select the folder to which they were moved with --root-keys DIR")
+            }
+            Self::OnlyRootKeys { folder } => {
+                let folder = folder.display();
+                Diagnostic::new(
+                    "site-only-root-keys",
+                    format!("{folder} has the keys of the root CAs, but no trust.json"),
+                )
+                .hint(
+                    "copy trust.json to it from any copy of the state folder, or from \
+                 /var/lib/quorate-agent/identity on a node",
+                )
+            }
+            Self::NoBundle => Diagnostic::new(
+                "site-no-bundle",
+                "no node answers, and only nodes have the newest trust bundle",
+            )
+            .hint(
+                "check the addresses in the specification; if all nodes are lost, follow \
+                 docs/runbooks/everything-lost.md",
+            ),
+            Self::NoPassword { path } => {
+                let path = path.display();
+                Diagnostic::new("site-no-password", format!("{path} is missing")).hint(
+                    "copy /etc/quorate/backup.key to this path, from a node that makes backups; if \
+                 none has ever made one, write a new random password to it, with mode 0600",
+                )
+            }
+            Self::OlderRootKeys { folder } => {
+                let folder = folder.display();
+                Diagnostic::new(
+                    "site-older-root-keys",
+                    format!("the keys in {folder} are older than the root CAs that nodes trust"),
+                )
+                .hint("use the copy from after the last `quorate trust rotate`")
+            }
+            Self::KeysExist { path } => {
+                let path = path.display();
+                Diagnostic::new(
+                    "site-keys-exist",
+                    format!("{path} already exists and is not overwritten"),
+                )
+                .hint("select an empty folder")
+            }
+            Self::Exposed { path } => {
+                let path = path.display();
+                Diagnostic::new("site-exposed", format!("{path} is accessible by other users"))
+                    .hint(format!("run `chmod go= {path}`"))
+            }
+            Self::Damaged { path, .. } => {
+                let path = path.display();
+                Diagnostic::new("site-damaged", format!("{path} is damaged"))
+                    .hint("restore the state folder from a backup")
+            }
+            Self::Io { attempt, path, .. } => {
+                let path = path.display();
+                Diagnostic::new("site-io", format!("cannot {attempt} {path}"))
+                    .hint("check its owner, its mode and the free disk space")
+            }
+            Self::Ttl(ttl) => Diagnostic::new(
+                "site-ttl",
+                format!("the lifetime of a token is 1 minute to 24 hours, not {ttl:?}"),
+            )
+            .hint("choose another --ttl"),
+            Self::OperatorLifetime(_) => Diagnostic::new(
+                "site-operator-lifetime",
+                "the lifetime of credentials is 1 minute to 90 days",
+            )
+            .hint("choose another --ttl"),
+            Self::NoCredentials { path } => {
+                let path = path.display();
+                Diagnostic::new("site-no-credentials", format!("{path} does not exist"))
+                    .hint("select the file that `quorate operator issue` wrote")
+            }
+            Self::NotCredentials { path } => {
+                let path = path.display();
+                Diagnostic::new(
+                    "site-not-credentials",
+                    format!("{path} contains no credentials of `quorate operator issue`"),
+                )
+                .hint("copy the file again")
+            }
+            Self::Ended { path, name, role } => {
+                let path = path.display();
+                Diagnostic::new("site-ended", format!("the credentials in {path} have expired"))
+                    .hint(format!(
+                        "ask an administrator of the site to run `quorate operator issue {name} \
+                     --role {role} --out FILE`"
+                    ))
+            }
+            Self::Bundle(_) => Diagnostic::new(
+                "site-bundle",
+                "the trust bundle of the site, trust.json, is invalid",
+            )
+            .hint("restore the state folder from a backup"),
+            Self::Random(error) => error.diagnostic(),
+            Self::Format(error) => Diagnostic::new("site-format", error.to_string()),
+            Self::Trust(_) => {
+                Diagnostic::new("site-trust", "cannot use the certificate authorities of the site")
+            }
+            Self::Store(_) => Diagnostic::new("site-store", "cannot use the store of the site"),
+            Self::Listen { address, .. } => {
+                Diagnostic::new("site-listen", format!("cannot listen on {address}"))
+                    .hint("select another address with --listen")
+            }
+            Self::Serve(_) => Diagnostic::new("site-serve", "the enrolment service failed")
+                .hint("run `quorate serve` again"),
+        }
+    }
 }
 
 /// An open site.

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::time::SystemTime;
 
 use futures_util::future::join_all;
-use quorate_proto::NodeName;
+use quorate_proto::{Diagnose as _, NodeName};
 use quorate_trust::{Denied, Identity, KeyDigest, Leaf, NodeKeys, SigningRequest, TrustError, Who};
 
 use super::{AgentTrust, Site, SiteError};
@@ -70,12 +70,14 @@ impl RenewError {
     pub fn why(&self) -> String {
         match self {
             Self::Fleet(error) => error.why(),
-            Self::Site(_)
-            | Self::Unread(_)
-            | Self::Other(_)
-            | Self::Retired
-            | Self::Past
-            | Self::NoKey(_) => quorate_proto::in_one_line(self).replace("\nhint: ", "; "),
+            Self::Site(error) => {
+                let found = error.diagnostic().with_sources(error);
+                let hints = found.hints.iter().map(|hint| format!("; {}", hint.text));
+                std::iter::once(found.in_one_line()).chain(hints).collect()
+            }
+            Self::Unread(_) | Self::Other(_) | Self::Retired | Self::Past | Self::NoKey(_) => {
+                quorate_proto::in_one_line(self)
+            }
         }
     }
 }

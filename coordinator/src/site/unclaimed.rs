@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, SystemTime};
 
-use quorate_proto::NodeName;
+use quorate_proto::{Diagnose, Diagnostic, NodeName};
 use quorate_trust::enrol::OfferRequest;
 use quorate_trust::enrol::unclaimed_client::UnclaimedClient;
 use quorate_trust::{Route, TrustError, unclaimed_channel_by};
@@ -20,26 +20,53 @@ const LATER: Duration = Duration::from_secs(60);
 
 /// Why the node was not enrolled.
 #[derive(Debug, thiserror::Error)]
+#[error("{}", self.diagnostic())]
 pub enum ClaimNodeError {
-    #[error("cannot use the site")]
     Site(#[from] SiteError),
-    #[error(
-        "cannot connect to the node\nhint: check that `quorate-agent enrol --listen` is running there, with \
-         a token of this site"
-    )]
     Reach(#[source] TrustError),
-    #[error("the node at {address} did not answer\nhint: run the same command again")]
     Lost {
         address: SocketAddr,
         #[source]
         source: Status,
     },
-    #[error("the node at {address} has the token of {found}\nhint: check the address")]
-    OtherNode { address: SocketAddr, found: NodeName },
-    #[error("the enrolment of the node was rejected: {0}")]
+    OtherNode {
+        address: SocketAddr,
+        found: NodeName,
+    },
     Refused(String),
-    #[error("the code does not match the machine at {address}: {0:?}", .approved)]
-    Code { address: SocketAddr, approved: Approved },
+    Code {
+        address: SocketAddr,
+        approved: Approved,
+    },
+}
+
+impl Diagnose for ClaimNodeError {
+    fn diagnostic(&self) -> Diagnostic {
+        match self {
+            Self::Site(_) => Diagnostic::new("claim-site", "cannot use the site"),
+            Self::Reach(_) => Diagnostic::new("claim-reach", "cannot connect to the node").hint(
+                "check that `quorate-agent enrol --listen` is running there, with a token of this \
+                 site",
+            ),
+            Self::Lost { address, .. } => {
+                Diagnostic::new("claim-lost", format!("the node at {address} did not answer"))
+                    .hint("run the same command again")
+            }
+            Self::OtherNode { address, found } => Diagnostic::new(
+                "claim-other-node",
+                format!("the node at {address} has the token of {found}"),
+            )
+            .hint("check the address"),
+            Self::Refused(why) => Diagnostic::new(
+                "claim-refused",
+                format!("the enrolment of the node was rejected: {why}"),
+            ),
+            Self::Code { address, approved } => Diagnostic::new(
+                "claim-code",
+                format!("the code does not match the machine at {address}: {approved:?}"),
+            ),
+        }
+    }
 }
 
 /// The node to enrol.

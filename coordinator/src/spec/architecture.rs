@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use quorate_proto::goal::{Archive, EtcdRelease, PackageSource};
-use quorate_proto::{Facts, NodeName};
+use quorate_proto::{Diagnose, Diagnostic, Facts, NodeName};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -94,15 +94,23 @@ impl<T> Specific<T> {
 
 /// A node for whose architecture the specification has no archive or bundle.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "{node} has the architecture {architecture}, for which cluster.yaml has no {source_name}\nhint: {}",
-    .remedy.replace("ARCH", &.architecture.to_string())
-)]
+#[error("{}", self.diagnostic())]
 pub struct NoSource {
     pub node: NodeName,
     architecture: Architecture,
     source_name: &'static str,
     remedy: &'static str,
+}
+
+impl Diagnose for NoSource {
+    fn diagnostic(&self) -> Diagnostic {
+        let Self { node, architecture, source_name, remedy } = self;
+        let message = format!(
+            "{node} has the architecture {architecture}, for which cluster.yaml has no {source_name}"
+        );
+        let hint = remedy.replace("ARCH", &architecture.to_string());
+        Diagnostic::new("no-source", message).on(node).hint(hint)
+    }
 }
 
 /// The sources of one node.

@@ -11,11 +11,11 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::architecture::{Architecture, Architectures};
+use super::bundle_index::{self, Index};
 use super::cluster::ClusterSpec;
 use super::companion::{LARGEST, read};
 use super::packages;
 use super::report::Report;
-use crate::bundle::{self, Index};
 
 const PATH: &str = "spec.bundle";
 const CREATE: &str = "run `quorate bundle create`, which writes it beside this file";
@@ -51,7 +51,7 @@ pub(super) fn with(
     folder: &Path,
     report: &mut Report,
 ) -> Option<ClusterSpec> {
-    let index = read_index(PATH, &folder.join(bundle::INDEX), CREATE, report);
+    let index = read_index(PATH, &folder.join(bundle_index::INDEX), CREATE, report);
     let mut all = vec![with_one(PATH, file.url.as_deref()?, index, &spec, report)?];
     for (place, OtherBundle { url, index_file }) in file.others.iter().enumerate() {
         let path = format!("{PATH}.others[{place}]");
@@ -118,14 +118,16 @@ fn with_one(
         spec.proxy.no.extend(host.map(|host| host.replace(['[', ']'], "")));
     }
     let has = |folder: &str| index.files.keys().any(|path| path.starts_with(folder));
-    let deb = has(bundle::DEB).then(|| DebRepository {
-        url: format!("{url}/{}", bundle::DEB),
+    let deb = has(bundle_index::DEB).then(|| DebRepository {
+        url: format!("{url}/{}", bundle_index::DEB),
         suite: "./".to_owned(),
         components: Vec::new(),
         key: index.key.clone(),
     });
-    let rpm = has(bundle::RPM)
-        .then(|| RpmRepository { url: format!("{url}/{}", bundle::RPM), key: index.key.clone() });
+    let rpm = has(bundle_index::RPM).then(|| RpmRepository {
+        url: format!("{url}/{}", bundle_index::RPM),
+        key: index.key.clone(),
+    });
     spec.packages.repository =
         Some(PackageSource { name: PackageSource::BUNDLE.into(), deb, rpm, upstream: None });
     let file = |path: &str| Some((format!("{url}/{path}"), index.files.get(path)?.clone()));
@@ -135,17 +137,17 @@ fn with_one(
     };
     spec.images =
         index.images.iter().map(|(path, it)| (path, it.clone())).filter_map(archive).collect();
-    if let Some((release, (url, _))) = spec.external_etcd.as_mut().zip(file(bundle::ETCD)) {
+    if let Some((release, (url, _))) = spec.external_etcd.as_mut().zip(file(bundle_index::ETCD)) {
         release.url = url;
     }
-    let helm = file(bundle::HELM).map(|(url, it)| HelmArchive { url, sha256: Some(it) });
+    let helm = file(bundle_index::HELM).map(|(url, it)| HelmArchive { url, sha256: Some(it) });
     let architecture = index.architecture().map(|it| it.to_string());
     spec.addons.helm.archives = architecture.zip(helm).into_iter().collect();
     spec.addons.images.extend(index.addon_images.iter().cloned());
     for (addon, _) in &mut spec.addons.installed {
         if let AddonSource::Chart(chart) = &mut addon.source
             && matches!(chart.origin, ChartOrigin::Remote { .. })
-            && let Some((url, sha256)) = file(&bundle::chart_path(&addon.name))
+            && let Some((url, sha256)) = file(&bundle_index::chart_path(&addon.name))
         {
             chart.origin = ChartOrigin::Archive { url, sha256 };
         }

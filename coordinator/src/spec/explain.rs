@@ -1,5 +1,6 @@
 //! Describes the fields of cluster.yaml from its JSON schema, as `kubectl explain` does.
 
+use quorate_proto::{Diagnose, Diagnostic};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -35,11 +36,18 @@ pub(crate) struct Edit {
 
 /// A path that names no field.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{parent} has no field `{name}`\nhint: {hint}")]
+#[error("{}", self.diagnostic())]
 pub(crate) struct UnknownField {
     parent: String,
     name: String,
     pub(crate) hint: String,
+}
+
+impl Diagnose for UnknownField {
+    fn diagnostic(&self) -> Diagnostic {
+        let Self { parent, name, hint } = self;
+        Diagnostic::new("unknown-field", format!("{parent} has no field `{name}`")).hint(hint)
+    }
 }
 
 /// Returns the field at a path such as `spec.nodes[0].ssh`, with all fields below it. `spec.` may be

@@ -9,7 +9,7 @@ mod tests;
 use std::path::{Path, PathBuf};
 
 use quorate_proto::goal::Endpoint;
-use quorate_proto::{ClusterSettings, Version};
+use quorate_proto::{ClusterSettings, Diagnose, Diagnostic, Version};
 use serde::{Serialize, Serializer};
 use serde_json::{Map, Value, json};
 
@@ -71,13 +71,24 @@ pub(crate) struct Imported {
 
 /// Why files cannot be imported.
 #[derive(Debug, thiserror::Error)]
+#[error("{}", self.diagnostic())]
 pub(crate) enum ImportError {
-    #[error(
-        "{0}\nhint: name a configuration of kubeadm, or an inventory of Kubespray or its folder"
-    )]
     Unreadable(String),
-    #[error("{place}: {message}\nhint: {hint}")]
     Invalid { place: String, message: String, hint: &'static str },
+}
+
+impl Diagnose for ImportError {
+    fn diagnostic(&self) -> Diagnostic {
+        match self {
+            Self::Unreadable(why) => Diagnostic::new("import-unreadable", why.to_string()).hint(
+                "name a configuration of kubeadm, or an inventory of Kubespray or its folder",
+            ),
+            Self::Invalid { place, message, hint } => {
+                Diagnostic::new("import-invalid", format!("{place}: {message}"))
+                    .hint(hint.to_string())
+            }
+        }
+    }
 }
 
 impl ImportError {

@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use ipnet::IpNet;
-use quorate_proto::Version;
 use quorate_proto::goal::Endpoint;
+use quorate_proto::{Diagnose, Diagnostic, Version};
 
 pub(crate) use self::hosts::{Hosts, Machine, Resolver};
 pub(crate) use self::machines::Machines;
@@ -51,18 +51,31 @@ pub(crate) struct Template {
 
 /// Why the choices describe no cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("{}", self.diagnostic())]
 pub(crate) enum TemplateError {
-    #[error(
-        "several control planes or load balancers need a common address\nhint: add --virtual-ip with a \
-         free address in their subnet, --endpoint with a DNS name or your own load balancer, or \
-         --node-local for a load balancer on each node"
-    )]
     NoEndpoint,
-    #[error(
-        "a virtual IP address needs two load balancers, or two control planes that run them\nhint: add \
-         machines, or remove --virtual-ip"
-    )]
     SingleBalancer,
+}
+
+impl Diagnose for TemplateError {
+    fn diagnostic(&self) -> Diagnostic {
+        match self {
+            Self::NoEndpoint => Diagnostic::new(
+                "template-no-endpoint",
+                "several control planes or load balancers need a common address",
+            )
+            .hint(
+                "add --virtual-ip with a free address in their subnet, --endpoint with a DNS name \
+                 or your own load balancer, or --node-local for a load balancer on each node",
+            ),
+            Self::SingleBalancer => Diagnostic::new(
+                "template-single-balancer",
+                "a virtual IP address needs two load balancers, or two control planes that run \
+                 them",
+            )
+            .hint("add machines, or remove --virtual-ip"),
+        }
+    }
 }
 
 /// Nodes with consecutive numbers and addresses, which are one entry of `nodes`.

@@ -54,8 +54,10 @@ pub(crate) fn value(text: &str) -> Value {
 /// Reads several documents, such as a Kubernetes manifest, and skips empty ones. The limits of the
 /// library apply, since definitions of resources are large and deep.
 pub(super) fn documents(text: &str) -> Result<Vec<Value>, Malformed> {
-    let all: Vec<Value> =
-        serde_saphyr::from_multiple(text).map_err(|error| malformed(text, &error))?;
+    // For kubectl, `defaultMode: 0400` is octal.
+    let options = serde_saphyr::options! { legacy_octal_numbers: true };
+    let all: Vec<Value> = serde_saphyr::from_multiple_with_options(text, options)
+        .map_err(|error| malformed(text, &error))?;
     Ok(all.into_iter().filter(|document| !document.is_null()).collect())
 }
 

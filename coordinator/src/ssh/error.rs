@@ -2,53 +2,95 @@
 
 use std::time::Duration;
 
-use quorate_proto::plain;
+use quorate_proto::{Diagnose, Diagnostic, plain};
 
 /// The last lines of a program's output, which have its error.
 const LINES: usize = 6;
 
 /// Why a login or a command failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{}", self.diagnostic())]
 pub enum SshError {
-    #[error("cannot run ssh: {0}\nhint: install the client of OpenSSH on this machine")]
     Program(String),
-    #[error("{0}\nhint: set XDG_RUNTIME_DIR to a short path of a folder that only you can access")]
     Folder(String),
-    #[error(
-        "cannot connect to {host} by SSH: {why}\nhint: check the address, and `ssh.port` and \
-         `ssh.proxyJump` in cluster.yaml"
-    )]
-    Unreachable { host: String, why: String },
-    #[error(
-        "{host} refused the login: {why}\nhint: set `ssh.user` and `ssh.identityFile` in \
-         cluster.yaml, or add the key to your agent with `ssh-add`"
-    )]
-    Refused { host: String, why: String },
-    #[error(
-        "the host key of {host} is not known\nhint: log in once with `ssh` to compare and record \
-         it, or trust it with --accept-new-host-keys"
-    )]
-    UnknownHostKey { host: String },
-    #[error(
-        "the host key of {host} has changed, so another machine may answer there\nhint: if it was \
-         reinstalled, remove the former key with `ssh-keygen -R {known_as}`"
-    )]
-    ChangedHostKey { host: String, known_as: String },
-    #[error(
-        "the user cannot become root: {why}\nhint: permit sudo for this user, or set `ssh.user` in \
-         cluster.yaml to one who has it"
-    )]
-    NoSudo { why: String },
-    #[error(
-        "sudo {}\nhint: run the command at a terminal, or give the password with \
-         --sudo-password-file", if *.was_given { "rejected the password" } else { "needs a password" }
-    )]
-    SudoPassword { was_given: bool },
+    Unreachable {
+        host: String,
+        why: String,
+    },
+    Refused {
+        host: String,
+        why: String,
+    },
+    UnknownHostKey {
+        host: String,
+    },
+    ChangedHostKey {
+        host: String,
+        known_as: String,
+    },
+    NoSudo {
+        why: String,
+    },
+    SudoPassword {
+        was_given: bool,
+    },
     /// The output of a command that failed.
-    #[error("{0}")]
     Failed(String),
-    #[error("no result after {} s", .0.as_secs())]
     Timeout(Duration),
+}
+
+impl Diagnose for SshError {
+    fn diagnostic(&self) -> Diagnostic {
+        match self {
+            Self::Program(why) => Diagnostic::new("ssh-program", format!("cannot run ssh: {why}"))
+                .hint("install the client of OpenSSH on this machine"),
+            Self::Folder(why) => Diagnostic::new("ssh-folder", why.to_string())
+                .hint("set XDG_RUNTIME_DIR to a short path of a folder that only you can access"),
+            Self::Unreachable { host, why } => Diagnostic::new(
+                "ssh-unreachable",
+                format!("cannot connect to {host} by SSH: {why}"),
+            )
+            .hint("check the address, and `ssh.port` and `ssh.proxyJump` in cluster.yaml"),
+            Self::Refused { host, why } => {
+                Diagnostic::new("ssh-refused", format!("{host} refused the login: {why}")).hint(
+                    "set `ssh.user` and `ssh.identityFile` in cluster.yaml, or add the key to your \
+                 agent with `ssh-add`",
+                )
+            }
+            Self::UnknownHostKey { host } => Diagnostic::new(
+                "ssh-unknown-host-key",
+                format!("the host key of {host} is not known"),
+            )
+            .hint(
+                "log in once with `ssh` to compare and record it, or trust it with \
+                 --accept-new-host-keys",
+            ),
+            Self::ChangedHostKey { host, known_as } => Diagnostic::new(
+                "ssh-changed-host-key",
+                format!("the host key of {host} has changed, so another machine may answer there"),
+            )
+            .hint(format!(
+                "if it was reinstalled, remove the former key with `ssh-keygen -R {known_as}`"
+            )),
+            Self::NoSudo { why } => Diagnostic::new(
+                "ssh-no-sudo",
+                format!("the user cannot become root: {why}"),
+            )
+            .hint("permit sudo for this user, or set `ssh.user` in cluster.yaml to one who has it"),
+            Self::SudoPassword { was_given } => Diagnostic::new(
+                "ssh-sudo-password",
+                format!(
+                    "sudo {}",
+                    if *was_given { "rejected the password" } else { "needs a password" }
+                ),
+            )
+            .hint("run the command at a terminal, or give the password with --sudo-password-file"),
+            Self::Failed(why) => Diagnostic::new("ssh-failed", why.to_string()),
+            Self::Timeout(time) => {
+                Diagnostic::new("ssh-timeout", format!("no result after {} s", time.as_secs()))
+            }
+        }
+    }
 }
 
 impl SshError {

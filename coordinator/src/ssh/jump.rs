@@ -1,6 +1,7 @@
 //! Jump hosts, which carry logins and the connections to agents.
 
 use std::collections::HashMap;
+use std::error::Error;
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
@@ -11,6 +12,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use quorate_proto::Diagnose as _;
 use quorate_trust::{Connecting, Route, Transport, Tunnel};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::UnixStream;
@@ -23,6 +25,30 @@ use crate::spec::NodeSpec;
 
 /// A direct connection has this lead over a jump host of ~/.ssh/config.
 const DIRECT_LEAD: Duration = Duration::from_millis(500);
+
+/// Why a connection through a jump host has failed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum JumpError {
+    #[error("{0}")]
+    Login(String),
+    /// The jump host with this name works.
+    #[error("{0} cannot connect to it")]
+    Target(String),
+}
+
+impl JumpError {
+    /// Returns the one among the causes of an error.
+    pub(crate) fn within<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a Self> {
+        // `source` of an I/O error skips the error that it wraps.
+        let inner = |&cause: &&'a (dyn Error + 'static)| -> Option<&'a (dyn Error + 'static)> {
+            match cause.downcast_ref::<io::Error>() {
+                Some(wrapper) => Some(wrapper.get_ref()?),
+                None => cause.source(),
+            }
+        };
+        std::iter::successors(Some(error), inner).find_map(|cause| cause.downcast_ref())
+    }
+}
 
 /// One login for each jump host and key, made when it is first used.
 #[derive(Debug, Default)]
@@ -114,9 +140,8 @@ async fn directly_or<T>(
 impl Tunnel for Login {
     fn connect(&self, address: SocketAddr) -> Connecting<'_> {
         // The hints are about flags of the commands that install agents.
-        let failed = |error: SshError| {
-            io::Error::other(error.to_string().lines().next().unwrap_or_default().to_owned())
-        };
+        let failed =
+            |error: SshError| io::Error::other(JumpError::Login(error.diagnostic().message));
         Box::pin(async move {
             self.open(Questions::None).await.map_err(failed)?;
             let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
@@ -126,7 +151,7 @@ impl Tunnel for Login {
             ours.set_nonblocking(true)?;
             let forwarded: Box<dyn Transport> = Box::new(Forwarded {
                 socket: UnixStream::from_std(ours)?,
-                unanswered: Some(format!("{} cannot connect to it", self.host)),
+                unanswered: Some(JumpError::Target(self.host.clone())),
                 _ssh: command.spawn()?,
             });
             Ok(forwarded)
@@ -139,7 +164,7 @@ impl Tunnel for Login {
 struct Forwarded {
     socket: UnixStream,
     /// The error of an end before the first byte: ssh reports a failed connection only so.
-    unanswered: Option<String>,
+    unanswered: Option<JumpError>,
     _ssh: Child,
 }
 

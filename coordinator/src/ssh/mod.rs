@@ -15,7 +15,7 @@ use tokio::sync::Semaphore;
 
 pub(crate) use self::config::addresses;
 pub use self::error::SshError;
-pub(crate) use self::jump::JumpHosts;
+pub(crate) use self::jump::{JumpError, JumpHosts};
 use self::login::{Login, Questions};
 pub(crate) use self::shell::{Shell, quote, within};
 use crate::spec::NodeSpec;

@@ -48,7 +48,7 @@ pub enum MemberState {
 }
 
 /// Returns what lets etcd accept writes again; `None` if it does, or `quorate apply` brings it back.
-pub(super) fn repair(spec: &ClusterSpec, observed: &Observed) -> Option<String> {
+pub(crate) fn repair(spec: &ClusterSpec, observed: &Observed) -> Option<String> {
     if let Some(command) = unfinished_restore(observed) {
         return Some(format!("run `{command}`, which completes the restore"));
     }

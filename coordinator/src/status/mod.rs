@@ -19,15 +19,16 @@ use std::collections::BTreeSet;
 pub use backups::BackupStatus;
 pub use certificates::{AGENT, CertificateStatus, CertificatesStatus, ServedStatus};
 pub use databases::{DatabaseStatus, DatabasesStatus};
+pub(crate) use etcd::repair as etcd_remedy;
 pub use etcd::{EtcdStatus, MemberState, MemberStatus};
 pub use next::recovery;
 pub use node::{NodeStatus, OperationStatus, Stage, StartedBy};
-use quorate_proto::{NodeName, RunId, Version};
+use quorate_proto::{Diagnostic, NodeName, RunId, Version};
 use serde::Serialize;
 pub use virtual_ip::VirtualIpStatus;
 
 use crate::plan::wrong_data::WrongData;
-use crate::plan::{Observed, check_joins};
+use crate::plan::{Blocked, Observed, check_joins};
 use crate::procedure::Procedure;
 use crate::run::driver::{LockHolder, Survey};
 use crate::spec::{ClusterSpec, first_few};
@@ -95,15 +96,11 @@ impl Status {
             pid: *pid,
             for_ms: now_ms.saturating_sub(*since_ms),
         });
-        let trusted = survey.check_trusted(spec);
-        let wrong = WrongData::of(spec, observed).filter(|_| trusted.is_ok());
-        let blocked = trusted
-            .and_then(|()| Procedure::BringUp.desired_steps(spec, observed))
-            .and_then(|desired| check_joins(&desired, observed));
+        let wrong = WrongData::of(spec, observed).filter(|_| survey.check_trusted(spec).is_ok());
         let blocked = match &wrong {
             // Its remedy is the next command.
             Some(wrong) => wrong.lines(),
-            None => blocked.map_or_else(|blocked| blocked.reasons(), |()| Vec::new()),
+            None => blocked(spec, survey).iter().map(ToString::to_string).collect(),
         };
         let held = CertificatesStatus::of(spec, observed, now_ms).certificates;
         // No certificate of a kubelet keeps etcd or the API down, so none hides their repair.
@@ -137,6 +134,22 @@ impl Status {
             backup: spec.backups.as_ref().map(|_| BackupStatus::of(spec, observed, now_ms)),
         }
     }
+
+    /// Takes the next command from the verdict of `doctor`.
+    pub(crate) fn with_verdict(self, verdict: Option<&Diagnostic>) -> Self {
+        let next = verdict.and_then(|it| it.hints.first());
+        Self { next: next.map_or(self.next, |hint| hint.text.clone()), ..self }
+    }
+}
+
+/// Returns the reasons that would block `quorate apply`, or some of its steps.
+pub(crate) fn blocked(spec: &ClusterSpec, survey: &Survey) -> Vec<Diagnostic> {
+    let observed = &survey.observed;
+    let checked = survey
+        .check_trusted(spec)
+        .and_then(|()| Procedure::BringUp.desired_steps(spec, observed))
+        .and_then(|it| it.require_all_nodes().and_then(|()| check_joins(&it, observed)));
+    checked.err().iter().flat_map(Blocked::diagnostics).collect()
 }
 
 fn versions(observed: &Observed) -> Vec<Version> {

@@ -4,7 +4,7 @@ use quorate_proto::NodeName;
 
 use super::node::{NodeStatus, Stage};
 use super::{RunningHere, names};
-use crate::plan::Absence;
+use crate::plan::AbsenceCause;
 
 const IF_LOST: &str =
     "if a node is permanently lost, remove it from cluster.yaml and run `quorate node remove NODE`";
@@ -64,7 +64,9 @@ pub(super) fn of(
     } else if nodes.iter().any(|node| node.drift().is_some()) {
         "run `quorate plan` to see what undoes the drift".to_owned()
     } else {
-        "nothing to do; run `quorate verify` to check every setting".to_owned()
+        "nothing to do; run `quorate verify` to check every setting, or `quorate doctor` if \
+         something does not work"
+            .to_owned()
     }
 }
 
@@ -73,12 +75,23 @@ pub(super) fn of(
 pub fn recovery<'a>(unreachable: impl IntoIterator<Item = (&'a NodeName, &'a str)>) -> String {
     let unreachable: Vec<(&NodeName, &str)> = unreachable.into_iter().collect();
     let nodes = names(unreachable.iter().map(|(node, _)| *node));
-    let refuses = |(_, why): &(&NodeName, &str)| why.to_lowercase().contains("connection refused");
-    if unreachable.iter().all(|(_, why)| Absence::of(why) == Absence::Rejected) {
-        format!("repair {nodes}")
-    } else if unreachable.iter().all(refuses) {
-        format!("run `systemctl start quorate-agent` on {nodes}")
-    } else {
-        format!("check the power and the network of {nodes}")
+    let causes = Vec::from_iter(unreachable.iter().map(|(_, why)| AbsenceCause::of(why)));
+    match causes.first().filter(|first| causes.iter().all(|it| it == *first)) {
+        Some(AbsenceCause::Rejected) => format!("repair {nodes}"),
+        Some(AbsenceCause::AgentStopped) => {
+            format!("run `systemctl start quorate-agent` on {nodes}")
+        }
+        Some(AbsenceCause::JumpHost) => {
+            format!("check that `ssh` logs in to the jump host of {nodes}")
+        }
+        Some(AbsenceCause::BehindJumpHost) => {
+            format!(
+                "run `systemctl start quorate-agent` on {nodes}, or check the power and the network"
+            )
+        }
+        Some(AbsenceCause::WrongPeer) => format!("check the address of {nodes}"),
+        Some(AbsenceCause::NoAnswer) | None => {
+            format!("check the power and the network of {nodes}")
+        }
     }
 }

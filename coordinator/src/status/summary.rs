@@ -6,8 +6,8 @@ use quorate_proto::NodeName;
 
 use super::names;
 use super::node::{NodeStatus, Stage};
+use crate::plan::Absence;
 use crate::plan::wrong_data::WrongData;
-use crate::plan::{REJECTED, absence};
 use crate::spec::Role;
 
 /// Returns how many nodes run, which do not and why, and the operations that run now.
@@ -18,9 +18,9 @@ pub(super) fn of(nodes: &[NodeStatus], wrong: Option<&WrongData>) -> String {
     for (stage, label) in GROUPS {
         parts.extend(group(label, nodes, |node| node.stage == *stage && !is_wrong(node)));
     }
-    for label in [absence(REJECTED), "unreachable"] {
-        parts.extend(group(label, nodes, |node| {
-            node.unreachable.as_deref().map(absence) == Some(label)
+    for absence in [Absence::Rejected, Absence::Unreachable] {
+        parts.extend(group(absence.word(), nodes, |node| {
+            node.unreachable.as_deref().map(Absence::of) == Some(absence)
         }));
     }
     parts.extend(group("not Ready", nodes, |node| {

@@ -21,6 +21,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 pub use nodes::{CertificateState, NodeCertificate, StoredCertificate};
 pub use operators::StoredOperator;
+use quorate_proto::{Diagnose, Diagnostic};
 pub use runs::{Durability, StoredEvent, StoredRun};
 use rusqlite::types::Type;
 use rusqlite::{Connection, ErrorCode, Params, Row, Transaction, TransactionBehavior};
@@ -34,20 +35,42 @@ const BUSY: Duration = Duration::from_secs(5);
 
 /// Why the store cannot be opened, read or written.
 #[derive(Debug, thiserror::Error)]
+#[error("{}", self.diagnostic())]
 pub enum StoreError {
-    #[error("cannot open the store {path}")]
     Open {
         path: PathBuf,
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,
     },
-    #[error(
-        "the store {path} has version {found}, but this quorate supports versions up to {known}\nhint: \
-         use the newer quorate that wrote it"
-    )]
-    Newer { path: PathBuf, found: i64, known: i64 },
-    #[error("cannot read or write {FILE} in the state folder")]
+    Newer {
+        path: PathBuf,
+        found: i64,
+        known: i64,
+    },
     Sqlite(#[from] rusqlite::Error),
+}
+
+impl Diagnose for StoreError {
+    fn diagnostic(&self) -> Diagnostic {
+        match self {
+            Self::Open { path, .. } => {
+                let path = path.display();
+                Diagnostic::new("store-open", format!("cannot open the store {path}"))
+            }
+            Self::Newer { path, found, known } => {
+                let path = path.display();
+                let message = format!(
+                    "the store {path} has version {found}, but this quorate supports versions up \
+                     to {known}"
+                );
+                Diagnostic::new("store-newer", message).hint("use the newer quorate that wrote it")
+            }
+            Self::Sqlite(_) => Diagnostic::new(
+                "store-sqlite",
+                format!("cannot read or write {FILE} in the state folder"),
+            ),
+        }
+    }
 }
 
 impl StoreError {

@@ -5,7 +5,7 @@ use rusqlite::{Transaction, params};
 
 use super::{Store, StoreError, int, natural};
 use crate::compat;
-use crate::run::{Outcome, Stamped};
+use crate::event::{Outcome, Stamped};
 
 /// The number of recorded runs: a day with a run every quarter of an hour. A run of a hundred nodes
 /// has some megabytes.
@@ -189,7 +189,7 @@ pub(super) mod tests {
     use quorate_proto::{Event, StepId};
 
     use super::*;
-    use crate::run::RunEvent;
+    use crate::event::RunEvent;
 
     pub(in crate::store) fn sample(term: u64) -> StoredRun {
         StoredRun {

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_proto::diagnosis::Severity;
 use quorate_proto::plain;
 
+use super::hints::Hints;
 use super::{first_few, plural};
 use crate::doctor::{
     Confidence, Finding, Measurements, PathState, PracticeResult, Report, Verdict,
@@ -19,11 +20,15 @@ const FINDINGS: usize = 8;
 
 /// Returns the whole report; the last line is its result.
 pub fn text(report: &Report) -> String {
-    let mut text = findings(&report.findings);
+    text_with(report, &Hints::default())
+}
+
+pub(crate) fn text_with(report: &Report, hints: &Hints) -> String {
+    let mut text = findings_with(&report.findings, hints);
     let open = report.practices.iter().filter(|it| it.verdict == Verdict::NotFollowed);
     // During an outage they would hide its cause.
     if report.findings.iter().all(|finding| finding.severity == Severity::Warning) {
-        text.extend(open.map(practice));
+        text.extend(open.map(|it| practice(it, hints)));
     }
     text.extend(report.survey.as_ref().map(survey));
     text += &lines("running", &report.operations);
@@ -45,16 +50,21 @@ pub fn text(report: &Report) -> String {
         0 => "no problem found, and no cluster yet: `quorate apply` creates it".to_owned(),
         count => format!("{} found", plural(count, "problem")),
     };
+    let result = hints.text(&result);
     format!("{text}best practices: {counts}\ncluster {}: {result}\n", report.cluster)
 }
 
 /// Returns findings, each followed by an empty line. Of many with one cause, it counts the rest.
 pub fn findings(findings: &[Finding]) -> String {
+    findings_with(findings, &Hints::default())
+}
+
+pub(crate) fn findings_with(findings: &[Finding], hints: &Hints) -> String {
     let (mut text, mut counts) = (String::new(), BTreeMap::<String, usize>::new());
     for one in findings {
         let count = counts.entry(one.cause.to_string()).or_default();
         *count += 1;
-        text.extend((*count <= FINDINGS).then(|| finding(one)));
+        text.extend((*count <= FINDINGS).then(|| finding(one, hints)));
     }
     let rest = counts.into_iter().filter(|(_, count)| *count > FINDINGS).map(|(cause, count)| {
         format!("and {} more [{cause}]: `--output json` lists all\n\n", count - FINDINGS)
@@ -63,7 +73,7 @@ pub fn findings(findings: &[Finding]) -> String {
     text
 }
 
-fn finding(finding: &Finding) -> String {
+fn finding(finding: &Finding, hints: &Hints) -> String {
     let Finding { cause, text, nodes, evidence, remedy, explains, .. } = finding;
     let severity = match finding.severity {
         Severity::Warning => "warning",
@@ -82,7 +92,7 @@ fn finding(finding: &Finding) -> String {
         plain(text),
         lines("  evidence", evidence),
         lines("  explains", explains),
-        plain(remedy),
+        hints.text(&plain(remedy)),
     )
 }
 
@@ -114,9 +124,9 @@ fn survey(survey: &Measurements) -> String {
     format!("survey of {}:\n{rows}\n", plural(survey.nodes.len(), "new machine"))
 }
 
-fn practice(result: &PracticeResult) -> String {
+fn practice(result: &PracticeResult, hints: &Hints) -> String {
     let PracticeResult { practice, text, evidence, remedy, source, .. } = result;
-    let evidence = lines("  evidence", evidence);
+    let (evidence, remedy) = (lines("  evidence", evidence), hints.text(remedy));
     format!(
         "not followed: {text} [{practice}]\n{evidence}  hint:     {remedy}\n  source:   {source}\n\n"
     )

@@ -2,6 +2,7 @@
 
 use quorate_proto::NodeName;
 
+use super::hints::Hints;
 use super::{plural, status_text, summary};
 use crate::plan::{DesiredSteps, Findings, Observed, absence};
 use crate::spec::{ClusterSpec, first_few};
@@ -34,6 +35,16 @@ pub fn text(
     findings: &Findings,
     observed: &Observed,
 ) -> String {
+    text_with(spec, desired, findings, observed, &Hints::default())
+}
+
+pub(crate) fn text_with(
+    spec: &ClusterSpec,
+    desired: &DesiredSteps,
+    findings: &Findings,
+    observed: &Observed,
+    hints: &Hints,
+) -> String {
     let of_node = |node: &NodeName| {
         let differing = desired.differing(findings);
         differing.filter(|(step, _)| step.id.node == *node).collect::<Vec<_>>()
@@ -41,13 +52,13 @@ pub fn text(
     let differing: Vec<_> = spec.nodes.iter().flat_map(|node| of_node(&node.name)).collect();
     let differences = differing.iter().map(|(step, finding)| {
         let (node, done) = (&step.id.node, step.goal.done());
-        format!("{node}: not satisfied: {done}\n{}", summary::found(finding, "    "))
+        format!("{node}: not satisfied: {done}\n{}", summary::found_with(finding, "    ", hints))
     });
     let text: String = std::iter::once(unreachable(observed)).chain(differences).collect();
     let virtual_ip = VirtualIpStatus::of(spec, observed);
     let satisfied = text.is_empty() && virtual_ip.as_ref().is_none_or(VirtualIpStatus::is_assigned);
     let text = text
-        + &unspecified(observed)
+        + &hints.text(&unspecified(observed))
         + &virtual_ip.as_ref().map(status_text::virtual_ip).unwrap_or_default();
     let (name, checked) = (&spec.name, plural(findings.len(), "check"));
     if satisfied {
@@ -58,10 +69,10 @@ pub fn text(
         0 => String::new(),
         _ => format!("{}, then ", recovery(observed.unreachable())),
     };
-    format!(
-        "{text}cluster {name} does not match its specification: {} of {checked} failed, {} unreachable\n\
+    text + &hints.text(&format!(
+        "cluster {name} does not match its specification: {} of {checked} failed, {} unreachable\n\
          next: {start}run `quorate plan` to see the necessary changes\n",
         differing.len(),
         plural(unreachable, "node"),
-    )
+    ))
 }

@@ -1,20 +1,23 @@
-//! Completes the commands in hints, so that a pasted one acts on the same cluster.
+//! Writes hints, and completes their commands, so that a pasted one acts on the same cluster.
 //!
-//! Messages name a command as `` `quorate apply` ``, also those of agents and of stored runs. The
-//! flags that select the cluster are added when a text for people is printed. Data is printed with
-//! [`print`](super::print), and never passes through here.
+//! Backticks enclose the commands in quorate's own texts, also in those of agents and of stored
+//! runs. Logs, files and the values of differences are not passed through here.
 
-use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 
-use arc_swap::ArcSwapOption;
 use clap::Command;
+use quorate_proto::{Diagnostic, Hint};
 
-const START: &str = "`quorate ";
+use super::indented;
+use super::lists::abridged;
+pub use crate::compat::hints::{completed, select};
 
-static SELECTED: ArcSwapOption<Hints> = ArcSwapOption::const_empty();
+/// The flags that select the cluster of a command. The default has none.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Hints(Option<Arc<Selected>>);
 
-struct Hints {
+#[derive(Debug)]
+struct Selected {
     /// Long flags without their dashes, and their values.
     flags: Vec<(&'static str, String)>,
     command_line: fn() -> Command,
@@ -22,48 +25,51 @@ struct Hints {
     commands: OnceLock<Command>,
 }
 
-/// Sets the long flags that are added to each command of `command_line` that has them.
-pub fn select(flags: Vec<(&'static str, String)>, command_line: fn() -> Command) {
-    let hints = Hints { flags, command_line, commands: OnceLock::new() };
-    SELECTED.store((!hints.flags.is_empty()).then(|| Arc::new(hints)));
-}
-
-/// Returns a text whose commands select the cluster of this process.
-pub fn completed(text: &str) -> Cow<'_, str> {
-    match SELECTED.load_full().filter(|_| text.contains(START)) {
-        Some(hints) => hints.text(text).into(),
-        None => text.into(),
-    }
-}
-
 impl Hints {
-    fn text(&self, text: &str) -> String {
-        let mut is_evidence = false;
+    /// The long flags are added to each command of `command_line` that has them.
+    pub(crate) fn new(flags: Vec<(&'static str, String)>, command_line: fn() -> Command) -> Self {
+        let selected = Selected { flags, command_line, commands: OnceLock::new() };
+        Self((!selected.flags.is_empty()).then(|| Arc::new(selected)))
+    }
+
+    /// Returns a command with the flags that it lacks, if it is one of `quorate`.
+    pub(crate) fn command(&self, line: &str) -> String {
+        let words = Vec::from_iter(line.split(' '));
+        match (&self.0, words.split_first()) {
+            (Some(selected), Some((&"quorate", words))) if !words.is_empty() => {
+                format!("{line}{}", selected.missing(words))
+            }
+            _ => line.to_owned(),
+        }
+    }
+
+    /// Returns a text of quorate with completed commands.
+    pub(crate) fn text(&self, text: &str) -> String {
         let line = |line: &str| {
-            // The evidence of `doctor` has lines of logs, aligned below its label.
-            is_evidence =
-                line.starts_with("  evidence: ") || (is_evidence && line.starts_with("   "));
-            if is_evidence || is_quotation(line) { line.to_owned() } else { self.line(line) }
+            let (parts, ticks) = (line.split('`').enumerate(), line.matches('`').count());
+            let parts = parts.map(|(at, part)| {
+                if at % 2 == 1 && at < ticks { self.command(part) } else { part.to_owned() }
+            });
+            Vec::from_iter(parts).join("`")
         };
         text.split_inclusive('\n').map(line).collect()
     }
 
-    fn line(&self, mut rest: &str) -> String {
-        let mut line = String::new();
-        while let Some((before, from)) = rest.split_once(START)
-            && let Some((words, after)) = from.split_once('`')
-        {
-            line.extend([before, START, words, &self.missing(words), "`"]);
-            rest = after;
+    /// Returns a diagnostic with completed commands.
+    pub(crate) fn diagnostic(&self, diagnostic: &Diagnostic) -> Diagnostic {
+        let mut completed = diagnostic.clone();
+        for hint in &mut completed.hints {
+            *hint = Hint::new(self.text(&hint.text));
         }
-        line + rest
+        completed
     }
+}
 
+impl Selected {
     /// Returns the flags that a command accepts and does not have yet, each after a space.
-    fn missing(&self, words: &str) -> String {
-        let words: Vec<&str> = words.split(' ').collect();
+    fn missing(&self, words: &[&str]) -> String {
         let mut command = self.commands.get_or_init(self.command_line);
-        for word in &words {
+        for word in words {
             let Some(below) = command.find_subcommand(word) else { break };
             command = below;
             // The flags of such a command also apply to its subcommands.
@@ -90,15 +96,33 @@ impl Hints {
     }
 }
 
-/// Returns whether a line shows the text of others: a line of a file or of a program's output, which
-/// is printed after `|`, or the two values of a difference.
-fn is_quotation(line: &str) -> bool {
-    let line = line.trim_start();
-    if line.starts_with("hint: ") || line.starts_with("next: ") {
-        return false;
-    }
-    let unnumbered = line.trim_start_matches(|it: char| it.is_ascii_digit() || it == ' ');
-    unnumbered.starts_with('|') || line.contains(" -> ") || line.contains(", expected ")
+/// Returns the hints of a diagnostic, one on each line.
+pub(crate) fn lines(diagnostic: &Diagnostic) -> String {
+    diagnostic.hints.iter().map(|hint| format!("hint: {}\n", hint.text)).collect()
+}
+
+/// Returns a diagnostic as an entry of a list, with its hints indented below it.
+pub(crate) fn entry(diagnostic: &Diagnostic, indent: usize) -> String {
+    let text = format!("{}\n{}", abridged(&diagnostic.in_one_line()), lines(diagnostic));
+    indented(text.trim_end(), indent)
+}
+
+/// Returns a diagnostic as a warning.
+pub(crate) fn warning(diagnostic: &Diagnostic) -> String {
+    format!("warning: {}\n{}", diagnostic.in_one_line(), lines(diagnostic))
+}
+
+/// Returns the line that names the cause of a cluster's trouble, as `quorate doctor` does.
+pub(crate) fn cause(verdict: &Diagnostic) -> String {
+    let nodes = Vec::from_iter(verdict.nodes.iter().map(ToString::to_string));
+    let nodes = if nodes.is_empty() { String::new() } else { super::first_few(&nodes, 4) + ": " };
+    format!("cause: {nodes}{} [{}]\n", verdict.message, verdict.kind)
+}
+
+/// Returns that line, and the next command.
+pub(crate) fn verdict(verdict: &Diagnostic) -> String {
+    let next = verdict.hints.first().map_or("run `quorate doctor`", |hint| &hint.text);
+    format!("{}next: {next}\n", cause(verdict))
 }
 
 #[cfg(test)]
@@ -107,33 +131,34 @@ mod tests {
 
     use super::*;
 
-    fn completed(text: &str) -> String {
+    fn hints() -> Hints {
         let flags = vec![("file", "my staging.yaml".to_owned()), ("state", "/srv/s".to_owned())];
-        Hints { flags, command_line: crate::cli::Cli::command, commands: OnceLock::new() }
-            .text(text)
+        Hints::new(flags, crate::cli::Cli::command)
     }
 
     #[test]
     fn command_gets_the_flags_that_it_lacks() {
         assert_eq!(
-            completed("run `quorate node remove a --reset`, then `quorate plan -f b.yaml`\n"),
+            hints().text("run `quorate node remove a --reset`, then `quorate plan -f b.yaml`\n"),
             "run `quorate node remove a --reset -f 'my staging.yaml' --state /srv/s`, then `quorate \
              plan -f b.yaml --state /srv/s`\n"
         );
     }
 
     #[test]
+    fn arguments_of_a_hint_get_them_too() {
+        let mut completed = hints().diagnostic(&Diagnostic::new("", "").hint("run `quorate plan`"));
+        let wanted = ["quorate", "plan", "-f", "my staging.yaml", "--state", "/srv/s"];
+        assert_eq!(completed.hints.remove(0).command.unwrap(), wanted);
+    }
+
+    #[test]
     fn other_text_is_unchanged() {
         for text in [
-            "12 | # after an edit, run `quorate apply`\n",
-            "      | hint: hook failed, see `quorate status`\n",
-            "  evidence: job: `quorate apply`\n            job: `quorate plan`\n",
-            "      annotation note: none -> run `quorate apply`\n",
-            "    annotation note: missing, expected run `quorate apply`\n",
             "quorate apply, `quorate-agent enrol`, `quorate spec schema`, `quorate node` `quorate plan",
             "see `quorate endpoint change --help`, or `quorate bakes bread`",
         ] {
-            assert_eq!(completed(text), text);
+            assert_eq!(hints().text(text), text);
         }
     }
 }

@@ -3,10 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use quorate_proto::{NodeName, Version};
+use quorate_proto::{Diagnostic, NodeName, Version};
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use super::hints::Hints;
 use crate::compat::reports::{self, with_former};
 use crate::fleet::{FleetError, Pushed};
 use crate::plan::{DesiredSteps, Findings, Observed, Plan};
@@ -53,7 +54,26 @@ pub fn runs(runs: &[PastRun], now_ms: u64) -> String {
 
 /// The result of `plan`.
 pub fn plan(plan: &Plan, defaults: &[(String, String)]) -> String {
-    line(&with_former(json!({ "plan": plan, "defaults": defaults }), reports::PLAN))
+    line(&plan_value(plan, defaults))
+}
+
+pub(crate) fn plan_value(plan: &Plan, defaults: &[(String, String)]) -> Value {
+    with_former(json!({ "plan": plan, "defaults": defaults }), reports::PLAN)
+}
+
+/// Adds to a report the cause of the cluster's trouble, and its other problems as data.
+pub(crate) fn diagnosed(
+    mut report: Value,
+    verdict: Option<&Diagnostic>,
+    others: &[Diagnostic],
+    hints: &Hints,
+) -> Value {
+    if let Some(fields) = report.as_object_mut() {
+        let others = Vec::from_iter(others.iter().map(|it| hints.diagnostic(it)));
+        fields.insert("verdict".to_owned(), json!(verdict.map(|it| hints.diagnostic(it))));
+        fields.insert("diagnostics".to_owned(), json!(others));
+    }
+    report
 }
 
 /// The result of `verify`.
@@ -80,11 +100,15 @@ pub fn verdict(
 
 /// The result of `status`, with the version of Kubernetes in cluster.yaml.
 pub fn status(status: &Status, specified: Version) -> String {
+    line(&status_value(status, specified))
+}
+
+pub(crate) fn status_value(status: &Status, specified: Version) -> Value {
     let mut report = with_former(json!(status), reports::STATUS);
     if let Some(fields) = report.as_object_mut() {
         fields.insert("version".to_owned(), json!(specified));
     }
-    line(&report)
+    report
 }
 
 /// The result of `trust status`.

@@ -8,6 +8,7 @@ use arc_swap::ArcSwapOption;
 use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
 use quorate_proto::{Event, NodeName};
 
+use super::hints::Hints;
 use super::{duration, plain, summary};
 use crate::plan::absence;
 use crate::run::{NodeState, RunEvent, RunState, Stamped, View};
@@ -41,17 +42,18 @@ pub(super) struct Live {
     head: ProgressBar,
     rows: Vec<ProgressBar>,
     timings: bool,
+    hints: Hints,
     /// The time of the run at which the rows were last updated.
     drawn_ms: u64,
 }
 
 impl Live {
     /// Creates the view. It draws nothing before the first event.
-    pub(super) fn new(timings: bool) -> Self {
+    pub(super) fn new(timings: bool, hints: Hints) -> Self {
         let lines = MultiProgress::new();
         DRAWN.store(Some(Arc::new(lines.clone())));
         let head = lines.add(bar());
-        Self { lines, head, rows: Vec::new(), timings, drawn_ms: 0 }
+        Self { lines, head, rows: Vec::new(), timings, hints, drawn_ms: 0 }
     }
 
     fn draw(&mut self, state: &RunState, at_ms: u64) {
@@ -82,7 +84,7 @@ impl View for Live {
         if let RunEvent::Finished { outcome, account } = &stamped.event {
             self.draw(state, stamped.at_ms);
             self.close();
-            super::print_report(&summary::text(state, outcome, account));
+            super::print_report(&self.hints.text(&summary::text(state, outcome, account)));
             if self.timings {
                 super::print(&summary::timings(state));
             }
@@ -95,14 +97,14 @@ impl View for Live {
         // In a row, the next activity would replace it.
         let warns = matches!(
             &stamped.event,
-            RunEvent::Progress { event: Event::Activity(it), .. } if plain::is_warning(it)
+            RunEvent::Progress { event: Event::Activity(it), .. } if it.is_warning()
         );
         let in_rows = matches!(
             stamped.event,
             RunEvent::Planned { .. } | RunEvent::Dispatched { .. } | RunEvent::Progress { .. }
         );
         if failed || warns || !in_rows {
-            self.above(&plain::lines(state, stamped));
+            self.above(&plain::lines(state, stamped, &self.hints));
         }
         // A large cluster has thousands of events in a second. The next tick draws the last ones.
         if state.nodes.len() <= ROWS || stamped.at_ms >= self.drawn_ms + FRAME_MS {

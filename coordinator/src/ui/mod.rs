@@ -6,10 +6,12 @@
 pub mod audit_text;
 pub mod backup_text;
 pub mod certs_text;
+mod console;
 pub mod context_text;
 pub mod doctor_text;
 pub mod drift_text;
 pub mod drill_text;
+pub(crate) mod error_text;
 pub mod etcd_text;
 pub mod hints;
 pub mod json;
@@ -36,6 +38,7 @@ use jiff::Timestamp;
 use quorate_proto::StepId;
 use quorate_proto::log::{self, LevelFilter, Time};
 
+pub(crate) use self::console::Console;
 pub use self::output::Output;
 pub use crate::elapsed::duration;
 use crate::elapsed::seconds;
@@ -69,13 +72,13 @@ pub fn clear_screen() {
     print("\x1b[H\x1b[J");
 }
 
-/// Prints a text for people, whose [`hints`] select the cluster of this command.
+/// Prints a text for people, whose commands get the flags of [`hints::select`].
 pub fn print_report(text: &str) {
     print(&hints::completed(text));
 }
 
-/// Prints a warning or an error, above the live view if there is one. Its [`hints`] select the
-/// cluster of this command.
+/// Prints a warning or an error, above the live view if there is one. Its commands get the flags of
+/// [`hints::select`].
 pub fn print_error(text: &str) {
     print_error_verbatim(&hints::completed(text));
 }

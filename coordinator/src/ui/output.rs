@@ -7,6 +7,7 @@ use clap::ValueEnum;
 use serde::Serialize;
 use serde_json::Value;
 
+use super::hints::Hints;
 use super::{json, live, plain, print, print_error, print_report};
 use crate::run::View;
 
@@ -77,15 +78,21 @@ impl Output {
 
     /// Returns the view. Without a terminal, `live` is `plain`.
     pub fn view(self, timings: bool) -> Box<dyn View> {
+        self.view_with(timings, Hints::default())
+    }
+
+    pub(super) fn view_with(self, timings: bool, hints: Hints) -> Box<dyn View> {
         let is_verbose = super::VERBOSE.load(Ordering::Relaxed);
         match self {
             Self::Json | Self::Yaml => Box::new(json::Json(self)),
             Self::Auto | Self::Live if io::stdout().is_terminal() => {
-                Box::new(live::Live::new(timings))
+                Box::new(live::Live::new(timings, hints))
             }
-            Self::Auto if !is_verbose => Box::new(plain::Plain { timings, activities: false }),
+            Self::Auto if !is_verbose => {
+                Box::new(plain::Plain { timings, activities: false, hints })
+            }
             Self::Auto | Self::Live | Self::Plain | Self::Wide | Self::Markdown => {
-                Box::new(plain::Plain { timings, activities: true })
+                Box::new(plain::Plain { timings, activities: true, hints })
             }
         }
     }

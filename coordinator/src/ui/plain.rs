@@ -1,7 +1,8 @@
 //! A run as lines of text with time and node, for logs and pipes.
 
-use quorate_proto::{Activity, ActivityKind, Event, NodeName, StepId};
+use quorate_proto::{ActivityKind, Event, NodeName, StepId};
 
+use super::hints::Hints;
 use super::lists::few;
 use super::{blocked, duration, plural, seconds, summary};
 use crate::plan::absence;
@@ -14,12 +15,13 @@ pub(super) struct Plain {
     pub(super) timings: bool,
     /// Whether to print the activities within steps, such as the phases of kubeadm.
     pub(super) activities: bool,
+    pub(super) hints: Hints,
 }
 
 impl View for Plain {
     fn show(&mut self, state: &RunState, stamped: &Stamped) {
         if self.activities || !is_routine(&stamped.event) {
-            super::print_report(&text(state, stamped, self.timings));
+            super::print_report(&text(state, stamped, self.timings, &self.hints));
         }
     }
 }
@@ -27,12 +29,12 @@ impl View for Plain {
 /// Returns whether an event is an activity that neither warns nor explains a stall of the agent.
 fn is_routine(event: &RunEvent) -> bool {
     let RunEvent::Progress { event: Event::Activity(it), .. } = event else { return false };
-    !is_warning(it) && (it.kind != ActivityKind::Own || !it.text.starts_with("waiting for"))
+    !it.is_warning() && (it.kind != ActivityKind::Own || !it.is_stall())
 }
 
 /// Returns all output for one event.
-pub(crate) fn text(state: &RunState, stamped: &Stamped, timings: bool) -> String {
-    let mut text = lines(state, stamped);
+pub(crate) fn text(state: &RunState, stamped: &Stamped, timings: bool, hints: &Hints) -> String {
+    let mut text = lines(state, stamped, hints);
     if timings && matches!(stamped.event, RunEvent::Finished { .. }) {
         text += &summary::timings(state);
     }
@@ -49,7 +51,7 @@ pub(super) fn unknown(state: &RunState, event: &StoredEvent) -> String {
 }
 
 /// Returns the lines for one event; empty if it is not shown.
-pub(super) fn lines(state: &RunState, stamped: &Stamped) -> String {
+pub(super) fn lines(state: &RunState, stamped: &Stamped, hints: &Hints) -> String {
     let at = |node: &str, text: &str| {
         let at = seconds(stamped.at_ms);
         format!("{at:>8}  {node:<width$}  {text}\n", width = state.name_width())
@@ -66,7 +68,12 @@ pub(super) fn lines(state: &RunState, stamped: &Stamped) -> String {
             let round = if state.rounds > 1 { "checked all nodes again: " } else { "" };
             let mut text = at("", &format!("{round}{} pending", plural(pending.len(), "step")));
             if !steps.is_empty() {
-                text += &at("", &format!("{} by unreachable nodes", blocked(steps.iter())));
+                let by = if unreachable.is_empty() {
+                    "nodes with a problem"
+                } else {
+                    "unreachable nodes"
+                };
+                text += &at("", &format!("{} by {by}", blocked(steps.iter())));
             }
             let absent =
                 |UnreachableNode { node, why }: &_| on(node, &format!("{}: {why}", absence(why)));
@@ -89,7 +96,7 @@ pub(super) fn lines(state: &RunState, stamped: &Stamped) -> String {
         RunEvent::Freed { step } => on(&step.node, &format!("finished {}", state.words_of(step))),
         RunEvent::Progress { step, event } => {
             let progress = progress(state, step, event).map(|text| on(&step.node, &text));
-            let failed = failure(state, step, event);
+            let failed = failure(state, step, event, hints);
             let failed = failed.map(|(head, details)| on(&step.node, &head) + &details);
             progress.or(failed).unwrap_or_default()
         }
@@ -111,26 +118,25 @@ pub(super) fn lines(state: &RunState, stamped: &Stamped) -> String {
             let doing = state.words_of(step);
             on(&step.node, &format!("{doing}: retrying, attempt {attempt}: {why}"))
         }
-        RunEvent::Note { node, text } => at(node.as_ref().map_or("", NodeName::as_str), text),
+        RunEvent::Note { node, text } => {
+            at(node.as_ref().map_or("", NodeName::as_str), &hints.text(text))
+        }
         RunEvent::Interrupted => at("", summary::INTERRUPTED),
-        RunEvent::Dispatched { .. } => String::new(),
-        RunEvent::Finished { outcome, account } => summary::text(state, outcome, account),
+        RunEvent::Dispatched { .. } | RunEvent::Diagnosed { .. } => String::new(),
+        RunEvent::Finished { outcome, account } => {
+            hints.text(&summary::text(state, outcome, account))
+        }
     }
-}
-
-/// Returns whether an activity is a warning of its operation.
-pub(super) fn is_warning(activity: &Activity) -> bool {
-    activity.text.starts_with("warning:")
 }
 
 /// Returns the line for progress. Of the activities of the agent itself, which are many and short,
 /// only waits and warnings are shown.
 fn progress(state: &RunState, step: &StepId, event: &Event) -> Option<String> {
     match event {
-        Event::Activity(activity) if is_warning(activity) => Some(activity.text.clone()),
+        Event::Activity(activity) if activity.is_warning() => Some(activity.text.clone()),
         Event::Activity(activity)
             if (activity.kind != ActivityKind::Own && !activity.text.is_empty())
-                || activity.text.starts_with("waiting for") =>
+                || activity.is_stall() =>
         {
             let doing = state.doing(&step.node)?;
             Some(format!("{} ({})", doing.doing, activity.text))
@@ -145,15 +151,22 @@ fn progress(state: &RunState, step: &StepId, event: &Event) -> Option<String> {
     }
 }
 
-fn failure(state: &RunState, step: &StepId, event: &Event) -> Option<(String, String)> {
+fn failure(
+    state: &RunState,
+    step: &StepId,
+    event: &Event,
+    hints: &Hints,
+) -> Option<(String, String)> {
     let Event::Ended { finding, .. } = event else { return None };
     let failed = state.failed.iter().rev().find(|failed| failed.step == *step)?;
     let head = format!("FAILED: {} (step {step})", failed.doing);
-    (!finding.is_satisfied()).then(|| (head, summary::failed(failed)))
+    (!finding.is_satisfied()).then(|| (head, summary::failure(failed, hints)))
 }
 
 #[cfg(test)]
 mod tests {
+    use quorate_proto::Activity;
+
     use super::*;
 
     #[test]

@@ -7,13 +7,14 @@ mod markdown;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::mem::discriminant;
 
-use quorate_proto::{Drift, Finding, NodeName, StepId};
+use quorate_proto::{Diagnose as _, Diagnostic, Drift, Finding, NodeName, StepId};
 
 pub use self::grouped::commands;
 pub use self::markdown::{failure, markdown};
-use super::lists::{abridged, few};
-use super::{blocked, duration, indented, plural};
-use crate::plan::{Count, Observed, PendingStep, Plan, REJECTED, Tolerance, Warning};
+use super::hints::{self, Hints};
+use super::lists::few;
+use super::{blocked, duration, plural};
+use crate::plan::{Absence, Count, Observed, PendingStep, Plan, Tolerance, Warning};
 use crate::procedure::Title;
 use crate::spec::{ClusterSpec, NodeSpec, first_few};
 use crate::status::recovery;
@@ -29,25 +30,49 @@ pub enum Detail {
 
 /// Returns the whole plan. Its last line is the next command.
 pub fn text(spec: &ClusterSpec, title: &Title, plan: &Plan, detail: Detail) -> String {
+    text_with(spec, title, plan, detail, None, &Hints::default())
+}
+
+/// Does the same. A verdict replaces the next command, which would not reach its goal.
+pub(crate) fn text_with(
+    spec: &ClusterSpec,
+    title: &Title,
+    plan: &Plan,
+    detail: Detail,
+    verdict: Option<&Diagnostic>,
+    hints: &Hints,
+) -> String {
     if plan.is_complete() {
         let satisfied = plural(plan.satisfied.len(), "step");
+        let rest = blocked_and_warnings(plan) + &verdict.map(hints::verdict).unwrap_or_default();
         return format!(
             "nothing to do: {} ({satisfied} satisfied)\n{}",
             title.idle,
-            blocked_and_warnings(plan)
+            hints.text(&rest)
         );
     }
-    let next = if plan.steps.is_empty() && plan.under_way.is_empty() {
-        format!("{}, then run the same command again", recovery(absent(plan)))
+    let next = if let Some(verdict) = verdict {
+        hints::verdict(verdict)
+    } else if plan.steps.is_empty() && plan.under_way.is_empty() {
+        format!("next: {}, then run the same command again\n", recovery(absent(plan)))
     } else {
-        format!("run `{}`", title.command)
+        format!("next: run `{}`\n", title.command)
     };
-    format!("{}{}{}\nnext: {next}\n", head(spec, plan), changes(spec, plan, detail), around(plan))
+    proposal_with(spec, plan, detail, hints) + &hints.text(&next)
 }
 
 /// Returns the plan without a next command, to ask whether it is to be applied.
 pub fn proposal(spec: &ClusterSpec, plan: &Plan) -> String {
-    format!("{}{}{}\n", head(spec, plan), changes(spec, plan, Detail::Grouped), around(plan))
+    proposal_with(spec, plan, Detail::Grouped, &Hints::default())
+}
+
+pub(crate) fn proposal_with(
+    spec: &ClusterSpec,
+    plan: &Plan,
+    detail: Detail,
+    hints: &Hints,
+) -> String {
+    format!("{}{}{}\n", head(spec, plan), changes(spec, plan, detail), hints.text(&around(plan)))
 }
 
 fn head(spec: &ClusterSpec, plan: &Plan) -> String {
@@ -157,15 +182,23 @@ fn shown(drifts: &[Drift]) -> String {
 }
 
 fn blocked_and_warnings(plan: &Plan) -> String {
-    let warning =
-        |warning: &Warning| format!("  {}\n", indented(&abridged(&warning.to_string()), 4));
+    let warning = |warning: &Warning| format!("  {}\n", hints::entry(&warning.diagnostic(), 4));
     // The warnings about single nodes follow each other.
     let kinds = plan.warnings.chunk_by(|one, next| discriminant(one) == discriminant(next));
     let mut text: String = kinds.map(|kind| few(kind.iter().map(warning))).collect();
-    if !plan.blocked.is_empty() && absent(plan).any(|(_, why)| !why.starts_with(REJECTED)) {
-        let unreachable = plan.blocked.iter().map(|blocked| blocked.unreachable.to_string());
+    let withheld =
+        BTreeSet::from_iter(plan.warnings.iter().filter_map(|it| Some(it.withheld()?.0)));
+    let (waiting, lost): (Vec<_>, Vec<_>) =
+        plan.blocked.iter().partition(|it| withheld.contains(&it.unreachable));
+    if !waiting.is_empty() {
+        let nodes = first_few(&Vec::from_iter(withheld.iter().map(ToString::to_string)), 8);
+        let steps = blocked(waiting.iter().map(|blocked| &blocked.step));
+        text.extend([format!("  {steps} by the problem of {nodes}\n")]);
+    }
+    if !lost.is_empty() && absent(plan).any(|(_, why)| Absence::of(why) != Absence::Rejected) {
+        let unreachable = lost.iter().map(|blocked| blocked.unreachable.to_string());
         let unreachable = first_few(&Vec::from_iter(unreachable.collect::<BTreeSet<_>>()), 8);
-        let steps = blocked(plan.blocked.iter().map(|blocked| &blocked.step));
+        let steps = blocked(lost.iter().map(|blocked| &blocked.step));
         text.extend([format!(
             "  {steps} while unreachable: {unreachable}\n    hint: if a machine is permanently lost, remove \
              it from the specification and run `quorate node remove NAME`\n"

@@ -1,5 +1,6 @@
 //! The output of `quorate runs`: a table of past runs, and the output of one of them.
 
+use super::hints::Hints;
 use super::{duration, plain, plural, utc};
 use crate::run::{Fate, Outcome, PastRun, RunState, short};
 use crate::store::StoredEvent;
@@ -57,11 +58,15 @@ fn outcome(run: &PastRun) -> String {
 
 /// Returns the events of a run as the plain view printed them.
 pub fn replay(events: &[StoredEvent], timings: bool) -> String {
+    replay_with(events, timings, &Hints::default())
+}
+
+pub(crate) fn replay_with(events: &[StoredEvent], timings: bool, hints: &Hints) -> String {
     let (mut state, mut text) = (RunState::default(), String::new());
     for event in events {
         if let Some(stamped) = event.read() {
             state.fold(&stamped);
-            text += &plain::text(&state, &stamped, timings);
+            text += &plain::text(&state, &stamped, timings, hints);
         } else {
             text += &plain::unknown(&state, event);
         }

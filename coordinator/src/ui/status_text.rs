@@ -1,7 +1,8 @@
 //! The output of `quorate status`: a summary, the nodes, the members of etcd, and what to do next.
 
-use quorate_proto::{DriftRecord, NodeName};
+use quorate_proto::{Diagnostic, DriftRecord, NodeName};
 
+use super::hints::{self, Hints};
 use super::lists::{abridged, few};
 use super::{backup_text, duration, first_few, indented, node_table, plural, table, utc, utc_s};
 use crate::plan::absence;
@@ -17,6 +18,16 @@ const CLOCK_MS: u64 = 500;
 
 /// Returns the status. `machines` adds columns about the machines.
 pub fn text(status: &Status, machines: bool) -> String {
+    text_with(status, machines, None, &Hints::default())
+}
+
+/// Does the same, and names the cause before the next command.
+pub(crate) fn text_with(
+    status: &Status,
+    machines: bool,
+    verdict: Option<&Diagnostic>,
+    hints: &Hints,
+) -> String {
     let versions: Vec<String> = status.versions.iter().map(ToString::to_string).collect();
     let versions = match versions.join(" and ") {
         none if none.is_empty() => none,
@@ -31,7 +42,7 @@ pub fn text(status: &Status, machines: bool) -> String {
     let blocked =
         status.blocked.iter().map(|it| format!("blocked: {}\n", indented(&abridged(it), 2)));
     format!(
-        "cluster {}{versions}\n{}\n\n{}\n{notes}{}{}{}\n{}next: {}\n",
+        "cluster {}{versions}\n{}\n\n{}\n{notes}{}{}{}\n{}{}next: {}\n",
         status.cluster,
         status.summary,
         node_table::text(status, machines),
@@ -41,9 +52,10 @@ pub fn text(status: &Status, machines: bool) -> String {
             (None, []) => "etcd: no member is reachable\n".to_owned(),
             (_, urls) => format!("etcd: not managed by quorate, at {}\n", urls.join(", ")),
         },
-        status.backup.as_ref().map(backup_text::line).unwrap_or_default(),
-        blocked.collect::<String>(),
-        status.next,
+        hints.text(&status.backup.as_ref().map(backup_text::line).unwrap_or_default()),
+        hints.text(&blocked.collect::<String>()),
+        verdict.map(hints::cause).unwrap_or_default(),
+        hints.text(&status.next),
     )
 }
 

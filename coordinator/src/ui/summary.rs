@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use quorate_proto::{Finding, StepId};
+use quorate_proto::{Diagnostic, Finding, StepId};
 
-use super::lists::{abridged, few};
-use super::{duration, first_few, indented, plural, seconds};
-use crate::plan::absence;
-use crate::run::{Account, Ended, Failed, Outcome, REJECTED, RunState};
+use super::hints::{self, Hints};
+use super::lists::few;
+use super::{blocked, duration, first_few, indented, plural, seconds};
+use crate::plan::{Absence, absence};
+use crate::run::{Account, Ended, Failed, Outcome, RunState};
 use crate::status::recovery;
 
 /// The text after Ctrl-C.
@@ -34,12 +35,25 @@ pub fn text(state: &RunState, outcome: &Outcome, account: &Account) -> String {
             format!("cluster {cluster} is incomplete: {}\n{}", pending_on(pending), again(state))
         }
         Outcome::Blocked { reasons } => {
-            let reasons =
-                reasons.iter().map(|reason| format!("  - {}\n", indented(&abridged(reason), 4)));
+            // The runs of earlier releases have only the texts.
+            let decoded = reasons.iter().map(|text| Diagnostic::from_text("blocked", text));
+            let reasons = if state.diagnostics.is_empty() {
+                decoded.collect()
+            } else {
+                state.diagnostics.clone()
+            };
+            let reasons = reasons.iter().map(|it| format!("  - {}\n", hints::entry(it, 4)));
+            let head = match (state.done, &state.blocked[..]) {
+                (0, _) | (_, []) => format!("cluster {cluster}: the pending steps are blocked"),
+                (done, steps) => format!(
+                    "cluster {cluster} is incomplete: {} done, {}",
+                    plural(done, "step"),
+                    blocked(steps.iter())
+                ),
+            };
             let blocked = title.blocked.as_ref().map(|blocked| format!("  {blocked}\n"));
             format!(
-                "cluster {cluster}: the pending steps are blocked\n{}\
-                 next: resolve the above, then run `{command}` again\n{}",
+                "{head}\n{}next: resolve the above, then run `{command}` again\n{}",
                 reasons.collect::<String>(),
                 blocked.unwrap_or_default(),
             )
@@ -70,8 +84,12 @@ pub fn text(state: &RunState, outcome: &Outcome, account: &Account) -> String {
 
 /// Returns a failure with its causes, output and hint.
 pub fn failed(failed: &Failed) -> String {
+    failure(failed, &Hints::default())
+}
+
+pub(super) fn failure(failed: &Failed, hints: &Hints) -> String {
     let failure = failed.failure.clone().unwrap_or_default();
-    let causes = failure.causes.join("\n      caused by: ");
+    let causes = hints.text(&failure.causes.join("\n      caused by: "));
     let causes = if causes.is_empty() { causes } else { format!("    {causes}\n") };
     let quoted = |title: &str, lines: &[String]| match lines {
         [] => String::new(),
@@ -83,15 +101,19 @@ pub fn failed(failed: &Failed) -> String {
     });
     format!(
         "{causes}{}{}{}    hint: {}\n",
-        found(&failed.finding, "    "),
+        found_with(&failed.finding, "    ", hints),
         quoted("last output", &failure.output),
         quoted("journal", &failure.journal),
-        indented(&advice, 4)
+        indented(&hints.text(&advice), 4)
     )
 }
 
 /// Returns the findings of a check; empty if the goal is satisfied.
 pub fn found(finding: &Finding, indent: &str) -> String {
+    found_with(finding, indent, &Hints::default())
+}
+
+pub(super) fn found_with(finding: &Finding, indent: &str, hints: &Hints) -> String {
     match finding {
         Finding::Satisfied => String::new(),
         Finding::Drifted(drifts) => drifts
@@ -101,7 +123,7 @@ pub fn found(finding: &Finding, indent: &str) -> String {
             })
             .collect(),
         Finding::Unknown { why } => format!("{indent}unknown: {why}\n"),
-        Finding::Refused { why } => format!("{indent}{why}\n"),
+        Finding::Refused { why } => format!("{indent}{}\n", hints.text(why)),
     }
 }
 
@@ -142,10 +164,13 @@ fn again(state: &RunState) -> String {
             "    hint: if the machine is permanently lost, remove it from the specification and run \
              `quorate node remove {node}`\n"
         );
-        let hint = if why.starts_with(REJECTED) { "" } else { &hint };
+        let hint = if Absence::of(why) == Absence::Rejected { "" } else { &hint };
         format!("  {node} is {}: {why}\n{hint}", absence(why))
     });
     let (failures, hints) = (few(failures), few(hints));
+    if let Some(verdict) = state.diagnostics.first() {
+        return format!("{failures}{hints}{}", hints::verdict(verdict));
+    }
     let fix = (!failures.is_empty()).then(|| "fix the failures, ".to_owned());
     let start = (!hints.is_empty()).then(|| format!("{}, ", recovery(unreachable)));
     let first: String = fix.into_iter().chain(start).collect();

@@ -6,7 +6,7 @@ use quorate_proto::{
     Term,
 };
 
-use super::{duration, json, live, plain, plural, runs_text, status_text, utc};
+use super::{duration, hints, json, live, plain, plural, runs_text, status_text, utc};
 use crate::plan::ConcurrencyGroup;
 use crate::procedure::{Procedure, Removal, Title};
 use crate::run::{
@@ -122,7 +122,7 @@ fn fold(events: &[Stamped]) -> (RunState, String) {
     let (mut state, mut text) = (RunState::default(), String::new());
     for stamped in events {
         state.fold(stamped);
-        text += &plain::lines(&state, stamped);
+        text += &plain::lines(&state, stamped, &hints::Hints::default());
     }
     (state, text)
 }
@@ -133,7 +133,7 @@ fn summary(events: &[Stamped], outcome: Outcome) -> String {
     let event = RunEvent::Finished { outcome, account: state.account_until(13_000) };
     let stamped = Stamped { seq: 12, at_ms: 13_000, event };
     state.fold(&stamped);
-    plain::lines(&state, &stamped)
+    plain::lines(&state, &stamped, &hints::Hints::default())
 }
 
 #[test]

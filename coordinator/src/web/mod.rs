@@ -39,6 +39,7 @@ use self::live::{Live, Task};
 use self::refusal::Refusal;
 use crate::listener;
 use crate::spec::Loaded;
+use crate::ui::hints::Hints;
 use crate::workflow::{Paths, Session};
 
 /// The path, the type and the content of each embedded file.
@@ -54,6 +55,7 @@ pub type ReadSpec = Box<dyn Fn() -> Option<Loaded> + Send + Sync>;
 /// The page of one cluster. Its surveys end when it is dropped.
 pub struct Dashboard {
     live: Arc<Live>,
+    hints: Hints,
     _tasks: [Task; 3],
 }
 
@@ -61,6 +63,7 @@ pub struct Dashboard {
 struct App {
     live: Arc<Live>,
     access: Arc<Access>,
+    hints: Hints,
     /// The open streams of events, by their visitor.
     streams: Arc<Limiter<Sha256>>,
 }
@@ -69,15 +72,30 @@ impl Dashboard {
     /// Prepares the page. It calls no node before its first visitor. `read` is called before each
     /// survey.
     pub fn start(session: Session, read: ReadSpec, paths: Paths) -> Result<Self, WebError> {
+        Self::with_hints(session, read, paths, Hints::default())
+    }
+
+    /// Does the same for pages whose commands select the cluster.
+    pub(crate) fn with_hints(
+        session: Session,
+        read: ReadSpec,
+        paths: Paths,
+        hints: Hints,
+    ) -> Result<Self, WebError> {
         let live = Arc::new(Live::new(session, read, paths));
         let tasks = live.start().map_err(WebError::Thread)?;
-        Ok(Self { live, _tasks: tasks })
+        Ok(Self { live, hints, _tasks: tasks })
     }
 
     /// Answers requests, and never returns.
     pub async fn serve(&self, listener: TcpListener, access: Arc<Access>) {
         let streams = Limiter::new(events::STREAMS, events::STREAMS_PER_VISITOR);
-        let app = App { live: Arc::clone(&self.live), access: Arc::clone(&access), streams };
+        let app = App {
+            live: Arc::clone(&self.live),
+            access: Arc::clone(&access),
+            hints: self.hints.clone(),
+            streams,
+        };
         let served = listener::serve(listener, access.tls(), access.limits(), router(app));
         tokio::join!(served, access.keep_certificate());
     }

@@ -8,7 +8,7 @@ use askama::filters::HtmlSafe;
 use quorate_proto::Redactor;
 use quorate_proto::redact::{HIDDEN, names_secret};
 
-use crate::ui::hints;
+use crate::ui::hints::Hints;
 use crate::ui::lists::abridged;
 
 /// Returns a text without secrets and control characters. The templates escape it.
@@ -63,11 +63,14 @@ impl Badge {
     pub(super) const UNKNOWN: Self = Self { tone: Tone::Unknown, word: "Unknown" };
 }
 
-/// A text of quorate, in which backticks enclose commands.
+/// A text of quorate, in which backticks enclose commands. They get the flags of the value `hints`,
+/// so that a pasted one acts on this cluster.
 #[derive(Debug, Clone, Default, Template)]
 #[template(
     ext = "html",
-    source = "{% for part in parts %}{% if loop.index0 % 2 == 1 %}<code>{{ part }}</code>{% else %}{{ part }}{% endif %}{% endfor %}"
+    source = r#"{% for part in parts %}{% if loop.index0 % 2 == 0 %}{{ part }}{% else %}<code>
+        {%- if let Ok(hints) = "hints"|value::<Hints> %}{{ hints.command(part) }}{% else %}{{ part }}{% endif -%}
+        </code>{% endif %}{% endfor %}"#
 )]
 pub(super) struct Text {
     parts: Vec<String>,
@@ -76,9 +79,8 @@ pub(super) struct Text {
 impl HtmlSafe for Text {}
 
 impl Text {
-    /// Completes the commands, so that a pasted one acts on this cluster.
     pub(super) fn of(text: &str) -> Self {
-        let text = clean(&hints::completed(&abridged(text.trim())));
+        let text = clean(&abridged(text.trim()));
         if text.matches('`').count() % 2 == 1 {
             return Self { parts: vec![text] };
         }

@@ -9,7 +9,10 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use quorate_proto::goal::AgentRelease;
-use quorate_proto::{Capability, Facts, InstalledAgent, NodeName, PackageForm, Role, Sha256};
+use quorate_proto::{
+    Capability, Diagnose as _, Diagnostic, Facts, InstalledAgent, NodeName, PackageForm, Role,
+    Sha256,
+};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
@@ -102,13 +105,14 @@ impl Workflow for AgentUpgradeRequest {
                     block(node, without_facts(observed.why_unreachable(node).unwrap_or_default()));
                 }
                 Some(facts) if facts.supports(Capability::AGENT_UPGRADE) => able.push(facts),
-                Some(Facts { under_way: Some(it), .. }) => block(
-                    node,
-                    format!(
-                        "running {}\nhint: wait until `quorate status` shows that it has ended",
-                        it.goal
-                    ),
-                ),
+                Some(Facts { under_way: Some(it), .. }) => {
+                    let busy = Diagnostic::new("busy", format!("running {}", it.goal));
+                    block(
+                        node,
+                        busy.hint("wait until `quorate status` shows that it has ended")
+                            .to_string(),
+                    );
+                }
                 Some(_) => course.over_ssh.push(node.clone()),
             }
         }
@@ -118,10 +122,8 @@ impl Workflow for AgentUpgradeRequest {
         let (id, mut contents) = (Uuid::now_v7().to_string(), Contents::new());
         for (facts, answer) in able.into_iter().zip(answers) {
             let answer = answer.map_err(|error| {
-                format!(
-                    "{}\nhint: upgrade the agent on the node itself, or name the other nodes",
-                    error.why()
-                )
+                let hint = "upgrade the agent on the node itself, or name the other nodes";
+                Diagnostic::new("unknown-package", error.why()).hint(hint).to_string()
             });
             match answer
                 .and_then(|it| self.pending(facts, it, &course.packages, &id, &mut contents))
@@ -192,11 +194,13 @@ impl AgentUpgradeRequest {
         let package = packages.select(form, &facts.machine.architecture);
         let package @ AgentPackage { path, version, .. } = package.map_err(|it| it.to_string())?;
         if self.packages.is_empty() && numbers(version) < numbers(&former.version) {
-            return Err(format!(
-                "agent {} is newer than {version}, which came with quorate\nhint: upgrade quorate \
-                 first or, to go back, name the package with --agent-package",
+            let newer = format!(
+                "agent {} is newer than {version}, which came with quorate",
                 former.version
-            ));
+            );
+            let hint =
+                "upgrade quorate first or, to go back, name the package with --agent-package";
+            return Err(Diagnostic::new("newer-agent", newer).hint(hint).to_string());
         }
         let (sha256, content) = match contents.get(path) {
             Some(known) => known.clone(),
@@ -276,18 +280,14 @@ async fn send(
 }
 
 fn without_facts(why: &str) -> String {
-    format!(
-        "{}: {why}\nhint: start the machine and its agent, or name the other nodes",
-        absence(why)
-    )
+    let absent = Diagnostic::new("unreachable", format!("{}: {why}", absence(why)));
+    absent.hint("start the machine and its agent, or name the other nodes").to_string()
 }
 
 fn invalid(error: &PackageError) -> Problem {
-    let text = error.to_string();
-    let (message, hint) =
-        text.split_once("\nhint: ").map_or((&*text, None), |(it, hint)| (it, Some(hint)));
-    let cause = std::error::Error::source(error).map(ToString::to_string);
-    Problem { cause, hint: hint.map(str::to_owned), ..Problem::invalid(message) }
+    let Diagnostic { message, causes, hints, .. } = error.diagnostic().with_sources(error);
+    let (cause, hint) = (causes.into_iter().next(), hints.into_iter().next().map(|it| it.text));
+    Problem { cause, hint, ..Problem::invalid(message) }
 }
 
 /// Returns the major, minor and patch version at the start of a package's version.

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use async_trait::async_trait;
 use quorate_proto::goal::Kind;
-use quorate_proto::{Facts, Role as OperatorRole, Sha256, in_one_line, stored};
+use quorate_proto::{Diagnose as _, Diagnostic, Facts, Role as OperatorRole, Sha256, stored};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -111,13 +111,13 @@ impl Workflow for DestroyRequest {
         // The reset deletes the password on the nodes, and leaves their repositories.
         let other = session.password_tag()?.and_then(|it| backup_password::warning(it, &observed));
         if let Some(other) = other.filter(|_| self.backup.is_some()) {
-            let lost = format!("the reset would delete that password\nhint: {WITHOUT_BACKUP}");
+            let lost = without_backup("the reset would delete that password");
             return Err(WorkflowError::Blocked(vec![other.to_string(), lost]));
         }
         if matches!(backup, LastBackup::Pending(_)) {
             match session.assess(&Procedure::BackUp(BackUp::now(&observed))).await {
                 Err(WorkflowError::Blocked(mut reasons)) => {
-                    reasons.push(format!("no last backup can be made\nhint: {WITHOUT_BACKUP}"));
+                    reasons.push(without_backup("no last backup can be made"));
                     return Err(WorkflowError::Blocked(reasons));
                 }
                 assessed => drop(assessed?),
@@ -214,6 +214,10 @@ impl DestroyRequest {
     }
 }
 
+fn without_backup(reason: &str) -> String {
+    Diagnostic::new("no-last-backup", reason).hint(WITHOUT_BACKUP).to_string()
+}
+
 /// Returns whether no control plane and no member of etcd is reset, or being reset.
 fn is_whole(spec: &ClusterSpec, observed: &Observed) -> bool {
     let is_reset = |facts: &Facts| {
@@ -233,7 +237,6 @@ async fn copy_backups(
     observer: &dyn Observer,
 ) -> Result<(), Problem> {
     let failed = |why: String| {
-        let why = why.split("\nhint: ").next().unwrap_or_default().to_owned();
         Problem::failed("cannot copy the last backup, no node was reset").because(why).hint(
             format!(
                 "run the same command again, with --backup-dir for another disk; {WITHOUT_BACKUP}"
@@ -253,7 +256,7 @@ async fn copy_backups(
         if let Err(error) = fetch(&*session.fleet, node, &copy, now_s, u64::MAX).await {
             // The next attempt has another folder.
             fs::remove_dir_all(&partial).ok();
-            return Err(failed(in_one_line(&error)));
+            return Err(failed(error.diagnostic().with_sources(&error).in_one_line()));
         }
     }
     let parent = folder.parent().unwrap_or(folder);

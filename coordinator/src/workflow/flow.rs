@@ -216,7 +216,8 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
         let assessed = self.caller.unless_interrupted(async {
             // Together, so that silent nodes cost one timeout.
             let trust = session.update_trust(self.caller.observer);
-            let (updated, assessed) = tokio::join!(trust, session.assess(procedure));
+            let assessed = session.assess_for(procedure, Some(self.caller.observer));
+            let (updated, assessed) = tokio::join!(trust, assessed);
             updated?;
             assessed
         });
@@ -237,8 +238,9 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
             begun.map_err(|error| self.warn_not_stored(&error)).ok()?
         });
         let unchanged = first.plan.is_complete().then(|| first.observed.clone());
-        let outcome =
-            apply_titled(request, title, first, &mut session.paths.history()?, view()).await?;
+        let (store, verdict) =
+            (&mut session.paths.history()?, Box::pin(session.verdict_after_failure()));
+        let outcome = apply_titled(request, title, first, store, view(), verdict).await?;
         if let Some(change) = change.filter(|_| outcome == Outcome::Satisfied)
             && let Err(error) = change.complete(state, &spec.name)
         {

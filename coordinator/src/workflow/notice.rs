@@ -1,6 +1,6 @@
 //! The events of a workflow outside its runs, and their receiver.
 
-use quorate_proto::{Backup, NodeName};
+use quorate_proto::{Backup, Diagnostic, NodeName};
 
 use super::{Problem, WorkflowError};
 use crate::doctor::Finding;
@@ -39,6 +39,11 @@ pub enum Notice<'a> {
     Note(&'a str),
     /// A line with a result that no run reports.
     Result(&'a str),
+    /// A problem that does not stop the workflow.
+    Warning(&'a Diagnostic),
+    /// The reasons why a plan is blocked, which its error has only as texts, and their cause if
+    /// `doctor` finds one.
+    Blocked(&'a [Diagnostic], Option<&'a Diagnostic>),
     /// An error after which the workflow continues.
     Error(&'a WorkflowError),
     /// etcd has the data of this backup; later changes are lost.

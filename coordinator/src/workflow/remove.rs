@@ -6,7 +6,7 @@ use std::net::IpAddr;
 
 use async_trait::async_trait;
 use quorate_proto::goal::{DrainedPods, Evictions, NodeLabels, Reset};
-use quorate_proto::{AGENT_PORT, EtcdMember, Machine, NodeName, Role as OperatorRole};
+use quorate_proto::{AGENT_PORT, Diagnostic, EtcdMember, Machine, NodeName, Role as OperatorRole};
 use serde::{Deserialize, Serialize};
 
 use super::{Flow, Notice, Observer, Problem, Session, Workflow, WorkflowError};
@@ -129,10 +129,11 @@ async fn update_balancers(
     let (forget, has_keepalived, Assessment { observed, plan }) = match planned.await {
         None => return Ok(flow.interrupted()),
         Some(Err(WorkflowError::Blocked(reasons))) => {
-            let why = reasons.first().and_then(|it| it.lines().next()).unwrap_or_default();
-            warn(format!(
-                "the load balancers still have {node}: {why}\nhint: settle that, and run the same command again"
-            ));
+            let why = Diagnostic::from_text("blocked", reasons.first().map_or("", String::as_str));
+            let kept = format!("the load balancers still have {node}: {}", why.message);
+            let kept = Diagnostic::new("balancers-not-updated", kept);
+            observer
+                .notify(Notice::Warning(&kept.hint("settle that, and run the same command again")));
             return Ok(Outcome::Satisfied);
         }
         Some(planned) => planned?,

@@ -6,15 +6,16 @@ use std::time::SystemTime;
 
 use arc_swap::ArcSwap;
 use futures_util::future::join_all;
-use quorate_proto::{NodeName, PasswordTag, Secret, ServedCertificate};
-use quorate_trust::{Leaf, Role, SiteId};
+use quorate_proto::{Diagnose as _, Diagnostic, NodeName, PasswordTag, Secret, ServedCertificate};
+use quorate_trust::{Leaf, Right, Role, SiteId};
 
 use super::{Notice, Observer, Problem, ProblemKind, WorkflowError, applied, roles};
+use crate::doctor::verdict;
 use crate::fleet::{Channels, Fleet, FleetError, GrpcFleet, Pushed, TrustCalls};
 use crate::plan::{Observed, backup_password, fitness_warnings};
 use crate::procedure::Procedure;
 use crate::run::PastRun;
-use crate::run::driver::{Assessment, assess, past_runs, survey};
+use crate::run::driver::{Assessment, Survey, assess_as_data, past_runs, survey};
 use crate::site::{
     OperatorCredentials, RenewalMode, Renewed, Site, SiteError, due, own_history, renew_all,
 };
@@ -178,6 +179,15 @@ impl Session {
 
     /// Checks all nodes without a claim, and plans the pending steps of a procedure.
     pub async fn assess(&self, procedure: &Procedure) -> Result<Assessment, WorkflowError> {
+        self.assess_for(procedure, None).await
+    }
+
+    /// Does the same, and tells an observer why the plan is blocked.
+    pub(crate) async fn assess_for(
+        &self,
+        procedure: &Procedure,
+        observer: Option<&dyn Observer>,
+    ) -> Result<Assessment, WorkflowError> {
         let Self { loaded, fleet, .. } = self;
         // Without the store of the site it is unknown how nodes were enrolled.
         let spent = self.store()?.as_ref().map(Store::spent_tokens).transpose()?;
@@ -185,8 +195,16 @@ impl Session {
         if !against.is_empty() {
             return Err(WorkflowError::Blocked(against));
         }
-        let mut found =
-            assess(fleet, &loaded.spec, procedure).await.map_err(WorkflowError::Blocked)?;
+        let mut found = match (assess_as_data(fleet, &loaded.spec, procedure).await, observer) {
+            (Err(blocked), Some(observer)) => {
+                let has_cause = *procedure == Procedure::BringUp && blocked.may_be_a_symptom();
+                let verdict =
+                    if has_cause { Box::pin(self.verdict_after_failure()).await } else { None };
+                observer.notify(Notice::Blocked(&blocked.diagnostics(), verdict.as_ref()));
+                return Err(blocked.into());
+            }
+            (assessed, _) => assessed?,
+        };
         let other =
             self.password_tag()?.and_then(|it| backup_password::warning(it, &found.observed));
         found.plan.warnings.extend(other);
@@ -195,6 +213,18 @@ impl Session {
             found.plan.warnings.extend(fitness_warnings(&loaded.spec, &found.observed));
         }
         Ok(found)
+    }
+
+    /// Returns the cause of the cluster's trouble, if the operator may examine it.
+    pub(crate) async fn verdict(&self, survey: &Survey, is_suspect: bool) -> Option<Diagnostic> {
+        self.require_role(Right::Examine.least()).ok()?;
+        let worst = verdict::of(&self.fleet, &self.loaded.spec, survey, is_suspect);
+        Some(Box::pin(worst).await?.diagnostic())
+    }
+
+    pub(super) async fn verdict_after_failure(&self) -> Option<Diagnostic> {
+        self.require_role(Right::Examine.least()).ok()?;
+        verdict::after_failure(&self.fleet, &self.loaded.spec).await
     }
 
     /// Sends the newest trust bundle to reachable nodes, and renews certificates that are past a

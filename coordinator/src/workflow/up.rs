@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_proto::Diagnostic;
 use tokio::time::{Instant, timeout_at};
 
 use super::flow::INTERRUPTED;
@@ -78,6 +79,7 @@ async fn survey(session: &Session, observer: &dyn Observer) -> Result<(), Workfl
         note(&format!("the survey is incomplete ({why}); `quorate doctor` takes more time for it"));
     }
     let Some(last) = blocking.last_mut() else { return Ok(()) };
-    last.push_str("\nhint: if a hook or the installation resolves this, add --no-survey");
+    let hint = "if a hook or the installation resolves this, add --no-survey";
+    *last = Diagnostic::from_text("survey", last).hint(hint).to_string();
     Err(WorkflowError::Blocked(blocking))
 }

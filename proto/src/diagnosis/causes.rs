@@ -299,6 +299,9 @@ table! {
         => row("the machine is off, or not connected to the network",
             "check its power and its network; if it is permanently lost, remove it from \
              cluster.yaml and run `quorate node remove NODE`");
+    JumpHostDown "jump-host-down"
+        => row("the jump host of the node is unavailable, so the state of the node is unknown",
+            "log in to the jump host with `ssh`, and check `ssh.proxyJump` in cluster.yaml");
     AgentDown "agent-down"
         => row("the machine is running, but its agent does not answer",
             "run `systemctl restart quorate-executor.socket quorate-agent` on the node, and check \

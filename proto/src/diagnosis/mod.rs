@@ -48,6 +48,24 @@ impl Cause {
         Self::ALL.iter().copied().find(matches)
     }
 
+    /// Returns whether it ends a component at its start. The lines of others may be old, or effects.
+    pub fn is_fatal(self) -> bool {
+        const FATAL: [Cause; 11] = [
+            Cause::UnknownFlag,
+            Cause::UnknownFeatureGate,
+            Cause::ConfigInvalid,
+            Cause::CriDisabled,
+            Cause::PortInUse,
+            Cause::SwapOn,
+            Cause::InotifyLimits,
+            Cause::DnsLoop,
+            Cause::EtcdDamaged,
+            Cause::MemberRemoved,
+            Cause::LearnerMarkLeft,
+        ];
+        FATAL.contains(&self)
+    }
+
     /// Returns the cause and its remedy in one line, for a cause without a subject.
     pub fn advice(self) -> String {
         let Signature { text, remedy, .. } = self.row();

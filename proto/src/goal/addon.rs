@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::digest::Sha256;
 use crate::secret::Secret;
@@ -71,6 +72,29 @@ pub struct ObjectId {
     /// `None` for the namespace of the add-on, and for kinds without namespaces.
     pub namespace: Option<String>,
     pub name: String,
+}
+
+impl ObjectId {
+    /// Returns the ID of an object; `None` if it lacks `apiVersion`, `kind` or `metadata.name`.
+    pub fn of(object: &Value) -> Option<Self> {
+        let text = |pointer| {
+            Some(object.pointer(pointer)?.as_str().filter(|it| !it.is_empty())?.to_owned())
+        };
+        Some(Self {
+            api_version: text("/apiVersion")?,
+            kind: text("/kind")?,
+            namespace: text("/metadata/namespace"),
+            name: text("/metadata/name")?,
+        })
+    }
+
+    /// Returns the items of a document that is a list, or else the document.
+    pub fn unlisted(document: Value) -> Vec<Value> {
+        let is_list =
+            document.get("kind").and_then(Value::as_str).is_some_and(|it| it.ends_with("List"));
+        let items = document.get("items").and_then(Value::as_array).filter(|_| is_list).cloned();
+        items.unwrap_or_else(|| vec![document])
+    }
 }
 
 impl fmt::Display for ObjectId {

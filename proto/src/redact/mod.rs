@@ -13,6 +13,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 pub use stream::Stream;
 
+use crate::diagnostic::Hint;
 use crate::event::{Event, Failure};
 use crate::finding::{Drift, Finding};
 use crate::plain::plain;
@@ -98,6 +99,15 @@ impl Redactor {
             journal: clean(failure.journal),
             advice: failure.advice.map(|advice| self.text(&advice)),
             transient: failure.transient,
+            diagnostic: failure.diagnostic.map(|mut found| {
+                let texts = clean([vec![found.message], found.causes].concat());
+                (found.message, found.causes) = match texts.split_first() {
+                    Some((message, causes)) => (message.clone(), causes.to_vec()),
+                    None => Default::default(),
+                };
+                found.hints.iter_mut().for_each(|hint| *hint = Hint::new(self.text(&hint.text)));
+                found
+            }),
         }
     }
 }

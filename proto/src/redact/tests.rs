@@ -96,6 +96,7 @@ fn all_parts_of_event_are_redacted() {
         journal: texts(),
         advice: Some(said.clone()),
         transient: false,
+        diagnostic: None,
     };
     let activity = Activity { kind: crate::ActivityKind::Own, text: said.clone() };
     let events = [

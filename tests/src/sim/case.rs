@@ -420,6 +420,7 @@ impl SimCluster {
             Blocked::NoControlPlane
             | Blocked::Untrusted(_)
             | Blocked::AgentsTooOld(_)
+            | Blocked::Withheld(_)
             | Blocked::ForeignCluster { .. }
             | Blocked::JoinedElsewhere { .. }
             | Blocked::DataWithoutAuthority { .. }

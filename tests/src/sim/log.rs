@@ -48,6 +48,7 @@ pub(super) fn is_of_nodes(event: &RunEvent) -> bool {
         | RunEvent::Retrying { .. }
         | RunEvent::Note { .. }
         | RunEvent::Interrupted
+        | RunEvent::Diagnosed { .. }
         | RunEvent::Finished { .. } => false,
     }
 }
@@ -74,6 +75,7 @@ fn describe(event: &RunEvent, sent: &impl Fn(&OperationId) -> bool) -> Option<St
         RunEvent::Disconnected { step, .. } => format!("-- {step} breaks"),
         RunEvent::Retrying { step, .. } => format!("{step} fails, to be tried again"),
         RunEvent::Interrupted => "interrupted".to_owned(),
+        RunEvent::Diagnosed { diagnostics } => format!("diagnosed: {diagnostics:?}"),
         RunEvent::Started { .. }
         | RunEvent::Progress { .. }
         | RunEvent::Note { .. }

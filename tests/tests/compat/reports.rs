@@ -32,7 +32,8 @@ impl Execute for Recorded {
         } else if let Call::Check { goals } = call {
             let is_known = |it: Capability| self.facts.capabilities.contains(it.name);
             let check = |goal| {
-                (self.check)(goal).filter(|_| Capability::needed_by(goal).is_none_or(is_known))
+                (self.check)(goal)
+                    .filter(|_| Capability::all_needed_by(goal).into_iter().all(is_known))
             };
             let findings: Option<_> = goals.iter().map(check).collect();
             findings.map_or_else(

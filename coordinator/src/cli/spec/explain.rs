@@ -24,7 +24,7 @@ pub(in crate::cli) struct ExplainArgs {
 impl ExplainArgs {
     pub(super) fn run(&self) -> Result<Exit, CliError> {
         let found = spec::explain(self.field.as_deref().unwrap_or_default());
-        let mut field = found.map_err(|error| CliError::new(Exit::Usage, &error))?;
+        let mut field = found.map_err(|error| CliError::of(Exit::Usage, &error))?;
         if !self.recursive {
             field.truncate(1);
         }

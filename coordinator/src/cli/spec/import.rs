@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use quorate_proto::Version;
+use quorate_proto::{Diagnostic, Version};
 
 use crate::cli::args::OutputArgs;
 use crate::cli::{CliError, Exit};
@@ -55,7 +55,7 @@ impl ImportArgs {
                 (Role::Worker, self.workers.clone()),
             ],
         };
-        let imported = import.run().map_err(|error| CliError::new(Exit::Spec, &error))?;
+        let imported = import.run().map_err(|error| CliError::of(Exit::Spec, &error))?;
         if self.output.output.is_structured() {
             self.output.output.print_value(&imported);
         } else {
@@ -68,7 +68,7 @@ impl ImportArgs {
 
 fn remarks(imported: &Imported) -> String {
     let problem = |Problem { path, message, hint, .. }: &Problem| {
-        format!("{path}: {message}\n    hint: {hint}")
+        ui::hints::entry(&Diagnostic::new("invalid", format!("{path}: {message}")).hint(hint), 4)
     };
     let problems = Vec::from_iter(imported.problems.iter().map(problem));
     let lists = [

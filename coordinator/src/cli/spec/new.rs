@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use quorate_proto::Version;
+use quorate_proto::{Diagnostic, Version};
 
 use crate::cli::args::OutputArgs;
 use crate::cli::{CliError, Exit};
@@ -89,7 +89,7 @@ impl NewArgs {
             ui::print_error(&format!("{choice}; --kubernetes-version selects another\n"));
         }
         for Problem { message, hint, .. } in warnings {
-            ui::print_error(&format!("warning: {message}\nhint: {hint}\n"));
+            ui::print_error(&ui::hints::warning(&Diagnostic::new("doubtful", message).hint(hint)));
         }
         super::print_document(self.output.output, &text, Output::Yaml);
         Ok(Exit::Success)
@@ -138,13 +138,15 @@ impl NewArgs {
 
 /// Returns the text with its warnings, if it passes `spec check`.
 fn checked(template: &Template, now_s: i64) -> Result<(String, Vec<Problem>), CliError> {
-    let text = template.text().map_err(|error| CliError::new(Exit::Usage, &error))?;
+    let text = template.text().map_err(|error| CliError::of(Exit::Usage, &error))?;
     let loaded = spec::parse_as(&text, "cluster.yaml", Path::new(""), Variant::AsOf(now_s));
     let loaded = loaded.map_err(|Problems(all)| {
         let errors = all.into_iter().filter(|problem| problem.severity == Severity::Error);
-        let reason = |it: Problem| format!("{}: {}\nhint: {}", it.path, it.message, it.hint);
+        let reason = |it: Problem| {
+            Diagnostic::new("invalid", format!("{}: {}", it.path, it.message)).hint(it.hint)
+        };
         CliError::message(Exit::Usage, "these options give an invalid specification")
-            .reasons(errors.map(reason))
+            .diagnosed(errors.map(reason).collect(), None)
     })?;
     Ok((text, loaded.warnings))
 }

@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use quorate_proto::NodeName;
 use quorate_proto::diagnosis::{Port, Protocol};
+use quorate_proto::{Diagnostic, NodeName};
 use tokio::time::Instant;
 
 use super::calls::Calls;
@@ -118,7 +118,8 @@ fn lines(spec: &ClusterSpec, measured: &Measurements) -> Vec<String> {
     let mut all = Vec::new();
     symptoms::add_measured(spec, measured, &mut all);
     let line = |it: findings::Finding| {
-        format!("{} ({})\nhint: {}", it.text, first_few(&it.evidence, 4), it.remedy)
+        let message = format!("{} ({})", it.text, first_few(&it.evidence, 4));
+        Diagnostic::new(it.cause.id(), message).hint(it.remedy).to_string()
     };
     findings::of(spec, &all).into_iter().map(line).collect()
 }

@@ -7,20 +7,6 @@ use crate::doctor::symptom::Confidence::{High, Medium};
 use crate::doctor::symptom::{Part, Symptom};
 use crate::spec::{ClusterSpec, NodeSpec, Role};
 
-/// Causes that end a component at its start. Others may be old lines, or effects.
-const FATAL: [Cause; 11] = [
-    Cause::UnknownFlag,
-    Cause::UnknownFeatureGate,
-    Cause::ConfigInvalid,
-    Cause::CriDisabled,
-    Cause::PortInUse,
-    Cause::SwapOn,
-    Cause::InotifyLimits,
-    Cause::DnsLoop,
-    Cause::EtcdDamaged,
-    Cause::MemberRemoved,
-    Cause::LearnerMarkLeft,
-];
 /// The kubelet logs these about pods, and the objects of the API show them better.
 const OF_PODS: [Cause; 2] = [Cause::ImagePull, Cause::CniNotInitialised];
 /// The lines of a running component that count as current.
@@ -111,7 +97,7 @@ pub(super) fn in_log<'a>(
 ) -> Option<Symptom> {
     lines.find_map(|line| {
         let cause = Cause::in_log(line).filter(|cause| !OF_PODS.contains(cause))?;
-        let confidence = if FATAL.contains(&cause) { High } else { Medium };
+        let confidence = if cause.is_fatal() { High } else { Medium };
         Some(Symptom::new(cause, part, confidence, quoted(line)))
     })
 }

@@ -9,11 +9,10 @@ use crate::doctor::symptom::Confidence::High;
 use crate::doctor::symptom::{Part, Symptom};
 use crate::doctor::{Cluster, majority, package_keys};
 use crate::elapsed::duration;
-use crate::plan::restricted_folders;
-use crate::run::REJECTED;
+use crate::plan::{AbsenceCause, restricted_folders};
 use crate::spec::NodeSpec;
 
-/// From this difference on etcd warns, and `quorate apply` is blocked.
+/// From this difference on etcd warns.
 const CLOCK_MS: i64 = 1_000;
 /// A disk is full with less than this share in percent, if that is also less than a GiB.
 const FREE_PERCENT: u64 = 3;
@@ -39,16 +38,22 @@ pub(super) fn add(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
 
 fn unreachable(cluster: Cluster<'_>, node: &NodeSpec, why: &str) -> Symptom {
     let survey = &cluster.gathered.survey;
-    let mut untrusted = survey.wrong_peers.iter().chain(&survey.changed_logs);
-    if why.starts_with(REJECTED) || untrusted.any(|(name, _)| *name == node.name) {
+    let cause = AbsenceCause::of(why);
+    let is_rejected = matches!(cause, AbsenceCause::Rejected | AbsenceCause::WrongPeer);
+    if is_rejected || survey.changed_logs.iter().any(|(name, _)| *name == node.name) {
         return Symptom::new(Cause::AgentRejects, Part::Agent, High, why);
+    }
+    if cause == AbsenceCause::JumpHost {
+        return Symptom::new(Cause::JumpHostDown, Part::Machine, High, why);
     }
     let probes = cluster.examined().flat_map(|(_, evidence)| &evidence.ports);
     let states: Vec<_> = probes.filter(|(at, _)| at.ip() == node.address).map(|it| *it.1).collect();
-    // Only a machine that runs can refuse a connection, or name its executor.
-    let answers =
-        ["connection refused", "executor"].iter().any(|it| why.to_lowercase().contains(it));
-    if answers || states.iter().any(|state| *state != PortState::Unreachable) {
+    // Kubernetes marks a machine that is off within a minute, unlike ssh at a jump host.
+    let reports = cause == AbsenceCause::BehindJumpHost
+        && states.is_empty()
+        && cluster.observed.node_list().is_ok_and(|all| all.is_ready(&node.name));
+    let answers = states.iter().any(|state| *state != PortState::Unreachable);
+    if cause == AbsenceCause::AgentStopped || reports || answers {
         return Symptom::new(Cause::AgentDown, Part::Agent, High, why);
     }
     let others = if states.is_empty() { "" } else { "; other nodes do not reach it either" };

@@ -1,9 +1,9 @@
 //! Nodes as Kubernetes sees them, the pods of the system, the pod network, and DNS.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_proto::NodeName;
-use quorate_proto::diagnosis::{Cause, DnsAnswer, Objects, PodObject};
+use quorate_proto::diagnosis::{Cause, DnsAnswer, Objects, PodObject, Severity};
 
 use super::components::in_log;
 use super::{connections, culprits};
@@ -135,6 +135,14 @@ fn dns(cluster: Cluster<'_>, objects: &Objects, found: &mut Vec<Symptom>) {
             );
         }
     }
+    // The pod network of a node whose kubelet has failed says nothing about the other end.
+    let is_down = |it: &&Symptom| {
+        it.cause == Cause::NodeNotReady || (Part::Certificates..=Part::Kubelet).contains(&it.part)
+    };
+    let down =
+        found.iter().filter(is_down).filter(|it| it.cause.row().severity > Severity::Warning);
+    let down = BTreeSet::from_iter(down.filter_map(|it| it.node.clone()));
+    failed.retain(|pair| pair.iter().all(|node| !down.contains(*node)));
     for (node, pairs) in culprits(failed) {
         let evidence = format!("queries at pods of CoreDNS fail {}", connections(&pairs));
         found.push(

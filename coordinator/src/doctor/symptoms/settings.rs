@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_proto::diagnosis::{Cause, RunState, Severity};
-use quorate_proto::goal::{Interruption, Material};
+use quorate_proto::goal::{EtcdGoal, Interruption, Material};
 use quorate_proto::{Drift, Finding, Goal};
 
 use crate::doctor::Cluster;
@@ -68,6 +68,8 @@ fn part(goal: &Goal) -> Part {
         Goal::Host(_) => Part::System,
         Goal::Runtime(_) => Part::Containerd,
         Goal::Balancer(_) => Part::Balancer,
+        // A member without its seal works, so that explains no failure.
+        Goal::Etcd(EtcdGoal::EtcdSealed(_)) => Part::Plan,
         Goal::Etcd(_) if traits.material == Material::BackupPassword => Part::Backups,
         Goal::Etcd(_) => Part::Etcd,
         Goal::Kubeadm(..) if traits.interrupts == Some(Interruption::Kubelet) => Part::Kubelet,

@@ -83,6 +83,7 @@ fn kubernetes(said: KubernetesFacts, standing: Standing) -> KubernetesFacts {
         containerd_version: said.containerd_version,
         additions: said.additions,
         has_firewall: said.has_firewall,
+        stopped: said.stopped,
         certificates: said.certificates.into_iter().filter(|it| standing.holds(it)).collect(),
         in_force: in_force(said.in_force, standing),
         etcd_pki: etcd_pki(said.etcd_pki, standing),

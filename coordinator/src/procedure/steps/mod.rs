@@ -20,16 +20,17 @@ pub(super) mod workers;
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_proto::goal::{ClusterGoal, HostGoal, KubeNode};
-use quorate_proto::{Goal, NodeName, StepId};
+use quorate_proto::{Diagnose as _, Goal, NodeName, StepId};
 
 pub(super) use self::control_plane::{Chain, ControlPlanes};
 use self::prepare::{Prepared, prepare};
 use super::{back_up, restore};
 use crate::plan::{
-    Blocked, ClusterState, DesiredSteps, NodeList, Observed, StepsBuilder, Unlisted, check_etcd,
-    check_immutable, check_machines, check_versions, older_kubelets, static_pods,
+    Blocked, Clocks, ClusterState, DesiredSteps, NodeList, Observed, StepsBuilder, Unlisted,
+    Warning, check_apart, check_etcd, check_immutable, check_versions, check_without_clocks,
+    older_kubelets, static_pods,
 };
-use crate::spec::{ClusterSpec, NodeSpec};
+use crate::spec::{ClusterSpec, NodeSpec, Role};
 
 /// The steps of a procedure that concerns all nodes, as far as they are listed.
 pub(crate) struct ClusterSteps<'a> {
@@ -47,22 +48,43 @@ pub(crate) struct ClusterSteps<'a> {
 
 impl<'a> ClusterSteps<'a> {
     /// Begins after the checks of machines, versions and immutable fields, of which the procedure
-    /// changes those in `changed`.
+    /// changes those in `changed`. Nodes with a problem of their own are withheld.
     pub(crate) fn checked(
         spec: &'a ClusterSpec,
         observed: &'a Observed,
         changed: &[&str],
     ) -> Result<Self, Blocked> {
-        check_machines(spec, observed)?;
-        check_etcd(spec, observed)?;
-        let state = ClusterState::of(spec, observed)?;
-        if state.initialised {
-            check_immutable(spec, observed, changed)?;
-            check_versions(spec, observed)?;
-        } else if let Some(first) = spec.version.first_for_new_clusters() {
-            return Err(Blocked::PatchTooOld { found: spec.version, first });
+        let (state, withheld) = check_apart(spec, observed, |observed| {
+            check_without_clocks(spec, observed)?;
+            check_etcd(spec, observed)?;
+            let state = ClusterState::of(spec, observed)?;
+            if state.initialised {
+                check_immutable(spec, observed, changed)?;
+                check_versions(spec, observed)?;
+            } else if let Some(first) = spec.version.first_for_new_clusters() {
+                return Err(Blocked::PatchTooOld { found: spec.version, first });
+            }
+            Ok(state)
+        })?;
+        let Clocks { mut wrong, warnings } = Clocks::of(spec, observed)?;
+        if !state.initialised
+            && let Some((_, first)) = wrong.first().cloned()
+        {
+            // Certificates of the wrong time could be invalid once the clocks are right.
+            let has_right_clock = |node: &&NodeSpec| wrong.iter().all(|it| it.0 != node.name);
+            let signers = spec.with_role(Role::ControlPlane).chain(spec.with_role(Role::Etcd));
+            let signers = Vec::from_iter(signers.filter(has_right_clock));
+            wrong.extend(signers.into_iter().map(|node| (node.name.clone(), first.clone())));
         }
-        Self::new(spec, observed, state)
+        let mut steps = Self::new(spec, observed, state)?;
+        let of_clock = |(node, why): (NodeName, Blocked)| Warning::Withheld {
+            node,
+            reason: Box::new(why.diagnostic()),
+        };
+        steps
+            .builder
+            .warn(warnings.into_iter().chain(withheld).chain(wrong.into_iter().map(of_clock)));
+        Ok(steps)
     }
 
     /// Begins without any check.
@@ -126,8 +148,7 @@ impl<'a> ClusterSteps<'a> {
     }
 
     /// Adds time synchronisation with the lowest priority, so that a control plane can recover
-    /// while its NTP servers are unreachable. `check_machines` has compared the clocks of all
-    /// nodes.
+    /// while its NTP servers are unreachable. Nodes with a wrong clock wait for it.
     fn synchronise_clocks(&mut self) {
         for node in self.spec.nodes.iter().filter(|_| self.spec.time_sync) {
             // The other packages are installed before, since apt locks its database.

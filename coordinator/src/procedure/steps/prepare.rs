@@ -1,23 +1,21 @@
 //! Prepares machines for kubeadm: the prerequisites of its documentation, and the
 //! packages of load balancers.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use quorate_proto::goal::{
-    Archive, BalancerProgram, Containerd, Endpoint, EtcdGoal, Firewall, HookPoint, HostGoal, Hosts,
-    Images, Inspection, KERNEL_DEFAULTS, KernelModules, Package, Packages, Release, RuntimeGoal,
-    Service, Subnets, Sysctls, node_ip,
+    Archive, Containerd, Endpoint, EtcdGoal, Firewall, HookPoint, HostGoal, Hosts, Images,
+    Inspection, KERNEL_DEFAULTS, KernelModules, Release, RuntimeGoal, Service, Subnets, Sysctls,
+    node_ip,
 };
 use quorate_proto::{Goal, StepId};
 
 use super::balancers::{load_balancer, selinux};
 use super::{additions, packages};
 use crate::plan::{ConcurrencyGroup, Observed, StepsBuilder, hooks};
-use crate::spec::{ClusterSpec, NodeSpec, Plugin, Role};
+use crate::spec::{ClusterSpec, NodeSpec, Plugin, Role, needs};
 
-/// Programs that the preflight checks of kubeadm require and its packages do not always install.
-const TOOLS: [&str; 4] = ["conntrack", "ethtool", "iptables", "socat"];
 /// Bridged traffic must pass iptables, and packets must be forwarded between pods.
 const SYSCTLS: [&str; 3] = [
     "net.bridge.bridge-nf-call-ip6tables",
@@ -59,7 +57,7 @@ pub(crate) fn prepare(
         builder.add_last(&node.name, search, &sources);
     }
     let version = packages::version(&node.name, spec, observed);
-    let packages = Goal::Host(HostGoal::Packages(packages(spec, node, version, has_joined)));
+    let packages = Goal::Host(HostGoal::Packages(needs::packages(spec, node, version, has_joined)));
     let packages = builder.add_in_group(disk.clone(), &node.name, packages, &sources);
     let firewall = firewall(builder, spec, observed, node);
     let mut installed = vec![hosts, packages.clone()];
@@ -230,51 +228,6 @@ fn kernel(
     swap.into_iter().chain([modules, sysctls]).collect()
 }
 
-/// On a node that has joined, the versions of the kubelet and of containerd are not part of the
-/// preparation: they change in the steps that restart them.
-fn packages(spec: &ClusterSpec, node: &NodeSpec, version: &str, has_joined: bool) -> Packages {
-    let pinned = |name: &str| Package::pinned(name, version);
-    let mut packages = Vec::new();
-    if node.has_kubelet() {
-        let runtime = spec.packages.runtime();
-        if has_joined && runtime.held {
-            packages.extend([Package::any(&runtime.name), Package::held(&runtime.name)]);
-        } else {
-            packages.push(runtime);
-        }
-        packages.extend(TOOLS.map(Package::any));
-        packages.extend(["kubeadm", "kubectl"].map(pinned));
-        packages.push(if has_joined { Package::held("kubelet") } else { pinned("kubelet") });
-    }
-    let of_balancer = balancer_packages(spec).filter(|_| spec.runs_balancer(node));
-    // They fetch and unpack the archive of etcd.
-    let of_etcd = node.roles.contains(&Role::Etcd).then_some(["curl", "tar"]);
-    // It asks an etcd of others whether it has the data of a cluster.
-    let of_plane =
-        (node.roles.contains(&Role::ControlPlane) && !spec.manages_etcd()).then_some("curl");
-    for package in
-        of_balancer.chain(of_etcd.into_iter().flatten()).chain(of_plane).map(Package::any)
-    {
-        // Several roles need curl or socat.
-        if !packages.contains(&package) {
-            packages.push(package);
-        }
-    }
-    Packages { packages }
-}
-
-fn balancer_packages(spec: &ClusterSpec) -> impl Iterator<Item = &'static str> {
-    let programs = spec.load_balancer.as_ref().map(|balancer| match balancer.program {
-        // kubeadm's guide asks HAProxy for its state with socat.
-        BalancerProgram::Haproxy(_) => &["haproxy", "socat"][..],
-        // Whether an API server answers behind nginx is checked with curl.
-        BalancerProgram::Nginx => &["nginx", "libnginx-mod-stream", "curl"],
-    });
-    // keepalived checks the API servers with curl.
-    let failover = spec.virtual_ip().map(|_| &["keepalived", "curl"][..]);
-    programs.into_iter().chain(failover).flatten().copied()
-}
-
 fn containerd(
     builder: &mut StepsBuilder,
     spec: &ClusterSpec,
@@ -289,34 +242,6 @@ fn containerd(
     [configured, runs]
 }
 
-/// Returns the packages of all nodes, with those that goals install when they need them.
-pub(crate) fn all_packages(spec: &ClusterSpec) -> BTreeMap<String, Option<String>> {
-    let of_nodes = spec
-        .nodes
-        .iter()
-        .flat_map(|node| packages(spec, node, &spec.packages.kubernetes, false).packages);
-    let others =
-        [Some("curl"), spec.backups.as_ref().map(|_| "restic"), spec.time_sync.then_some("chrony")];
-    let of_pools = spec.nodes.iter().flat_map(|node| &node.pool.packages).map(String::as_str);
-    let all = of_nodes.chain(others.into_iter().flatten().chain(of_pools).map(Package::any));
-    all.map(|package| (package.name, package.version)).collect()
-}
-
-/// Returns the images that nodes need beside those of kubeadm.
-pub(crate) fn further_images(spec: &ClusterSpec) -> BTreeSet<String> {
-    &images_of_all(spec) | &spec.custom.images
-}
-
-fn images_of_all(spec: &ClusterSpec) -> BTreeSet<String> {
-    let mut names = match &spec.plugin {
-        Plugin::Manifest { images, .. } => images.clone(),
-        Plugin::Addon(_) | Plugin::None => BTreeSet::new(),
-    };
-    names.extend(spec.addons.images.iter().cloned());
-    names.insert(spec.containerd.sandbox_image.clone());
-    names
-}
-
 fn images(spec: &ClusterSpec, node: &NodeSpec, archives: &[Archive]) -> Goal {
     let control_plane = node.roles.contains(&Role::ControlPlane);
     Goal::Runtime(RuntimeGoal::Images(Images {
@@ -326,7 +251,7 @@ fn images(spec: &ClusterSpec, node: &NodeSpec, archives: &[Archive]) -> Goal {
             control_plane,
             dns: spec.custom.kubeadm.dns.image.clone(),
         },
-        names: if control_plane { further_images(spec) } else { images_of_all(spec) },
+        names: if control_plane { needs::further_images(spec) } else { needs::images_of_all(spec) },
         archives: archives.to_vec(),
     }))
 }

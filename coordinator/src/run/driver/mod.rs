@@ -14,15 +14,16 @@ mod record;
 mod settled;
 #[cfg(test)]
 mod tests;
+mod waits;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 pub use lock::{LockError, LockHolder, RunLock};
-pub(crate) use observe::watch_as_observed;
 pub use observe::{assess, check, now_ms, survey, watch_for_drift};
+pub(crate) use observe::{assess_as_data, watch_as_observed};
 pub use past::past_runs;
-use quorate_proto::{OperationId, RunId, Secret, Term};
+use quorate_proto::{Diagnostic, OperationId, RunId, Secret, Term};
 pub use settled::{SETTLING, settled};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
@@ -34,7 +35,7 @@ use crate::fleet::Fleet;
 use crate::procedure::{Procedure, Title};
 use crate::random::NoRandom;
 pub use crate::run::machine::{Assessment, Checks, Survey};
-use crate::run::machine::{Effect, Input, Machine, Target, next_term};
+use crate::run::machine::{Effect, Input, Machine, RunEnd, Target, next_term};
 use crate::run::{Outcome, RunEvent, RunStarted, View};
 use crate::spec::{ClusterSpec, Role};
 use crate::store::{Store, StoreError, StoredRun};
@@ -78,16 +79,17 @@ pub async fn apply(
     view: Box<dyn View>,
 ) -> Result<Outcome, DriveError> {
     let title = request.procedure.title(&request.spec.name);
-    apply_titled(request, title, first, store, view).await
+    apply_titled(request, title, first, store, view, async { None }).await
 }
 
-/// Does the same, with other texts than those of the procedure.
+/// Does the same, with other texts than the procedure's. `verdict` is awaited if a step fails.
 pub(crate) async fn apply_titled(
     request: &Request,
     title: Title,
     first: Assessment,
     store: &mut Store,
     view: Box<dyn View>,
+    verdict: impl Future<Output = Option<Diagnostic>> + Send,
 ) -> Result<Outcome, DriveError> {
     let ours = store.newest_term()?;
     let term = next_term(ours, &first.observed, &request.run);
@@ -112,11 +114,26 @@ pub(crate) async fn apply_titled(
     }));
     record.flush()?;
     let result = carry_out(request, term, first, &mut record).await;
-    match &result {
-        Ok(outcome) => record.finish(outcome, now_ms())?,
-        Err(_) => record.close(),
+    let end = result.inspect_err(|_| record.close())?;
+    let diagnostics = if let RunEnd::Blocked(blocked) = &end {
+        blocked.diagnostics()
+    } else if let RunEnd::Failed { .. } = end {
+        record.flush()?;
+        let mut interrupts = request.interrupts.clone();
+        interrupts.mark_unchanged();
+        tokio::select! {
+            verdict = Box::pin(verdict) => Vec::from_iter(verdict),
+            () = pressed(&mut interrupts) => Vec::new(),
+        }
+    } else {
+        Vec::new()
+    };
+    if !diagnostics.is_empty() {
+        record.push(RunEvent::Diagnosed { diagnostics });
     }
-    result
+    let outcome = end.outcome();
+    record.finish(&outcome, now_ms())?;
+    Ok(outcome)
 }
 
 async fn carry_out(
@@ -124,7 +141,7 @@ async fn carry_out(
     term: Term,
     first: Assessment,
     record: &mut Record<'_>,
-) -> Result<Outcome, DriveError> {
+) -> Result<RunEnd, DriveError> {
     let Request { fleet, spec, procedure, began, .. } = request;
     let control_planes = spec.with_role(Role::ControlPlane).map(|node| node.name.clone());
     let mut material = material::mint(request.backup_password.clone())?;
@@ -145,7 +162,7 @@ async fn carry_out(
             calls.send_queued();
         }
         if let Some(end) = machine.end() {
-            return Ok(end.outcome());
+            return Ok(end.clone());
         }
         let alarm = machine.wake_at().map(|at_ms| *began + Duration::from_millis(at_ms));
         let wake = alarm.map_or(next_tick, |alarm| alarm.min(next_tick));

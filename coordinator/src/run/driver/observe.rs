@@ -68,6 +68,15 @@ pub async fn assess(
     spec: &ClusterSpec,
     procedure: &Procedure,
 ) -> Result<Assessment, Vec<String>> {
+    assess_as_data(fleet, spec, procedure).await.map_err(|blocked| blocked.reasons())
+}
+
+/// Does the same, and returns the reasons as a value.
+pub(crate) async fn assess_as_data(
+    fleet: &Arc<dyn Fleet>,
+    spec: &ClusterSpec,
+    procedure: &Procedure,
+) -> Result<Assessment, Blocked> {
     let once = async || {
         let survey = survey(fleet, spec, None).await;
         check(fleet, spec, procedure, survey).await?.assess(procedure)
@@ -77,7 +86,7 @@ pub async fn assess(
         sleep(PAUSE).await;
         assessed = once().await;
     }
-    assessed.map_err(|blocked| blocked.reasons())
+    assessed
 }
 
 /// Checks every goal of a procedure on all reachable nodes.

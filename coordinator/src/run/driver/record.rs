@@ -8,6 +8,7 @@ use quorate_proto::RunId;
 use tokio::time::Instant;
 use tracing::info;
 
+use super::waits::Waits;
 use crate::run::{Outcome, RunEvent, RunState, Stamped, View};
 use crate::store::{Durability, Store, StoreError};
 
@@ -21,6 +22,7 @@ pub(crate) struct Record<'a> {
     next: u64,
     /// Events that are not stored yet.
     waiting: Vec<Stamped>,
+    waits: Waits,
 }
 
 impl<'a> Record<'a> {
@@ -32,7 +34,7 @@ impl<'a> Record<'a> {
         view: Box<dyn View>,
     ) -> Self {
         let (state, waiting) = (RunState::default(), Vec::new());
-        Self { run, began, store, view, state, next: 1, waiting }
+        Self { run, began, store, view, state, next: 1, waiting, waits: Waits::default() }
     }
 
     /// Adds an event with its time. It is stored and shown by the next [`Self::flush`].
@@ -62,6 +64,7 @@ impl<'a> Record<'a> {
 
     /// Updates elapsed times.
     pub(crate) fn tick(&mut self) {
+        self.waits.log(&self.state);
         self.view.tick(&self.state, self.at_ms());
     }
 

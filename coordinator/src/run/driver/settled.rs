@@ -37,6 +37,7 @@ pub async fn settled(
         let seen = survey(fleet, spec, None).await;
         let observed = seen.observed.clone();
         let checked = check(fleet, spec, &Procedure::BringUp, seen).await;
+        let checked = checked.and_then(|it| it.desired.require_all_nodes().map(|()| it));
         let checked = checked.map_err(|blocked| (observed, blocked.reasons()))?;
         if !may_settle(&checked) || began.elapsed() >= SETTLING {
             return Ok(checked);

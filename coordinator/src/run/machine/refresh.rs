@@ -12,7 +12,7 @@ use quorate_proto::{NodeName, Term};
 use super::effect::{Call, Input, Turn};
 use super::survey::{Assessment, Checks, Survey, answering, unreachable};
 use crate::fleet::FleetError;
-use crate::plan::{Blocked, DesiredSteps, Findings, Observed, Plan, pending};
+use crate::plan::{Blocked, DesiredSteps, Findings, Observed, Plan, pending, pending_apart};
 use crate::procedure::Procedure;
 use crate::run::{RunEvent, UnreachableNode};
 use crate::spec::ClusterSpec;
@@ -49,6 +49,15 @@ impl Planner for Procedure {
         observed: &Observed,
     ) -> Result<DesiredSteps, Blocked> {
         Self::desired_steps(self, spec, observed)
+    }
+
+    fn pending(
+        &self,
+        desired: &DesiredSteps,
+        findings: &Findings,
+        observed: &Observed,
+    ) -> Result<Plan, Blocked> {
+        pending_apart(desired, findings, observed, self.confinement())
     }
 }
 

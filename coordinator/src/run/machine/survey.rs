@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use quorate_proto::{Finding, NodeName, Term};
+use quorate_proto::{Diagnostic, Finding, NodeName, Term};
 
 use super::effect::Goals;
 use super::refresh::Planner;
 use crate::fleet::FleetError;
-use crate::plan::{Blocked, DesiredSteps, Findings, Observation, Observed, Plan};
-use crate::run::{REJECTED, UnreachableNode};
+use crate::plan::{AbsenceCause, Blocked, DesiredSteps, Findings, Observation, Observed, Plan};
+use crate::run::UnreachableNode;
 use crate::spec::{ClusterSpec, NodeSpec};
 
 /// The answers of all nodes to Describe.
@@ -31,7 +31,7 @@ impl Survey {
             FleetError::WrongPeer { node, why } => {
                 self.wrong_peers.push((node, why.clone()));
                 self.wrong_peers.sort();
-                format!("another peer answers at its address: {why}")
+                AbsenceCause::WrongPeer.reason(&why)
             }
             FleetError::AuditLogChanged { node, why } => {
                 self.changed_logs.push((node, why.clone()));
@@ -42,7 +42,7 @@ impl Survey {
                 self.superseded = Some((node.clone(), term.clone()));
                 error.why()
             }
-            FleetError::Refused { why, .. } => format!("{REJECTED}: {why}"),
+            FleetError::Refused { why, .. } => AbsenceCause::Rejected.reason(&why),
             FleetError::Unreachable { .. } | FleetError::Busy { .. } => error.why(),
         });
         self.observed.nodes.insert(node, answer);
@@ -137,7 +137,8 @@ impl Checks {
         } else {
             format!("install quorate-agent {own} on {node}")
         };
-        Finding::Refused { why: format!("agent {agent} rejected its checks: {why}\nhint: {hint}") }
+        let why = Diagnostic::new("rejected", format!("agent {agent} rejected its checks: {why}"));
+        Finding::Refused { why: why.hint(hint).to_string() }
     }
 
     /// Plans the pending steps.

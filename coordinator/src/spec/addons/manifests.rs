@@ -30,7 +30,7 @@ pub(super) fn read(
         let documents = documents(&around.folder.join(name), &path, report)?;
         manifest::check(&documents, around.pods, around.kubeadm, &path, report);
         for document in documents {
-            let Some(id) = id_of(&document) else {
+            let Some(id) = ObjectId::of(&document) else {
                 let message =
                     format!("an object in {name} lacks apiVersion, kind or metadata.name");
                 report.error(&path, message, HINT);
@@ -87,13 +87,7 @@ fn documents(source: &Path, path: &str, report: &mut Report) -> Option<Vec<Value
     for file in report.parsed(path, listed, hint)? {
         let text = report.parsed(path, companion::read(&file, LARGEST_MANIFEST), hint)?;
         let read = yaml::documents(&text).map_err(|error| format!("{}: {error}", file.display()));
-        for document in report.parsed(path, read, HINT)? {
-            let is_list = text_at(&document, "/kind").is_some_and(|kind| kind.ends_with("List"));
-            match document.get("items").and_then(Value::as_array).filter(|_| is_list) {
-                Some(items) => objects.extend_from_slice(items),
-                None => objects.push(document),
-            }
-        }
+        objects.extend(report.parsed(path, read, HINT)?.into_iter().flat_map(ObjectId::unlisted));
     }
     if objects.is_empty() {
         report.error(path, format!("{} contains no objects", source.display()), HINT);
@@ -116,16 +110,6 @@ fn files(source: &Path) -> io::Result<Vec<PathBuf>> {
 
 fn text_at<'a>(object: &'a Value, pointer: &str) -> Option<&'a str> {
     object.pointer(pointer)?.as_str().filter(|text| !text.is_empty())
-}
-
-fn id_of(object: &Value) -> Option<ObjectId> {
-    let text = |pointer| text_at(object, pointer).map(str::to_owned);
-    Some(ObjectId {
-        api_version: text("/apiVersion")?,
-        kind: text("/kind")?,
-        namespace: text("/metadata/namespace"),
-        name: text("/metadata/name")?,
-    })
 }
 
 /// Objects need their namespace and their kind first. A webhook comes last: its pods have to exist

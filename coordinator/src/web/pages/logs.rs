@@ -53,13 +53,16 @@ pub(in crate::web) async fn logs(
     let spec = &session.loaded.spec;
     let all = spec.node(&name).map(|it| components(spec, it)).unwrap_or_default();
     let frame = Frame::of(&app, &visitor, "Nodes", &format!("Log of {component} on {node}"));
-    render(&Log {
-        frame: Frame { is_live: false, ..frame },
-        node: &node,
-        components: all.into_iter().map(|it| (it, it == component)).collect(),
-        lines,
-        more: Text::of(&format!("`quorate logs {node} {component} --follow` follows it.")),
-    })
+    render(
+        &app,
+        &Log {
+            frame: Frame { is_live: false, ..frame },
+            node: &node,
+            components: all.into_iter().map(|it| (it, it == component)).collect(),
+            lines,
+            more: Text::of(&format!("`quorate logs {node} {component} --follow` follows it.")),
+        },
+    )
 }
 
 pub(in crate::web) async fn audit(
@@ -75,13 +78,18 @@ pub(in crate::web) async fn audit(
         (String::new(), audit_text::line(Entry::parse(&line).as_ref(), &line).trim_end().to_owned())
     };
     let frame = Frame::of(&app, &visitor, "Nodes", &format!("Audit log of {node}"));
-    render(&Log {
-        frame: Frame { is_live: false, ..frame },
-        node: &node,
-        components: Vec::new(),
-        lines: lines.into_iter().map(line).collect(),
-        more: Text::of(&format!("They are not verified here: run `quorate audit verify {node}`.")),
-    })
+    render(
+        &app,
+        &Log {
+            frame: Frame { is_live: false, ..frame },
+            node: &node,
+            components: Vec::new(),
+            lines: lines.into_iter().map(line).collect(),
+            more: Text::of(&format!(
+                "They are not verified here: run `quorate audit verify {node}`."
+            )),
+        },
+    )
 }
 
 /// Returns the last lines of the log of a component, without secrets.

@@ -12,6 +12,7 @@ mod run;
 mod runs;
 mod verdict;
 
+use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -98,12 +99,15 @@ async fn last_look(app: &App) -> Option<Arc<Look>> {
     app.live.wait_for(PATIENCE, Live::current_look).await.or_else(|| app.live.look.load_full())
 }
 
-fn before_first_look(frame: Frame) -> Page {
-    render(&Waiting { frame, why: "Calling the nodes. Unreachable ones take five seconds." })
+fn before_first_look(app: &App, frame: Frame) -> Page {
+    render(app, &Waiting { frame, why: "Calling the nodes. Unreachable ones take five seconds." })
 }
 
-fn render(page: &impl Template) -> Page {
-    page.render().map(Html).map_err(|error| Refusal::failed(&error.to_string()))
+fn render(app: &App, page: &impl Template) -> Page {
+    let hints: &dyn Any = &app.hints;
+    page.render_with_values(&("hints", hints))
+        .map(Html)
+        .map_err(|error| Refusal::failed(&error.to_string()))
 }
 
 /// Runs work that reads the store or takes long, without delaying other requests.

@@ -56,7 +56,7 @@ pub(in crate::web) async fn node(
 ) -> Page {
     let look = last_look(&app).await;
     let frame = Frame::of(&app, &visitor, "Nodes", &name);
-    let Some(look) = look else { return before_first_look(frame) };
+    let Some(look) = look else { return before_first_look(&app, frame) };
     let (node, found, row) = look.nodes().find(|it| it.2.name == name).ok_or_else(no_such_node)?;
     let (now_ms, examination) = (now_ms(), app.live.examination.load_full());
     // The checks of an unreachable node would look current.
@@ -72,24 +72,27 @@ pub(in crate::web) async fn node(
     let labels = pairs(&node.labels.labels).into_iter().chain(pairs(&node.labels.annotations));
     let sees_logs = visitor.role >= Right::Logs.least();
     let absent = |why: &str| (clean(why), Text::of(&recovery([(&node.name, why)])));
-    render(&Node {
-        frame,
-        row,
-        absent: found.unreachable.as_deref().map(absent),
-        facts: facts(found, row),
-        labels: labels.chain(taints).collect(),
-        certificates: held.iter().map(|it| (clean(&it.path), utc_s(it.expires_s))).collect(),
-        checked: examination.as_ref().map(|it| Age::of(it.at_ms, now_ms)),
-        open,
-        satisfied,
-        components: if sees_logs {
-            components(&look.session.loaded.spec, node)
-        } else {
-            Vec::new()
+    render(
+        &app,
+        &Node {
+            frame,
+            row,
+            absent: found.unreachable.as_deref().map(absent),
+            facts: facts(found, row),
+            labels: labels.chain(taints).collect(),
+            certificates: held.iter().map(|it| (clean(&it.path), utc_s(it.expires_s))).collect(),
+            checked: examination.as_ref().map(|it| Age::of(it.at_ms, now_ms)),
+            open,
+            satisfied,
+            components: if sees_logs {
+                components(&look.session.loaded.spec, node)
+            } else {
+                Vec::new()
+            },
+            sees_audit: visitor.role >= Right::Audit.least(),
+            commands: commands(node),
         },
-        sees_audit: visitor.role >= Right::Audit.least(),
-        commands: commands(node),
-    })
+    )
 }
 
 impl Check {

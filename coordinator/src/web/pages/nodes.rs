@@ -94,7 +94,7 @@ pub(in crate::web) async fn nodes(
 ) -> Page {
     let look = last_look(&app).await;
     let frame = Frame::of(&app, &visitor, "Nodes", "Nodes");
-    let Some(look) = look else { return before_first_look(frame) };
+    let Some(look) = look else { return before_first_look(&app, frame) };
     let words = filter.q.to_lowercase();
     let found = look.nodes().filter(|(_, node, row)| filter.accepts(&words, node, row));
     let mut found = Vec::from_iter(found.map(|(_, _, row)| row));
@@ -109,21 +109,24 @@ pub(in crate::web) async fn nodes(
     let roles = look.status.nodes.iter().flat_map(|node| &node.roles).map(|role| role.as_str());
     let states = look.rows.iter().map(|row| row.state.word).chain([ATTENTION]);
     let zones = look.rows.iter().map(|row| row.zone.as_str());
-    render(&Nodes {
-        frame,
-        search: &filter.q,
-        menus: [
-            Menu::of("state", "State", &filter.state, states.collect()),
-            Menu::of("role", "Role", &filter.role, roles.collect()),
-            Menu::of("zone", "Zone", &filter.zone, zones.collect()),
-        ],
-        count: if found.len() == look.rows.len() {
-            all
-        } else {
-            format!("{} of {all}", found.len())
+    render(
+        &app,
+        &Nodes {
+            frame,
+            search: &filter.q,
+            menus: [
+                Menu::of("state", "State", &filter.state, states.collect()),
+                Menu::of("role", "Role", &filter.role, roles.collect()),
+                Menu::of("zone", "Zone", &filter.zone, zones.collect()),
+            ],
+            count: if found.len() == look.rows.len() {
+                all
+            } else {
+                format!("{} of {all}", found.len())
+            },
+            rows: found.into_iter().skip(pager.skip).take(SIZE).collect(),
+            pager,
+            unspecified: clean(&first_few(&look.status.unspecified, 10)),
         },
-        rows: found.into_iter().skip(pager.skip).take(SIZE).collect(),
-        pager,
-        unspecified: clean(&first_few(&look.status.unspecified, 10)),
-    })
+    )
 }

@@ -72,7 +72,7 @@ pub(in crate::web) async fn overview(
 ) -> Page {
     let look = last_look(&app).await;
     let mut frame = Frame::of(&app, &visitor, "Overview", "Overview");
-    let Some(look) = look else { return before_first_look(frame) };
+    let Some(look) = look else { return before_first_look(&app, frame) };
     let (now_ms, active, last) =
         (now_ms(), app.live.active.load_full(), app.live.examination.load_full());
     let current = last.as_deref().filter(|it| it.is_current(&look, now_ms));
@@ -84,15 +84,18 @@ pub(in crate::web) async fn overview(
     // They refer to a state that the run is changing.
     let blocked = look.status.blocked.iter().filter(|_| !app.live.has_run(&look));
     let blocked = blocked.take(LINES).map(|it| Text::of(it)).collect();
-    render(&Overview {
-        frame,
-        verdict,
-        active: active.map(Active::of),
-        cards,
-        drawing: Drawing::of(&look, current),
-        blocked,
-        doctor: Doctor::of(&look, last.as_deref(), sees_findings, now_ms),
-    })
+    render(
+        &app,
+        &Overview {
+            frame,
+            verdict,
+            active: active.map(Active::of),
+            cards,
+            drawing: Drawing::of(&look, current),
+            blocked,
+            doctor: Doctor::of(&look, last.as_deref(), sees_findings, now_ms),
+        },
+    )
 }
 
 impl Active {

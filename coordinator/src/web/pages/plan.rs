@@ -109,14 +109,14 @@ pub(in crate::web) async fn plan(
     let (look, now_ms) = (last_look(&app).await, now_ms());
     let frame = Frame::of(&app, &visitor, "Plan", "Plan");
     if look.as_ref().is_some_and(|look| app.live.has_run(look)) {
-        return render(&Waiting {
-            frame,
-            why: "A run is active. The plan is made again after it.",
-        });
+        return render(
+            &app,
+            &Waiting { frame, why: "A run is active. The plan is made again after it." },
+        );
     }
     let current = app.live.examination.load_full().zip(look);
     let Some((found, look)) = current.filter(|(it, look)| it.is_current(look, now_ms)) else {
-        return render(&Waiting { frame, why: "Checking the nodes." });
+        return render(&app, &Waiting { frame, why: "Checking the nodes." });
     };
     let shown = found.upgrade.as_ref().unwrap_or(&found.plan);
     let command =
@@ -137,16 +137,19 @@ pub(in crate::web) async fn plan(
         Ok(plan) => plan.warnings.iter().take(NOTES).map(|it| Text::of(&it.to_string())).collect(),
         Err(reasons) => reasons.iter().take(NOTES).map(|it| Text::of(it)).collect(),
     };
-    render(&PlanPage {
-        frame,
-        age: Age::of(found.at_ms, now_ms),
-        tone,
-        headline,
-        summary: shown.as_ref().map(summary).unwrap_or_default(),
-        next: Text::of(next),
-        notes,
-        changes: &found.changes,
-    })
+    render(
+        &app,
+        &PlanPage {
+            frame,
+            age: Age::of(found.at_ms, now_ms),
+            tone,
+            headline,
+            summary: shown.as_ref().map(summary).unwrap_or_default(),
+            next: Text::of(next),
+            notes,
+            changes: &found.changes,
+        },
+    )
 }
 
 fn summary(plan: &Plan) -> String {

@@ -84,7 +84,10 @@ pub(in crate::web) async fn run(
     blocking(move || {
         let frame = Frame::of(&app, &visitor, "Runs", "");
         let sees_logs = visitor.role >= Right::Logs.least();
-        render(&app.live.history.timeline(&run, |it| Run::of(frame, it, &paged.page, sees_logs))?)
+        render(
+            &app,
+            &app.live.history.timeline(&run, |it| Run::of(frame, it, &paged.page, sees_logs))?,
+        )
     })
     .await
 }

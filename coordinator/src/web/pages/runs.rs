@@ -51,17 +51,20 @@ pub(in crate::web) async fn runs(
             run,
         };
         let (drills, unreadable) = history.drills(&frame.cluster);
-        render(&Runs {
-            frame,
-            rows: history.list(pager.skip, SIZE)?.0.into_iter().map(row).collect(),
-            pager,
-            drills: drills.iter().take(DRILLS).map(|it| Drill::of(it, now_ms)).collect(),
-            unreadable: unreadable.iter().map(|it| clean(it)).collect(),
-            first_run: Text::of("No runs yet. `quorate apply` records the first."),
-            first_drill: Text::of(
-                "No drills yet. `quorate drill` injects faults, and measures them.",
-            ),
-        })
+        render(
+            &app,
+            &Runs {
+                frame,
+                rows: history.list(pager.skip, SIZE)?.0.into_iter().map(row).collect(),
+                pager,
+                drills: drills.iter().take(DRILLS).map(|it| Drill::of(it, now_ms)).collect(),
+                unreadable: unreadable.iter().map(|it| clean(it)).collect(),
+                first_run: Text::of("No runs yet. `quorate apply` records the first."),
+                first_drill: Text::of(
+                    "No drills yet. `quorate drill` injects faults, and measures them.",
+                ),
+            },
+        )
     })
     .await
 }

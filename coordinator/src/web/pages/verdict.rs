@@ -3,7 +3,7 @@
 use quorate_proto::diagnosis::Severity;
 
 use super::cards::Card;
-use crate::doctor::Finding;
+use crate::doctor::{Finding, Report};
 use crate::spec::{Role, first_few, plural};
 use crate::status::{NodeStatus, Stage};
 use crate::web::examination::Examination;
@@ -37,15 +37,17 @@ impl Verdict {
         };
         let report = examination.and_then(|it| it.report.as_ref());
         let findings = report.map_or(&[][..], |it| &it.findings);
-        let degrades = |it: &&Finding| it.severity >= Severity::Error && !it.is_peripheral;
-        let degrading = findings.iter().find(degrades);
+        let degrading = report.and_then(Report::worst);
         let worst = degrading.or_else(|| findings.first());
         let (found, remedy) = worst.map(|it| words(it, sees_findings)).unwrap_or_default();
         let lacking = lacking(look);
-        // The status knows the repairs of machines and of etcd, doctor those of components.
+        // A node that a person works on, or a mere warning, leaves the next command to the status.
         let is_running =
             |it: &NodeStatus| it.unreachable.is_none() && it.stage != Stage::MemberRemoved;
-        let needs_doctor = worst.is_some() && status.nodes.iter().all(is_running);
+        let is_failure = degrading.is_some()
+            && sees_findings
+            && !status.nodes.iter().any(|it| it.in_maintenance);
+        let needs_doctor = is_failure || (worst.is_some() && status.nodes.iter().all(is_running));
         let next = if needs_doctor { &remedy } else { &status.next };
         let is_core = |it: &&NodeStatus| it.is(Role::ControlPlane) || it.is(Role::Etcd);
         let mut core = status.nodes.iter().filter(is_core);

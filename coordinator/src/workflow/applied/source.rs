@@ -15,8 +15,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use uuid::Uuid;
 
-use crate::bundle::INDEX;
 use crate::site::replace_private;
+use crate::spec::bundle_index::INDEX;
 use crate::spec::{self, Addons, ClusterSpec, Loaded, Plugin, Variant};
 use crate::workflow::Problem;
 

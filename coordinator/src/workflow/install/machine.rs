@@ -1,6 +1,6 @@
 //! What SSH has found on a machine, and what that machine needs to become a node.
 
-use quorate_proto::{NodeName, Secret, plain};
+use quorate_proto::{Diagnose, Diagnostic, NodeName, Secret, plain};
 use quorate_trust::{Credentials, KeyDigest, Leaf, SiteId, Who};
 
 use crate::agent_package::{AgentPackage, AgentPackages, Form, PackageError};
@@ -44,43 +44,88 @@ pub(super) struct Needs {
 
 /// Why a machine cannot become a node.
 #[derive(Debug, thiserror::Error)]
+#[error("{}", self.diagnostic())]
 pub(super) enum Obstacle {
     #[error(transparent)]
     Ssh(#[from] SshError),
     #[error(transparent)]
     Package(#[from] PackageError),
-    #[error(
-        "the login has not printed {0}\nhint: check that the user's shell runs commands, and that \
-         sshd has no ForceCommand"
-    )]
     Incomplete(&'static str),
-    #[error("the machine has no {0}\nhint: install a system with systemd, and apt or dnf")]
     Unsupported(&'static str),
-    #[error(
-        "the machine is enrolled with another site, {0}\nhint: check the address, and select that \
-         site with --context or --state; to take the machine from it, {RESET}"
-    )]
     OtherSite(SiteId),
-    #[error("the machine is enrolled as {0}\nhint: check the address; to rename it, {RESET}")]
     OtherNode(Who),
-    #[error("the certificate of the agent cannot be read\nhint: to enrol the node again, {RESET}")]
     Damaged,
-    #[error(
-        "the agent has a key that the site does not accept: the node was removed, or this machine \
-         is a copy\nhint: to enrol it again, {RESET}"
-    )]
     RetiredKey,
-    #[error(
-        "another machine is enrolled with this name\nhint: check the address, and give another \
-         cluster its own site with --state; if this machine replaces that one, run `quorate node install {0} --reinstalled`"
-    )]
     OtherMachine(NodeName),
-    #[error("another program listens on port {0}\nhint: stop it, or set `agentPort` of the node")]
     PortTaken(u16),
-    #[error("port {port} cannot be reached: {why}\nhint: {hint}")]
-    PortClosed { port: u16, why: String, hint: String },
-    #[error("{0}\nhint: run `journalctl -u quorate-agent` there")]
+    PortClosed {
+        port: u16,
+        why: String,
+        hint: String,
+    },
     Failing(String),
+}
+
+impl Diagnose for Obstacle {
+    fn diagnostic(&self) -> Diagnostic {
+        match self {
+            Self::Ssh(error) => error.diagnostic(),
+            Self::Package(error) => error.diagnostic(),
+            Self::Incomplete(what) => Diagnostic::new(
+                "machine-incomplete",
+                format!("the login has not printed {what}"),
+            )
+            .hint("check that the user's shell runs commands, and that sshd has no ForceCommand"),
+            Self::Unsupported(what) => {
+                Diagnostic::new("machine-unsupported", format!("the machine has no {what}"))
+                    .hint("install a system with systemd, and apt or dnf")
+            }
+            Self::OtherSite(site) => Diagnostic::new(
+                "machine-other-site",
+                format!("the machine is enrolled with another site, {site}"),
+            )
+            .hint(format!(
+                "check the address, and select that site with --context or --state; to take \
+                     the machine from it, {RESET}"
+            )),
+            Self::OtherNode(who) => {
+                Diagnostic::new("machine-other-node", format!("the machine is enrolled as {who}"))
+                    .hint(format!("check the address; to rename it, {RESET}"))
+            }
+            Self::Damaged => {
+                Diagnostic::new("machine-damaged", "the certificate of the agent cannot be read")
+                    .hint(format!("to enrol the node again, {RESET}"))
+            }
+            Self::RetiredKey => Diagnostic::new(
+                "machine-retired-key",
+                "the agent has a key that the site does not accept: the node was removed, or this \
+                 machine is a copy",
+            )
+            .hint(format!("to enrol it again, {RESET}")),
+            Self::OtherMachine(node) => Diagnostic::new(
+                "machine-other-machine",
+                "another machine is enrolled with this name",
+            )
+            .on(node)
+            .hint(format!(
+                "check the address, and give another cluster its own site with --state; if \
+                     this machine replaces that one, run `quorate node install {node} \
+                     --reinstalled`"
+            )),
+            Self::PortTaken(port) => Diagnostic::new(
+                "machine-port-taken",
+                format!("another program listens on port {port}"),
+            )
+            .hint("stop it, or set `agentPort` of the node"),
+            Self::PortClosed { port, why, hint } => Diagnostic::new(
+                "machine-port-closed",
+                format!("port {port} cannot be reached: {why}"),
+            )
+            .hint(hint.to_string()),
+            Self::Failing(why) => Diagnostic::new("machine-failing", why.to_string())
+                .hint("run `journalctl -u quorate-agent` there"),
+        }
+    }
 }
 
 const RESET: &str = "run `quorate-agent reset --identity && systemctl stop quorate-agent` there";

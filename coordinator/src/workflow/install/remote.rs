@@ -3,7 +3,7 @@
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::{Duration, SystemTime};
 
-use quorate_proto::{Sha256, in_one_line};
+use quorate_proto::{Diagnostic, Sha256, in_one_line};
 use quorate_trust::Route;
 use tokio::io::AsyncReadExt as _;
 use tokio::time::timeout;
@@ -125,12 +125,16 @@ pub(super) async fn enrol(
 pub(super) async fn claim(site: &Site, node: &NodeSpec, route: &Route) -> Result<(), String> {
     match claim_node_by(site, &node.name, route, None, SystemTime::now()).await {
         Ok(ClaimedNode::Enrolled) => Ok(()),
-        Ok(ClaimedNode::AwaitsApproval) => Err(format!(
-            "the enrolment needs approval\nhint: read the six words in `journalctl -u \
-             quorate-agent-claim` or on its console, and run `quorate node approve {} --code \"SIX \
-             WORDS\"`",
-            node.name
-        )),
+        Ok(ClaimedNode::AwaitsApproval) => {
+            let hint = format!(
+                "read the six words in `journalctl -u quorate-agent-claim` or on its console, and run \
+                 `quorate node approve {} --code \"SIX WORDS\"`",
+                node.name
+            );
+            Err(Diagnostic::new("needs-approval", "the enrolment needs approval")
+                .hint(hint)
+                .to_string())
+        }
         Err(error) => Err(in_one_line(&error)),
     }
 }

@@ -47,7 +47,7 @@ struct Witness {
 
 impl View for Witness {
     fn show(&mut self, state: &RunState, stamped: &Stamped) {
-        *self.printed.lock().unwrap() += &plain::text(state, stamped, true);
+        *self.printed.lock().unwrap() += &plain::text(state, stamped, true, &Default::default());
         self.seen.lock().unwrap().push(stamped.clone());
         if self.press_at.first().is_some_and(|press| press(&stamped.event)) {
             self.press_at.remove(0);

@@ -25,7 +25,7 @@ impl Account {
     }
 
     /// Adds an interval in which the nodes did this work.
-    pub(super) fn count(&mut self, stretch_ms: u64, doing: &Working) {
+    pub(crate) fn count(&mut self, stretch_ms: u64, doing: &Working) {
         let any = |kind| doing.nodes_of_kind.iter().any(|(it, nodes)| *it == kind && *nodes > 0);
         let stretch = |counts: bool| if counts { stretch_ms } else { 0 };
         let (kubeadm, packages) = (any(ActivityKind::Kubeadm), any(ActivityKind::Packages));
@@ -41,13 +41,13 @@ impl Account {
 
 /// The kind of work that each busy node does.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Working {
+pub(crate) struct Working {
     kinds: BTreeMap<NodeName, ActivityKind>,
     nodes_of_kind: Vec<(ActivityKind, usize)>,
 }
 
 impl Working {
-    pub(super) fn insert(&mut self, node: NodeName, kind: ActivityKind) {
+    pub(crate) fn insert(&mut self, node: NodeName, kind: ActivityKind) {
         self.remove(&node);
         self.kinds.insert(node, kind);
         match self.nodes_of_kind.iter_mut().find(|(it, _)| *it == kind) {
@@ -56,7 +56,7 @@ impl Working {
         }
     }
 
-    pub(super) fn remove(&mut self, node: &NodeName) {
+    pub(crate) fn remove(&mut self, node: &NodeName) {
         let kind = self.kinds.remove(node);
         if let Some((_, nodes)) = self.nodes_of_kind.iter_mut().find(|(it, _)| Some(*it) == kind) {
             *nodes -= 1;
