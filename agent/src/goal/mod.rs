@@ -6,6 +6,7 @@ mod balancer;
 mod cluster;
 mod download;
 mod etcd;
+mod hopeless;
 mod host;
 mod kubeadm;
 mod merge;

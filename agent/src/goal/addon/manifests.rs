@@ -6,13 +6,14 @@ use std::time::Duration;
 use kube::ResourceExt as _;
 use kube::api::{DeleteParams, DynamicObject, Patch};
 use quorate_proto::goal::{Addon, AddonContent, AddonObject, ObjectId};
-use quorate_proto::{ActivityKind, Drift, Finding};
+use quorate_proto::{ActivityKind, Drift};
 use serde_json::json;
 
 use super::record::Record;
+use crate::goal::Work;
 use crate::goal::merge::{self, Owner};
-use crate::goal::{Work, wait};
-use crate::host::{Host, HostError, Result};
+use crate::goal::objects::Source;
+use crate::host::{Host, Result};
 use crate::kubernetes::kinds::{Kinds, Located};
 use crate::kubernetes::{by_quorate, unless_gone};
 
@@ -62,7 +63,6 @@ pub(super) async fn differences(
     Ok(if drifts.is_empty() { changes } else { drifts })
 }
 
-const SECRET_INVALID: &str = "`kubectl apply --server-side --dry-run=server` shows why";
 const AS_WRITTEN: &str = "as in the manifest";
 
 pub(super) fn deletion(id: &ObjectId) -> Drift {
@@ -77,7 +77,8 @@ async fn changed_fields(at: &Located, addon: &Addon, object: &AddonObject) -> Re
     let Some(json) = object.content.as_ref().filter(|_| object.id.kind != "Secret") else {
         return Ok(whole());
     };
-    let (wanted, dry_run) = (owned(at, addon, &object.id, json)?, by_quorate().force().dry_run());
+    let wanted = source(addon, "").placed(at, &object.id, json)?;
+    let dry_run = by_quorate().force().dry_run();
     let found = at.api.get(&object.id.name).await?;
     let wanted = match at.api.patch(&object.id.name, &dry_run, &Patch::Apply(wanted)).await {
         Ok(wanted) => wanted,
@@ -97,8 +98,7 @@ async fn changed_fields(at: &Located, addon: &Addon, object: &AddonObject) -> Re
     Ok(merged.drifts(&title).map(|it| Drift::new(it.what, "different", AS_WRITTEN)).collect())
 }
 
-/// Applies the objects in order. One that the API server cannot take yet is repeated: its kind or
-/// its webhook may belong to an earlier add-on, whose pods are still starting.
+/// Applies the objects in order, with the mark of their add-on.
 pub(super) async fn apply(
     host: &dyn Host,
     work: &Work<'_>,
@@ -106,65 +106,21 @@ pub(super) async fn apply(
     objects: &[AddonObject],
     content: &AddonContent,
 ) -> Result<()> {
-    let mut kinds = Kinds::new(host, &addon.namespace).await?;
-    let limit = Duration::from_secs(addon.timeout_s);
     let in_default = |it: &AddonObject| it.id.kind == "Namespace" && it.id.name == addon.namespace;
     if !objects.iter().any(in_default) {
-        kinds.create_namespace().await?;
+        Kinds::new(host, &addon.namespace).await?.create_namespace().await?;
     }
-    for (number, AddonObject { id, content: json }) in (1..).zip(objects) {
-        let text = format!("applying {id}, {number} of {}", objects.len());
-        work.progress.doing(ActivityKind::Own, text);
+    let objects = objects.iter().map(|AddonObject { id, content: json }| {
         let secret = content.secrets.get(&id.to_string()).map(|secret| secret.expose());
-        let json = json.as_deref().or(secret).unwrap_or_default();
-        if let Finding::Drifted(_) = attempt(&mut kinds, addon, id, json).await? {
-            let again = async || {
-                attempt(&mut Kinds::new(host, &addon.namespace).await?, addon, id, json).await
-            };
-            wait::until(again, host, work, &format!("the API server takes {id}"), limit).await?;
-            kinds = Kinds::new(host, &addon.namespace).await?;
-        }
-    }
-    Ok(())
+        (id, json.as_deref().or(secret).unwrap_or_default())
+    });
+    let (objects, name) = (Vec::from_iter(objects), format!("add-on {}", addon.name));
+    source(addon, &name).apply(host, work, &objects).await
 }
 
-/// Applies an object, or returns why that is not possible yet.
-async fn attempt(kinds: &mut Kinds, addon: &Addon, id: &ObjectId, json: &str) -> Result<Finding> {
-    let not_yet = |what: String, found: &str| Finding::from_drifts([Drift::new(what, found, "")]);
-    let Some(at) = kinds.locate(id).await? else {
-        let kind = format!("the kind {} of {}", id.kind, id.api_version);
-        return Ok(not_yet(kind, "no CustomResourceDefinition has it"));
-    };
-    let object = Patch::Apply(owned(&at, addon, id, json)?);
-    match at.api.patch(&id.name, &by_quorate().force().validation_strict(), &object).await {
-        Ok(_) => Ok(Finding::Satisfied),
-        Err(kube::Error::Api(status)) if status.message.contains("failed calling webhook") => {
-            Ok(not_yet(id.to_string(), &status.message))
-        }
-        // The API server reports an unknown field with the status 500.
-        Err(kube::Error::Api(status)) if status.code < 500 || status.message.contains("patch") => {
-            // The message may quote a value.
-            let why = if id.kind == "Secret" { SECRET_INVALID } else { &status.message };
-            Err(HostError::Refused(format!(
-                "the API server rejected {id} of add-on {}: {why}. Correct its manifest, then run the \
-                 same command again",
-                addon.name
-            )))
-        }
-        Err(unknown) => Err(unknown.into()),
-    }
-}
-
-/// Returns an object with its namespace and the mark of its add-on.
-fn owned(at: &Located, addon: &Addon, id: &ObjectId, json: &str) -> Result<Box<DynamicObject>> {
-    // The error could quote a Secret.
-    let object: Option<Box<DynamicObject>> = serde_json::from_str(json).ok();
-    let mut object = object.ok_or_else(|| {
-        HostError::Refused(format!("the metadata of {id} are invalid: quote labels such as \"1\""))
-    })?;
-    object.metadata.namespace.clone_from(&at.namespace);
-    object.annotations_mut().insert(OWNER.to_owned(), addon.name.clone());
-    Ok(object)
+fn source<'a>(addon: &'a Addon, name: &'a str) -> Source<'a> {
+    let (mark, limit) = (Some((OWNER, addon.name.as_str())), Duration::from_secs(addon.timeout_s));
+    Source { name, namespace: &addon.namespace, mark, limit }
 }
 
 /// Deletes the objects of a record that are not to be kept.

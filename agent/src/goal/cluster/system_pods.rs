@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use quorate_proto::{Drift, Finding};
 
+use crate::goal::hopeless::Watch;
 use crate::goal::{Work, wait};
 use crate::host::{Host, Result};
 use crate::kubernetes::nodes;
@@ -29,8 +30,10 @@ pub(super) async fn check(host: &dyn Host) -> Result<Finding> {
 
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>) -> Result<()> {
     // While the API server does not answer, the wait polls it.
-    let watched = workloads::own(host).await.iter().flatten().map(Id::watched).collect();
-    wait::watching(watched, || check(host), host, work, "all system pods are ready", TIMEOUT).await
+    let ids = workloads::own(host).await.unwrap_or_default();
+    let (watched, watch) = (ids.iter().map(Id::watched).collect(), Watch::begin(host));
+    let ready = async || watch.workloads(check(host).await, &ids).await;
+    wait::watching(watched, ready, host, work, "all system pods are ready", TIMEOUT).await
 }
 
 /// Returns why a workload lacks more pods than there are nodes that are not Ready.

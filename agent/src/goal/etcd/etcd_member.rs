@@ -19,6 +19,7 @@ use super::{etcd_sealed, first_start, learner, log_snapshot};
 use crate::backup::restore;
 use crate::etcd_data::witness;
 use crate::goal::Work;
+use crate::goal::hopeless::Watch;
 use crate::goal::kubeadm::crashes::Starts;
 use crate::goal::kubeadm::manifests::Manifest;
 use crate::goal::kubeadm::{api_server, pods, successors};
@@ -139,11 +140,12 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> 
     }
     record_base(host, work, node).await?;
     let what = format!("the etcd member {} is a healthy voter", node.node);
+    let watch = Watch::begin(host);
     let settled = async || {
         if is_external(node) && voting(host, node).await?.is_satisfied() {
             external::settle(host, node).await?;
         }
-        check(host, node).await
+        watch.static_pods(check(host, node).await, &node.node, &["etcd"]).await
     };
     loading::until(settled, host, work, &what, TIMEOUT).await?;
     if node.entry == Entry::FirstMember && host.etcd(&[]).await?.revision > 1 {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use quorate_proto::goal::KubeNode;
 use quorate_proto::{Drift, Finding};
 
+use crate::goal::hopeless::Watch;
 use crate::goal::{Work, wait};
 use crate::host::{ApiMethod, ApiRequest, ApiServer, Host, HostError, Process, Result};
 
@@ -24,7 +25,11 @@ pub(in crate::goal) async fn apply(
     node: &KubeNode,
 ) -> Result<()> {
     let what = format!("the API server of {} is ready", node.node);
-    wait::until(|| check(host, node), host, work, &what, TIMEOUT).await
+    let watch = Watch::begin(host);
+    // It uses no other member than that of its node, if that has one.
+    let needed = ["etcd", "kube-apiserver"];
+    let ready = async || watch.static_pods(check(host, node).await, &node.node, &needed).await;
+    wait::until(ready, host, work, &what, TIMEOUT).await
 }
 
 /// Returns the processes of the node's own API server.

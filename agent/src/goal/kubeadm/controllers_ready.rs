@@ -9,6 +9,7 @@ use std::time::Duration;
 use quorate_proto::goal::KubeNode;
 use quorate_proto::{Drift, Finding};
 
+use crate::goal::hopeless::Watch;
 use crate::goal::{Work, wait};
 use crate::host::{ApiMethod, ApiRequest, ApiServer, Host, Result};
 use crate::kubeadm::manifest;
@@ -31,7 +32,9 @@ pub(super) async fn check(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
 
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<()> {
     let what = format!("the controller manager and the scheduler of {} are healthy", node.node);
-    wait::until(|| check(host, node), host, work, &what, TIMEOUT).await
+    let (watch, needed) = (Watch::begin(host), CONTROLLERS.map(|(component, _)| component));
+    let ready = async || watch.static_pods(check(host, node).await, &node.node, &needed).await;
+    wait::until(ready, host, work, &what, TIMEOUT).await
 }
 
 /// Probes a component as the kubelet does.

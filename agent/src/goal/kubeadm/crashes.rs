@@ -117,8 +117,24 @@ impl Starts {
     }
 }
 
+/// Returns the path of the newest log of a static pod, and the uptime of its last write.
+pub(in crate::goal) async fn newest_log(
+    host: &dyn Host,
+    node: &NodeName,
+    component: &str,
+) -> Result<Option<(String, u64)>> {
+    let mut logs = Vec::new();
+    for (folder, starts) in Starts::count(host, node, &[component]).await?.by_folder {
+        let Some(last) = starts.checked_sub(1) else { continue };
+        let log = format!("{folder}/{last}.log");
+        let written_ms = host.written_ms(&log).await?;
+        logs.push((log, written_ms));
+    }
+    Ok(logs.into_iter().max_by_key(|(_, written_ms)| *written_ms))
+}
+
 /// Returns the message of a log line. The runtime writes TIME STREAM TAG MESSAGE.
-fn message(line: &str) -> &str {
+pub(in crate::goal) fn message(line: &str) -> &str {
     line.splitn(4, ' ').nth(3).unwrap_or_default().trim()
 }
 
