@@ -1,62 +1,120 @@
-//! Checks that the folders of the agent use only those below them.
+//! Checks that the modules of the agent and of the coordinator use only those below them.
 
-use crate::house::sources;
+use crate::house::{Source, sources};
 
-/// From the top. Folders of one row do not use each other.
-const LAYERS: [&[&str]; 9] = [
-    &["frontend", "executor"],
-    &["socket", "enrol"],
-    &["goal"],
-    &["node"],
-    &["backup"],
-    &["etcd_data"],
-    &["kubernetes", "clients"],
-    &["kubeadm"],
-    &["host"],
-];
-/// The files beside the folders.
-const SHARED: [&str; 3] = ["compat", "daemon", "settings"];
-
-/// Returns each source file in a folder of the agent with a top module that it names.
-fn uses() -> Vec<(String, String)> {
-    let mut found = Vec::new();
-    for source in sources() {
-        let Some(path) = source.path.strip_prefix("agent/src/") else { continue };
-        if layer(path).is_none() || path.contains("/tests") || path.contains("/fake") {
-            continue;
-        }
-        let product = source.text.split("\nmod tests {").next().unwrap();
-        for after in product.split("crate::").skip(1) {
-            let modules = match after.strip_prefix('{') {
-                Some(list) => list.split('}').next(),
-                None => after.split(|it: char| !it.is_alphanumeric() && it != '_').next(),
-            };
-            found.extend(
-                modules.unwrap().split(',').map(|it| (path.to_owned(), it.trim().to_owned())),
-            );
-        }
-    }
-    assert!(found.len() > 300, "the sources were not read");
-    found
+/// The top modules of a crate.
+struct Layers {
+    directory: &'static str,
+    /// From the top. Modules of one row do not use each other.
+    rows: &'static [&'static [&'static str]],
+    /// Those that any other may use.
+    shared: &'static [&'static str],
 }
 
-fn layer(path: &str) -> Option<usize> {
-    LAYERS.iter().position(|row| row.contains(&path.split('/').next().unwrap()))
+const AGENT: Layers = Layers {
+    directory: "agent/src/",
+    rows: &[
+        &["frontend", "executor"],
+        &["socket", "enrol"],
+        &["goal"],
+        &["node"],
+        &["backup"],
+        &["etcd_data"],
+        &["kubernetes", "clients"],
+        &["kubeadm"],
+        &["host"],
+    ],
+    shared: &["compat", "daemon", "settings"],
+};
+
+/// `compat` is in no row: each of its files counts as a part of the modules that use it.
+const COORDINATOR: Layers = Layers {
+    directory: "coordinator/src/",
+    rows: &[
+        &["cli"],
+        &["web", "service", "metrics", "kubeconfig"],
+        &["ui", "workflow"],
+        &["doctor", "drill", "context", "fetch", "bundle", "agent_package"],
+        &["status", "site"],
+        &["run"],
+        &["fleet"],
+        &["store", "ssh"],
+        &["event"],
+        &["procedure"],
+        &["plan"],
+        &["spec"],
+        &["elapsed", "listener", "random"],
+    ],
+    shared: &["compat"],
+};
+
+/// Returns the text of a source file without its tests and comments.
+fn product(source: &Source) -> String {
+    let lines = source.text.split("\nmod tests {").next().unwrap().lines();
+    lines.filter(|line| !line.trim_start().starts_with("//")).collect()
+}
+
+/// Returns the modules that follow a prefix in a text.
+fn named(text: &str, prefix: &str) -> Vec<String> {
+    let modules = text.split(prefix).skip(1).map(|after| match after.strip_prefix('{') {
+        Some(list) => list.split('}').next().unwrap(),
+        None => after.split(|it: char| !it.is_alphanumeric() && it != '_').next().unwrap(),
+    });
+    modules.flat_map(|list| list.split(',')).map(|it| it.trim().to_owned()).collect()
+}
+
+fn top(path: &str) -> &str {
+    path.split(['/', '.']).next().unwrap()
+}
+
+impl Layers {
+    fn row(&self, path: &str) -> Option<usize> {
+        self.rows.iter().position(|row| row.contains(&top(path)))
+    }
+
+    /// Returns each source file in a row with a top module that it names.
+    fn uses(&self) -> Vec<(String, String)> {
+        let (sources, mut found) = (sources(), Vec::new());
+        for source in &sources {
+            let Some(path) = source.path.strip_prefix(self.directory) else { continue };
+            if self.row(path).is_none() || path.contains("/tests") || path.contains("/fake") {
+                continue;
+            }
+            let mut text = product(source);
+            for part in named(&text, "compat::") {
+                let part = format!("{}compat/{part}.rs", self.directory);
+                text.extend(sources.iter().filter(|it| it.path == part).map(product));
+            }
+            found.extend(named(&text, "crate::").into_iter().map(|it| (path.to_owned(), it)));
+        }
+        assert!(found.len() > 300, "the sources were not read");
+        found
+    }
+
+    /// Returns the uses of modules that are not below, or in no row.
+    fn upwards(&self) -> Vec<(String, String)> {
+        let mut upwards = self.uses();
+        upwards.retain(|(path, used)| {
+            let is_free = top(path) == used || self.shared.contains(&used.as_str());
+            !is_free && self.row(used) <= self.row(path)
+        });
+        upwards
+    }
 }
 
 #[test]
 fn folders_of_the_agent_have_no_cycle() {
-    let mut upwards = uses();
-    upwards.retain(|(path, used)| {
-        let is_own = path.starts_with(&format!("{used}/"));
-        !is_own && !SHARED.contains(&used.as_str()) && layer(used) <= layer(path)
-    });
-    assert_eq!(upwards, []);
+    assert_eq!(AGENT.upwards(), []);
+}
+
+#[test]
+fn modules_of_the_coordinator_have_no_cycle() {
+    assert_eq!(COORDINATOR.upwards(), []);
 }
 
 #[test]
 fn front_end_uses_neither_executor_nor_goals() {
-    let mut privileged = uses();
+    let mut privileged = AGENT.uses();
     privileged.retain(|(path, used)| {
         ["frontend/", "socket/", "enrol/"].iter().any(|folder| path.starts_with(folder))
             && ["executor", "goal", "backup", "node", "kubernetes", "compat"]
