@@ -25,6 +25,7 @@ mod enrol;
 mod etcd_space;
 mod growth;
 mod guards;
+mod hints;
 mod house;
 mod layers;
 mod maintain;

@@ -1,0 +1,84 @@
+//! Checks that every command that quorate advises is one that it accepts.
+
+use clap::Parser as _;
+use clap::error::ErrorKind;
+use quorate::cli::Cli;
+use quorate_proto::Hint;
+
+use crate::house::sources;
+
+/// What may stand for a value that is filled in later. One of them fits each type of argument.
+const VALUES: [&str; 4] = ["x", "1", "10.0.0.1", "v1.35.0"];
+
+/// Returns the strings of a source file without its comments and tests, each on one line.
+fn texts(source: &str) -> Vec<String> {
+    let product = source.split("\nmod tests {").next().unwrap();
+    let lines = product.lines().map(str::trim_start).filter(|line| !line.starts_with("//"));
+    Vec::from_iter(lines).join("\n").replace("\\\n", "").lines().map(str::to_owned).collect()
+}
+
+/// Returns each command of `quorate` in the texts of the product, with its file.
+fn advised() -> Vec<(String, Vec<String>)> {
+    let mut found = Vec::new();
+    for source in sources().iter().filter(|source| !source.path.contains("tests")) {
+        for text in texts(&source.text) {
+            let hints = text.match_indices("`quorate ").map(|(at, _)| Hint::new(&text[at..]));
+            found.extend(hints.filter_map(|hint| Some((source.path.clone(), hint.command?))));
+        }
+    }
+    found
+}
+
+fn is_placeholder(word: &str) -> bool {
+    word.contains(['{', '<']) || word.chars().all(|it| it.is_ascii_uppercase() || it == '_')
+}
+
+fn parses(words: &[String]) -> bool {
+    // A flag or a subcommand that is computed cannot be checked here.
+    let words = words.iter().map(|word| match word.split_once('{') {
+        Some((start, _)) if !start.is_empty() => start,
+        _ => word,
+    });
+    let mut lines = vec![Vec::new()];
+    for word in words {
+        let values = if is_placeholder(word) { VALUES.to_vec() } else { vec![word] };
+        let longer =
+            |line: Vec<_>| Vec::from_iter(values.iter().map(|it| [&line[..], &[*it]].concat()));
+        lines = lines.into_iter().flat_map(longer).collect();
+    }
+    lines.iter().any(|line| match Cli::try_parse_from(line) {
+        Ok(_) => true,
+        // A hint may name a command or a flag, and leave its value to the reader.
+        Err(error) => {
+            matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::MissingRequiredArgument)
+        }
+    })
+}
+
+#[test]
+fn every_advised_command_parses() {
+    let mut commands = advised();
+    assert!(commands.len() > 300, "the sources were not read");
+    commands.retain(|(_, words)| !parses(words));
+    let wrong =
+        Vec::from_iter(commands.iter().map(|(path, it)| format!("{path}: {}", it.join(" "))));
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn unknown_command_and_flag_do_not_parse() {
+    for line in ["quorate node erase {node}", "quorate apply --force", "quorate status {node}"] {
+        assert!(!parses(&Vec::from_iter(line.split(' ').map(str::to_owned))), "{line}");
+    }
+}
+
+#[test]
+fn only_ui_and_compat_know_how_a_hint_is_printed() {
+    let may = |path: &str| ["tests", "src/ui/", "src/compat"].iter().any(|it| path.contains(it));
+    let mut printing = sources();
+    printing.retain(|source| {
+        let prints = |text: &String| text.contains("\"hint: ") || text.contains("\\nhint: ");
+        !may(&source.path) && texts(&source.text).iter().any(prints)
+    });
+    assert_eq!(Vec::from_iter(printing.iter().map(|source| &source.path)), [""; 0]);
+}
