@@ -58,6 +58,27 @@ impl Diagnosis {
             && (is_anywhere || nodes.all(|node| case.nodes.split(' ').any(|it| node == it)))
     }
 
+    /// Returns what `status` and `plan` say against the first finding. They may name no cause for
+    /// trouble that only doctor's probes show, but must not advise an `apply` that doctor does not.
+    fn contradictions(&self, cluster: &Cluster) -> Vec<String> {
+        let at = |value: &Value, pointer| value.pointer(pointer)?.as_str().map(str::to_owned);
+        let cause = at(&self.report, "/findings/0/cause");
+        let remedy = at(&self.report, "/findings/0/remedy").unwrap_or_default();
+        let contradicts = |command: &'static str| {
+            let mut call = cluster.lab.quorate(&cluster.spec(), &[command, "--output", "json"]);
+            let output = call.output().unwrap();
+            let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
+            let named = at(&report, "/verdict/kind");
+            let next = at(&report, "/verdict/hints/0/text").or_else(|| at(&report, "/next"));
+            println!("{command} names {named:?}, and advises {next:?}");
+            let applies = next.is_some_and(|it| it.contains("`quorate apply"));
+            let misleads = applies && !remedy.contains("`quorate apply");
+            let differs = named.is_some() && named != cause;
+            (differs || misleads).then(|| format!("{command}: {}", named.unwrap_or_default()))
+        };
+        ["status", "plan"].into_iter().filter_map(contradicts).collect()
+    }
+
     /// Returns whether there is no finding and no operation.
     pub(crate) fn is_clean(&self) -> bool {
         ["findings", "operations", "not_examined"].iter().all(|name| self.list(name).is_empty())
@@ -80,18 +101,26 @@ fn play(cluster: &Cluster, case: &Case) -> (bool, String) {
         first = first.take().or_else(|| diagnosis.causes().first().map(|&it| it.to_owned()));
         diagnosis.names(case).then(|| (began.elapsed(), diagnosis.causes().len()))
     });
+    // The failure may develop between two commands, so doctor has to name it again afterwards.
+    let contradictions = until(NAMED_WITHIN, || {
+        let before = Some(Diagnosis::of(cluster)).filter(|it| it.names(case))?;
+        let found = before.contradictions(cluster);
+        (found.is_empty() || Diagnosis::of(cluster).names(case)).then_some(found)
+    });
+    let contradictions = contradictions.map_or_else(|| "unknown".to_owned(), |it| it.join(", "));
     // For the reader of the log.
     cluster.quorate(&["doctor"]);
     case.repair(cluster);
     assert!(await_health(cluster).is_some(), "{}", text(&cluster.quorate(&["doctor"])));
-    let has_passed = named.is_some() && longest < LIMITS[1];
+    let has_passed = named.is_some() && longest < LIMITS[1] && contradictions.is_empty();
     let named = named.map_or_else(
         || "no | ".to_owned(),
         |(after, count)| format!("{} s | {count}", after.as_secs()),
     );
     let before = first.filter(|first| first != case.cause.id()).unwrap_or_default();
     let (name, cause, longest) = (case.name, case.cause, longest.as_secs_f64());
-    let row = format!("| {name} | `{cause}` | {named} | {before} | {longest:.1} s |");
+    let row =
+        format!("| {name} | `{cause}` | {named} | {before} | {longest:.1} s | {contradictions} |");
     println!("{row}, healthy after {} s", began.elapsed().as_secs());
     (has_passed, row)
 }
@@ -103,7 +132,7 @@ fn play_all(cluster: &Cluster, cases: &[Case]) -> Vec<(bool, String)> {
     let longest = healthy.iter().map(|it| it.took).max().unwrap();
     let has_passed = healthy.iter().all(Diagnosis::is_clean) && longest < LIMITS[0];
     let found: usize = healthy.iter().map(|it| it.causes().len()).sum();
-    let row = format!("| none | | | {found} | | {:.1} s |", longest.as_secs_f64());
+    let row = format!("| none | | | {found} | | {:.1} s | |", longest.as_secs_f64());
     let cases = cases.iter().filter(|case| is_selected(case.name));
     std::iter::once((has_passed, row)).chain(cases.map(|case| play(cluster, case))).collect()
 }
@@ -117,8 +146,15 @@ pub(crate) fn conclude(headings: &[&str], rows: &[(bool, String)]) {
     assert_eq!(failed, 0);
 }
 
-const HEADINGS: [&str; 6] =
-    ["failure", "cause", "named first after", "findings", "named before", "longest run"];
+const HEADINGS: [&str; 7] = [
+    "failure",
+    "cause",
+    "named first after",
+    "findings",
+    "named before",
+    "longest run",
+    "contradicted by",
+];
 
 #[test]
 #[ignore = "needs the lab"]
