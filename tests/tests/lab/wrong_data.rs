@@ -221,7 +221,12 @@ fn empty_backups_remove_nothing(cluster: &Cluster) {
     unmount(cluster, "cp-3");
     unseal(cluster, "cp-3");
     start_pods(cluster, "cp-3");
-    assert!(until(START, || stored(cluster, "cp-3")).is_some(), "the unsealed member is down");
+    // Nothing reaches it from outside.
+    let serves = || {
+        let said = cluster.in_node("cp-3", "curl -sk -m 5 https://127.0.0.1:6443/readyz || true");
+        (said.trim() == "ok").then_some(())
+    };
+    assert!(until(START, serves).is_some(), "the unsealed member is down");
     for day in 1..=8 {
         // The agent searches /usr/sbin first.
         let later = format!(
