@@ -105,7 +105,7 @@ web-shots: ## screenshots of the page at two widths, light and dark, in target/s
 
 schema: ## the fields, flags and feature gates of Kubernetes for `quorate spec check`, from its Go modules
 	go run tests/schema/main.go v1.30.14 v1.31.14 v1.32.13 v1.33.13 v1.34.4 v1.35.4 v1.36.3 v1.37.2 >target/kubernetes.txt
-	mv target/kubernetes.txt coordinator/src/spec/kubernetes.txt
+	mv target/kubernetes.txt coordinator/src/spec/model/kubernetes.txt
 
 fuzz: ## every reader of strangers' bytes, for SECONDS_EACH=n (60) each (needs cargo-fuzz and g++)
 	SECONDS_EACH=$(or $(SECONDS_EACH),60) tests/fuzz/run

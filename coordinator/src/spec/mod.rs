@@ -1,92 +1,53 @@
 //! The specification: reads and validates cluster.yaml.
 //!
-//! A text becomes a tree of values with their positions (`yaml`, `tree`); the tree is validated
-//! against the JSON schema (`schema`, `shape`) and becomes a `file::File`; the checks, one module
-//! per topic, turn that into a [`ClusterSpec`]. All problems are reported together.
+//! `parser` validates a text against the JSON schema, and `checks` turn the result into the
+//! [`ClusterSpec`] of `model`. All problems are reported together. `generators` write such texts.
 
-mod addons;
-mod adopted;
-mod agents;
-mod api_server_files;
-mod architecture;
-mod backup;
-mod bundle;
-pub(crate) mod bundle_index;
-mod calendar;
-pub mod class;
-mod cluster;
-mod companion;
-mod components;
-mod custom;
-mod doctor;
-mod endpoint;
-mod etcd;
-mod explain;
-mod file;
-mod hardening;
-mod images;
-mod import;
-mod kubeadm;
-mod labels;
-mod maintenance;
-mod manifest;
-pub(crate) mod needs;
-mod network;
-mod nodes;
-mod normal;
-mod packages;
-mod patches;
-mod plugin;
-mod pool;
-mod ports;
-mod problem;
-mod proxy;
-mod ranges;
-mod reference;
-mod registries;
-mod releases;
-mod report;
-mod schema;
-mod shape;
-mod ssh;
-mod static_pods;
-mod template;
-mod tree;
-mod updates;
-mod version;
-mod yaml;
+mod checks;
+mod generators;
+mod model;
+mod parser;
 
 use std::path::Path;
 
-pub use addons::Addons;
-pub(crate) use addons::images_in;
-pub(crate) use adopted::adopted_with;
-pub use adopted::{Adopted, Existing, ExistingNode, adopted, obstacle};
-pub(crate) use architecture::Architecture;
-pub use architecture::{Architectures, NoSource};
-pub use cluster::{
+pub use checks::addons::Addons;
+pub(crate) use checks::addons::images_in;
+pub use checks::custom::Custom;
+pub use checks::kubeadm::{ExtraArgs, Kubeadm};
+pub use checks::maintenance::RebootWindow;
+pub use checks::pool::Pool;
+pub use checks::ssh::SshSpec;
+pub(crate) use checks::version::SUGGESTED_VERSION;
+use checks::{
+    addons, agents, api_server_files, backup, bundle, custom, doctor, endpoint, etcd, hardening,
+    images, kubeadm, maintenance, network, nodes, packages, patches, plugin, ports, proxy,
+    registries, ssh, updates, version,
+};
+pub(crate) use generators::adopted::adopted_with;
+pub use generators::adopted::{Adopted, Existing, ExistingNode, adopted, obstacle};
+pub(crate) use generators::explain::{Explanation, explain};
+pub(crate) use generators::import::{Import, Imported};
+pub(crate) use generators::template::{Hosts, Machines, NetworkPlugin, Resolver, Template};
+pub(crate) use model::architecture::Architecture;
+pub use model::architecture::{Architectures, NoSource};
+pub use model::class;
+pub use model::cluster::{
     ClusterSpec, LoadBalancer, Network, NodeSpec, PackageSettings, Plugin, Registries, Role,
     VirtualIp,
 };
-use companion::ReadError;
-pub use custom::Custom;
-pub(crate) use explain::{Explanation, explain};
-pub use file::kubeadm::{
+use model::releases;
+pub(crate) use model::releases::end_of_life;
+pub(crate) use model::{bundle_index, needs};
+use parser::companion::ReadError;
+pub use parser::file::kubeadm::{
     Dns, ExtraEnv, ExtraEnvs, ExtraVolume, ExtraVolumes, InlinePatch, Patches, Resources, StaticPod,
 };
-pub(crate) use import::{Import, Imported};
-pub use kubeadm::{ExtraArgs, Kubeadm};
-pub use maintenance::RebootWindow;
-pub use pool::Pool;
-pub use problem::{Problem, Problems, Severity};
-pub(crate) use problem::{first_few, plural};
+pub use parser::problem::{Problem, Problems, Severity};
+pub(crate) use parser::problem::{first_few, plural};
+use parser::report::Report;
+pub(crate) use parser::yaml::value as document;
+use parser::{companion, file, normal, schema};
 use quorate_proto::{Sha256, Version};
-pub(crate) use releases::end_of_life;
-use report::Report;
-pub use ssh::SshSpec;
-pub(crate) use template::{Hosts, Machines, NetworkPlugin, Resolver, Template};
-pub(crate) use version::SUGGESTED_VERSION;
-pub(crate) use yaml::value as document;
 
 /// A valid specification.
 #[derive(Debug, Clone, PartialEq, Eq)]

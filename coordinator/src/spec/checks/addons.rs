@@ -3,7 +3,7 @@
 mod chart;
 mod helm;
 mod manifests;
-pub(super) mod network;
+pub(in crate::spec) mod network;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -15,13 +15,14 @@ use quorate_proto::goal::{
 use quorate_proto::{Sha256, parse_duration};
 use serde_json::Value;
 
-use super::cluster::{Network, Plugin};
+use super::images;
 use super::kubeadm::Kubeadm;
-use super::report::Report;
 use super::version::is_label;
-use super::{file, images};
+use crate::spec::model::cluster::{Network, Plugin};
+use crate::spec::parser::file;
+use crate::spec::parser::report::Report;
 
-pub(super) const PATH: &str = "spec.addons";
+pub(in crate::spec) const PATH: &str = "spec.addons";
 /// Helm's limit for the name of a release.
 const LONGEST_NAME: usize = 53;
 /// All manifests are in each check of a control plane, which has to fit into one message.
@@ -58,16 +59,16 @@ impl Addons {
 }
 
 /// The other parts of the specification that add-ons depend on.
-pub(super) struct Around<'a> {
-    pub(super) network: &'a Network,
+pub(in crate::spec) struct Around<'a> {
+    pub(in crate::spec) network: &'a Network,
     /// `None` if the network plugin alone knows them.
-    pub(super) pods: Option<Subnets>,
-    pub(super) plugin: &'a Plugin,
-    pub(super) endpoint: &'a Endpoint,
-    pub(super) kubeadm: &'a Kubeadm,
+    pub(in crate::spec) pods: Option<Subnets>,
+    pub(in crate::spec) plugin: &'a Plugin,
+    pub(in crate::spec) endpoint: &'a Endpoint,
+    pub(in crate::spec) kubeadm: &'a Kubeadm,
     /// The number of nodes with a kubelet.
-    pub(super) nodes: usize,
-    pub(super) folder: &'a Path,
+    pub(in crate::spec) nodes: usize,
+    pub(in crate::spec) folder: &'a Path,
 }
 
 /// An add-on of the file, or one that stands for the network plugin.
@@ -86,7 +87,11 @@ struct Read {
     content: AddonContent,
 }
 
-pub(super) fn addons(spec: &file::Spec, around: &Around<'_>, report: &mut Report) -> Addons {
+pub(in crate::spec) fn addons(
+    spec: &file::Spec,
+    around: &Around<'_>,
+    report: &mut Report,
+) -> Addons {
     let mut addons = Addons { helm: helm::helm(&spec.helm, report), ..Addons::default() };
     let mut entries = network::entries(spec, around, report);
     entries.extend(spec.addons.iter().enumerate().map(|(at, addon)| Entry {
@@ -143,7 +148,7 @@ pub(super) fn addons(spec: &file::Spec, around: &Around<'_>, report: &mut Report
 }
 
 /// Removes all add-ons from a file, also as its network plugin.
-pub(super) fn remove(spec: &mut file::Spec) {
+pub(in crate::spec) fn remove(spec: &mut file::Spec) {
     use file::Plugin::{Named, Set};
     use file::{PluginName as Name, PluginSettings as Settings};
     spec.addons.clear();

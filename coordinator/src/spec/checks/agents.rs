@@ -7,14 +7,14 @@ use quorate_proto::Goal;
 use quorate_proto::goal::{Customisation, Invalid};
 use serde_json::{Value, json};
 
-use super::cluster::ClusterSpec;
 use super::custom::Custom;
 use super::kubeadm::{EXTRA_ARGS, ExtraArgs, KUBE_PROXY_PATH, KUBELET_PATH};
 use super::pool::Pool;
-use super::report::Report;
+use crate::spec::model::cluster::ClusterSpec;
+use crate::spec::parser::report::Report;
 
 /// Reports the first text of each part that agents reject.
-pub(super) fn check(spec: &ClusterSpec, has_bundle: bool, report: &mut Report) {
+pub(in crate::spec) fn check(spec: &ClusterSpec, has_bundle: bool, report: &mut Report) {
     for (path, part) in parts(spec, has_bundle) {
         let Err(invalid) = Goal::validate_part(&part) else { continue };
         let (text, message, hint) = match &invalid {
@@ -39,7 +39,7 @@ pub(super) fn check(spec: &ClusterSpec, has_bundle: bool, report: &mut Report) {
 }
 
 /// The hint for a text that looks like a variable of a shell or a template.
-pub(super) const VARIABLES: &str = "quorate expands no variables: write the value, or run the file through envsubst or your \
+pub(in crate::spec) const VARIABLES: &str = "quorate expands no variables: write the value, or run the file through envsubst or your \
      template engine first";
 
 /// Returns each part with its path. Its fields have the names that they have in goals, on which the

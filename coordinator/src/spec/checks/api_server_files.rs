@@ -6,20 +6,20 @@ use quorate_proto::goal::{ApiServerFiles, ConfigFile};
 use quorate_proto::redact::{masked, names_secret};
 use serde_json::Value;
 
-use super::companion::read;
 use super::kubeadm::{EXTRA_ARGS, Kubeadm};
-use super::reference::boolean;
-use super::report::Report;
-use super::yaml;
+use crate::spec::model::reference::boolean;
+use crate::spec::parser::companion::read;
+use crate::spec::parser::report::Report;
+use crate::spec::parser::yaml;
 
 /// The largest file. A check has all files of a node in one message.
-pub(super) const LARGEST: usize = 128 * 1024;
+pub(in crate::spec) const LARGEST: usize = 128 * 1024;
 /// Words of files with secrets, which would be in plans.
 const SECRET: [&str; 5] =
     ["EncryptionConfiguration", "PRIVATE KEY-----", "client-key-data", "token:", "password:"];
 
 /// Adds the files of cluster.yaml to those of quorate, and reports arguments that name others.
-pub(super) fn files(
+pub(in crate::spec) fn files(
     file: &Kubeadm,
     mut files: Vec<ConfigFile>,
     folder: &Path,
@@ -103,19 +103,19 @@ fn scheduler(file: &ConfigFile, path: &str, report: &mut Report) {
 }
 
 /// Returns whether a variable of an environment has a secret, and not the path of one.
-pub(super) fn is_secret_variable(name: &str, value: &str) -> bool {
+pub(in crate::spec) fn is_secret_variable(name: &str, value: &str) -> bool {
     let is_harmless = value.is_empty() || value.starts_with('/') || boolean(value).is_some();
     (names_secret(name) && !is_harmless) || masked(value) != value
 }
 
 /// Returns whether a pod, or a patch of one, has such a variable.
-pub(super) fn has_secret_variable(value: &Value) -> bool {
+pub(in crate::spec) fn has_secret_variable(value: &Value) -> bool {
     let variable = value["name"].as_str().zip(value["value"].as_str());
     let fields = value.as_object().into_iter().flat_map(|fields| fields.values());
     variable.is_some_and(|(name, value)| is_secret_variable(name, value))
         || fields.chain(value.as_array().into_iter().flatten()).any(has_secret_variable)
 }
 
-pub(super) fn has_secret(text: &str) -> bool {
+pub(in crate::spec) fn has_secret(text: &str) -> bool {
     masked(text) != text || SECRET.iter().any(|word| text.contains(word))
 }

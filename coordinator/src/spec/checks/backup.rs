@@ -2,15 +2,19 @@
 
 use quorate_proto::goal::Backups;
 
-use super::report::Report;
-use super::{calendar, file};
+use super::calendar;
+use crate::spec::parser::file;
+use crate::spec::parser::report::Report;
 
 const PATH: &str = "spec.backup";
 /// On each of two nodes.
 const REPOSITORY: &str = "/var/backups/quorate";
 
 /// Returns `None` if the operator makes other backups.
-pub(super) fn backups(file: Option<&file::Backup>, report: &mut Report) -> Option<Backups> {
+pub(in crate::spec) fn backups(
+    file: Option<&file::Backup>,
+    report: &mut Report,
+) -> Option<Backups> {
     let default = file::BackupSettings::default();
     let settings = match file {
         Some(file::Backup::Named(file::BackupName::None)) => return None,

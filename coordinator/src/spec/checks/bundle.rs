@@ -10,12 +10,12 @@ use quorate_proto::stored;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::architecture::{Architecture, Architectures};
-use super::bundle_index::{self, Index};
-use super::cluster::ClusterSpec;
-use super::companion::{LARGEST, read};
 use super::packages;
-use super::report::Report;
+use crate::spec::model::architecture::{Architecture, Architectures};
+use crate::spec::model::bundle_index::{self, Index};
+use crate::spec::model::cluster::ClusterSpec;
+use crate::spec::parser::companion::{LARGEST, read};
+use crate::spec::parser::report::Report;
 
 const PATH: &str = "spec.bundle";
 const CREATE: &str = "run `quorate bundle create`, which writes it beside this file";
@@ -23,7 +23,7 @@ const CREATE: &str = "run `quorate bundle create`, which writes it beside this f
 /// A bundle that a web server offers. Its list bundle.json is beside this file.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(super) struct Bundle {
+pub(in crate::spec) struct Bundle {
     /// Of `quorate bundle serve`, or of the folder into which the bundle was unpacked.
     #[schemars(required)]
     url: Option<String>,
@@ -45,7 +45,7 @@ struct OtherBundle {
 }
 
 /// Returns the specification with the sources of the bundles; `None` after reporting an error.
-pub(super) fn with(
+pub(in crate::spec) fn with(
     file: &Bundle,
     mut spec: ClusterSpec,
     folder: &Path,

@@ -21,7 +21,7 @@ const DAYS: [&str; 7] =
     ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
 
 /// Whether a text is a shorthand or `[WEEKDAYS] [DATE] [TIME]`, with an optional time zone.
-pub(super) fn is_event(text: &str) -> bool {
+pub(in crate::spec) fn is_event(text: &str) -> bool {
     let text = text.to_ascii_lowercase();
     let mut words = Vec::from_iter(text.split(' ').filter(|word| !word.is_empty()));
     if words.len() > 1 {

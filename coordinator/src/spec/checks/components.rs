@@ -10,11 +10,11 @@ use quorate_proto::Version;
 use quorate_proto::goal::Arguments;
 use serde_json::{Map, Value};
 
-pub(super) use self::kubelet::is_quantity;
-use super::file;
+pub(in crate::spec) use self::kubelet::is_quantity;
 use super::kubeadm::{EXTRA_ARGS, KUBE_PROXY_PATH, KUBELET_PATH, Kubeadm};
-use super::reference::{boolean, seconds};
-use super::report::Report;
+use crate::spec::model::reference::{boolean, seconds};
+use crate::spec::parser::file;
+use crate::spec::parser::report::Report;
 
 /// The rules of all components that serve with TLS.
 const TLS: [(&str, Rule); 2] = [
@@ -33,7 +33,7 @@ const TLS: [(&str, Rule); 2] = [
 /// Kubernetes v1.31 has removed the last built-in provider.
 const CLOUD_PROVIDER: (&str, Rule) = ("cloud-provider", Rule::OneOf(&["external"]));
 
-pub(super) fn check(spec: &file::Spec, version: Version, report: &mut Report) {
+pub(in crate::spec) fn check(spec: &file::Spec, version: Version, report: &mut Report) {
     let kubelet = Settings::of_kubelet(&spec.kubeadm);
     check_kubelet(&kubelet, spec, version, report);
     kube_proxy::check(spec, version, report);
@@ -43,7 +43,7 @@ pub(super) fn check(spec: &file::Spec, version: Version, report: &mut Report) {
     safety::control_plane(&spec.kubeadm, report);
 }
 
-pub(super) fn check_kubelet(
+pub(in crate::spec) fn check_kubelet(
     settings: &Settings<'_>,
     spec: &file::Spec,
     version: Version,
@@ -55,7 +55,7 @@ pub(super) fn check_kubelet(
 }
 
 /// The settings of a component.
-pub(super) struct Settings<'a> {
+pub(in crate::spec) struct Settings<'a> {
     /// Its configuration, with the path of that in cluster.yaml.
     fields: Option<(&'static str, &'a Map<String, Value>)>,
     /// Its flags, with its name in `extraArgs`.
@@ -65,10 +65,10 @@ pub(super) struct Settings<'a> {
 }
 
 /// A field or a flag.
-pub(super) struct Setting {
-    pub(super) path: String,
+pub(in crate::spec) struct Setting {
+    pub(in crate::spec) path: String,
     /// As the value of a flag: a list is `a,b`, and a mapping `a=1,b=2`.
-    pub(super) text: String,
+    pub(in crate::spec) text: String,
 }
 
 /// The valid values of a setting, or of each of its items.
@@ -81,12 +81,12 @@ enum Rule {
 }
 
 impl<'a> Settings<'a> {
-    pub(super) fn of_kubelet(kubeadm: &'a Kubeadm) -> Self {
+    pub(in crate::spec) fn of_kubelet(kubeadm: &'a Kubeadm) -> Self {
         let fields = Some((KUBELET_PATH, &kubeadm.kubelet_configuration));
         Self { fields, flags: Some(("kubelet", &kubeadm.extra_args.kubelet)), own: None }
     }
 
-    pub(super) fn of_node(
+    pub(in crate::spec) fn of_node(
         kubeadm: &'a Kubeadm,
         path: &'a str,
         flags: &'a Arguments,
@@ -95,7 +95,7 @@ impl<'a> Settings<'a> {
         Self { own: Some((path, flags, fields)), ..Self::of_kubelet(kubeadm) }
     }
 
-    pub(super) fn of_kube_proxy(kubeadm: &'a Kubeadm) -> Self {
+    pub(in crate::spec) fn of_kube_proxy(kubeadm: &'a Kubeadm) -> Self {
         Self {
             fields: Some((KUBE_PROXY_PATH, &kubeadm.kube_proxy_configuration)),
             flags: None,
@@ -103,12 +103,12 @@ impl<'a> Settings<'a> {
         }
     }
 
-    pub(super) fn of_flags(component: &'static str, flags: &'a Arguments) -> Self {
+    pub(in crate::spec) fn of_flags(component: &'static str, flags: &'a Arguments) -> Self {
         Self { fields: None, flags: Some((component, flags)), own: None }
     }
 
     /// Returns a field such as `logging.format`, or the flag with the same letters, which wins.
-    pub(super) fn get(&self, name: &str) -> Option<Setting> {
+    pub(in crate::spec) fn get(&self, name: &str) -> Option<Setting> {
         let letters = |name: &str| name.replace(['-', '.'], "").to_lowercase();
         let find = |path: &str, flags: &Arguments| {
             let (flag, text) =

@@ -11,15 +11,16 @@ use quorate_proto::quantity;
 
 use super::api_server_files::is_secret_variable;
 use super::components::is_quantity;
-use super::file::kubeadm::{ExtraEnv, ExtraVolume, Resources};
 use super::kubeadm::Kubeadm;
-use super::reference::seconds;
-use super::report::Report;
 use super::version::is_dns_name;
-use super::{etcd, file, images, network, patches, static_pods};
+use super::{etcd, images, network, patches, static_pods};
+use crate::spec::model::reference::seconds;
+use crate::spec::parser::file;
+use crate::spec::parser::file::kubeadm::{ExtraEnv, ExtraVolume, Resources};
+use crate::spec::parser::report::Report;
 
 /// The sections of `extraArgs`, `extraVolumes` and `extraEnvs`, and their static pods.
-pub(super) const PODS: [(&str, &str); 4] = [
+pub(in crate::spec) const PODS: [(&str, &str); 4] = [
     ("apiServer", "kube-apiserver"),
     ("controllerManager", "kube-controller-manager"),
     ("scheduler", "kube-scheduler"),
@@ -53,7 +54,7 @@ pub struct Custom {
 }
 
 /// Completes what `patches` and `hardening` have begun.
-pub(super) fn custom(
+pub(in crate::spec) fn custom(
     spec: &file::Spec,
     version: Option<Version>,
     folder: &Path,
@@ -114,7 +115,7 @@ fn of_variables<'a>(file: &'a Kubeadm, section: &str) -> &'a [ExtraEnv] {
 }
 
 /// Returns the paths that volumes and patches mount into the pod of a section.
-pub(super) fn mounts(spec: &file::Spec, section: &str) -> Vec<String> {
+pub(in crate::spec) fn mounts(spec: &file::Spec, section: &str) -> Vec<String> {
     let volumes = of_volumes(&spec.kubeadm, section).iter().filter_map(|it| it.mount_path.clone());
     let pods = PODS.iter().filter(|(other, _)| *other == section);
     let patched = pods.flat_map(|(_, pod)| patches::mounts(&spec.custom.kubeadm.patches, pod));
@@ -122,7 +123,7 @@ pub(super) fn mounts(spec: &file::Spec, section: &str) -> Vec<String> {
 }
 
 /// Reports a setting that kubeadm of this minor version does not have.
-pub(super) fn needs_minor(path: &str, first: u16, minor: u16, report: &mut Report) {
+pub(in crate::spec) fn needs_minor(path: &str, first: u16, minor: u16, report: &mut Report) {
     if minor < first {
         let hint = format!("remove it until the cluster runs v1.{first}");
         report.error(path, format!("kubeadm v1.{minor} does not have this setting"), hint);
@@ -130,7 +131,7 @@ pub(super) fn needs_minor(path: &str, first: u16, minor: u16, report: &mut Repor
 }
 
 /// Checks a path on the nodes, and returns it.
-pub(super) fn absolute<'a>(field: &str, path: &'a str, report: &mut Report) -> &'a str {
+pub(in crate::spec) fn absolute<'a>(field: &str, path: &'a str, report: &mut Report) -> &'a str {
     let mut parts = path.trim_end_matches('/').split('/').skip(1);
     if !path.starts_with('/') || parts.any(|part| ["", ".", ".."].contains(&part)) {
         // A key may have been pasted here.

@@ -6,19 +6,19 @@ use quorate_proto::diagnosis::Practice;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::report::Report;
+use crate::spec::parser::report::Report;
 
 /// The settings of `quorate doctor`.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(super) struct Doctor {
+pub(in crate::spec) struct Doctor {
     /// The IDs of best practices that the cluster does not follow on purpose, each with the reason.
     #[serde(default)]
     silence: BTreeMap<String, String>,
 }
 
 /// Returns the silenced practices with their reasons.
-pub(super) fn silenced(file: &Doctor, report: &mut Report) -> BTreeMap<Practice, String> {
+pub(in crate::spec) fn silenced(file: &Doctor, report: &mut Report) -> BTreeMap<Practice, String> {
     let mut silenced = BTreeMap::new();
     for (id, reason) in &file.silence {
         let path = format!("spec.doctor.silence.{id}");

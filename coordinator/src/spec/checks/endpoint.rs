@@ -6,28 +6,28 @@ use std::net::IpAddr;
 use quorate_proto::NodeName;
 use quorate_proto::goal::{BalancerProgram, Endpoint, HealthCheck};
 
-use super::cluster::{LoadBalancer, NodeSpec, Role, VirtualIp};
-use super::file;
 use super::nodes::is_host;
-use super::report::Report;
 use super::version::is_dns_name;
+use crate::spec::model::cluster::{LoadBalancer, NodeSpec, Role, VirtualIp};
+use crate::spec::parser::file;
+use crate::spec::parser::report::Report;
 
 const HOST: &str = "spec.endpoint.host";
-pub(super) const PORT: &str = "spec.endpoint.port";
-pub(super) const API_PORT: &str = "spec.apiPort";
+pub(in crate::spec) const PORT: &str = "spec.endpoint.port";
+pub(in crate::spec) const API_PORT: &str = "spec.apiPort";
 const LOAD_BALANCER: &str = "spec.loadBalancer";
 const VIRTUAL_IP: &str = "spec.loadBalancer.virtualIP";
 const NODE_LOCAL: &str = "spec.loadBalancer.nodeLocal";
 
 /// The way of clients to the API servers.
-pub(super) struct Serving {
-    pub(super) endpoint: Endpoint,
-    pub(super) api_port: u16,
-    pub(super) load_balancer: Option<LoadBalancer>,
+pub(in crate::spec) struct Serving {
+    pub(in crate::spec) endpoint: Endpoint,
+    pub(in crate::spec) api_port: u16,
+    pub(in crate::spec) load_balancer: Option<LoadBalancer>,
 }
 
 /// Reads the endpoint and the load balancer, and checks them against the nodes.
-pub(super) fn serving(
+pub(in crate::spec) fn serving(
     file: &file::Spec,
     nodes: &[(NodeSpec, String)],
     report: &mut Report,
@@ -87,12 +87,12 @@ pub(super) fn serving(
 }
 
 /// Returns the endpoint if it is an IP address.
-pub(super) fn address(file: &file::Spec) -> Option<IpAddr> {
+pub(in crate::spec) fn address(file: &file::Spec) -> Option<IpAddr> {
     normalised(file.endpoint.as_ref()?.host.as_ref()?).parse().ok()
 }
 
 /// Returns a name as it is, and an address as certificates show it: IPv6 has several spellings.
-pub(super) fn normalised(host: &str) -> String {
+pub(in crate::spec) fn normalised(host: &str) -> String {
     host.parse::<IpAddr>().map_or_else(|_name| host.to_owned(), |ip| ip.to_canonical().to_string())
 }
 

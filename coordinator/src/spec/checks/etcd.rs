@@ -3,11 +3,12 @@
 use quorate_proto::goal::{ETCD_CLIENT, Endpoint, EtcdFolder, EtcdRelease, UnmanagedEtcd};
 use quorate_proto::{Sha256, Version};
 
-use super::architecture::{Architecture, Specific};
-use super::cluster::Role;
 use super::custom::absolute;
-use super::report::Report;
-use super::{file, packages, ranges};
+use super::packages;
+use crate::spec::model::architecture::{Architecture, Specific};
+use crate::spec::model::cluster::Role;
+use crate::spec::parser::report::Report;
+use crate::spec::parser::{file, ranges};
 
 const PATH: &str = "spec.etcd";
 const VERSION: &str = "spec.etcd.external.version";
@@ -30,7 +31,7 @@ const RECOMMENDED: [Version; 3] = [
 
 /// Returns the release of an external etcd; `None` if etcd runs on the control planes. Archives
 /// for one architecture are added to `specific`.
-pub(super) fn external(
+pub(in crate::spec) fn external(
     file: &file::Spec,
     specific: &mut Specific<EtcdRelease>,
     report: &mut Report,
@@ -94,7 +95,7 @@ pub(super) fn external(
 }
 
 /// Returns the settings of an external etcd, whether quorate manages it or not.
-pub(super) fn settings(file: &file::Spec) -> Option<&file::etcd::ExternalEtcd> {
+pub(in crate::spec) fn settings(file: &file::Spec) -> Option<&file::etcd::ExternalEtcd> {
     let Some(file::etcd::Etcd::Set(file::etcd::EtcdSettings::External(external))) = &file.etcd
     else {
         return None;
@@ -103,7 +104,7 @@ pub(super) fn settings(file: &file::Spec) -> Option<&file::etcd::ExternalEtcd> {
 }
 
 /// Returns the folder of a stacked etcd, unless it is the default.
-pub(super) fn data_dir(file: &file::Spec, report: &mut Report) -> Option<String> {
+pub(in crate::spec) fn data_dir(file: &file::Spec, report: &mut Report) -> Option<String> {
     const FIELD: &str = "spec.etcd.local.dataDir";
     /// A reset deletes what is below these, or the system has its own files in them.
     const TAKEN: [&str; 6] = ["/dev", "/etc", "/proc", "/run", "/sys", "/var/lib/kubelet"];
@@ -122,7 +123,7 @@ pub(super) fn data_dir(file: &file::Spec, report: &mut Report) -> Option<String>
 }
 
 /// Returns an etcd that quorate does not manage.
-pub(super) fn unmanaged(file: &file::Spec, report: &mut Report) -> Option<UnmanagedEtcd> {
+pub(in crate::spec) fn unmanaged(file: &file::Spec, report: &mut Report) -> Option<UnmanagedEtcd> {
     let (external, path) = (settings(file)?, |field: &str| format!("{PATH}.external.{field}"));
     let files = [
         ("caFile", &external.ca_file, "/etc/kubernetes/pki/etcd/ca.crt".to_owned()),

@@ -6,10 +6,10 @@ use quorate_proto::goal::{ApiServerFiles, Arguments, ConfigFile};
 use serde_json::{Value, json};
 
 use super::components::Settings;
-use super::file;
 use super::kubeadm::{EXTRA_ARGS, ExtraArgs, KUBELET_PATH};
-use super::reference::boolean;
-use super::report::Report;
+use crate::spec::model::reference::boolean;
+use crate::spec::parser::file;
+use crate::spec::parser::report::Report;
 
 /// With forward secrecy and authenticated encryption. Those of TLS 1.3 cannot be chosen.
 const CIPHERS: &str = "\
@@ -68,7 +68,7 @@ fn depart(path: &str, control: &str, report: &mut Report) {
 }
 
 /// Adds the settings to a specification that asks for them, and lists them in `spec.custom`.
-pub(super) fn expand(spec: &mut file::Spec, report: &mut Report) {
+pub(in crate::spec) fn expand(spec: &mut file::Spec, report: &mut Report) {
     if !matches!(spec.hardening, Some(file::Hardening::Cis)) {
         return;
     }
@@ -141,7 +141,7 @@ fn kubelet(spec: &mut file::Spec, report: &mut Report) -> bool {
 }
 
 /// Returns the files that the added flags name.
-pub(super) fn files(spec: &file::Spec) -> Vec<ConfigFile> {
+pub(in crate::spec) fn files(spec: &file::Spec) -> Vec<ConfigFile> {
     let is_on = !spec.custom.hardening.is_empty();
     let is_named = |path: &str| spec.kubeadm.extra_args.api_server.iter().any(|(_, it)| it == path);
     let file = |(path, content): (&str, &str)| {

@@ -7,11 +7,12 @@ use quorate_proto::Sha256;
 use quorate_proto::goal::Archive;
 use serde_json::json;
 
-use super::architecture::{Architecture, Specific};
-use super::companion::{LARGEST, read};
-use super::report::Report;
+use super::packages;
 use super::version::is_dns_name;
-use super::{file, packages, schema};
+use crate::spec::model::architecture::{Architecture, Specific};
+use crate::spec::parser::companion::{LARGEST, read};
+use crate::spec::parser::report::Report;
+use crate::spec::parser::{file, schema};
 
 const FILE: &str = "spec.images.archivesFile";
 
@@ -19,7 +20,7 @@ const FILE: &str = "spec.images.archivesFile";
 type Listed = Vec<(Option<Architecture>, Archive)>;
 
 /// Returns the general archives, first those in the specification, and adds the others to `specific`.
-pub(super) fn archives(
+pub(in crate::spec) fn archives(
     file: &file::images::Images,
     folder: &Path,
     specific: &mut Specific<Vec<Archive>>,
@@ -78,7 +79,7 @@ fn checked(path: &str, archives: &[file::images::Archive], report: &mut Report) 
 }
 
 /// Reports an image without a registry or a tag, which containerd would resolve differently.
-pub(super) fn image(path: &str, name: &str, report: &mut Report) {
+pub(in crate::spec) fn image(path: &str, name: &str, report: &mut Report) {
     let (tagged, digest) = name.split_once('@').map_or((name, None), |(it, at)| (it, Some(at)));
     let (repository, tag) =
         tagged.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).unwrap_or((tagged, ""));
@@ -98,7 +99,7 @@ pub(super) fn image(path: &str, name: &str, report: &mut Report) {
 }
 
 /// Reports a repository that is not the start of a full image name.
-pub(super) fn repository(path: &str, name: &str, report: &mut Report) {
+pub(in crate::spec) fn repository(path: &str, name: &str, report: &mut Report) {
     if !is_repository(name) {
         let hint = "write registry and path in lower case, without a scheme or a final slash: \
                     registry.example.org/kubernetes";
@@ -118,7 +119,7 @@ fn is_repository(name: &str) -> bool {
 }
 
 /// Whether containerd takes a text for `HOST[:PORT]`, and not for a path at docker.io.
-pub(super) fn is_registry(text: &str) -> bool {
+pub(in crate::spec) fn is_registry(text: &str) -> bool {
     match text.split_once(':') {
         Some(_) if text.starts_with('[') => text.parse::<SocketAddr>().is_ok(),
         Some((host, port)) => is_dns_name(host) && port.parse::<u16>().is_ok(),

@@ -13,15 +13,16 @@ use serde_json::{Map, Value, json};
 
 use super::components::Settings;
 use super::endpoint::normalised;
-use super::file::kubeadm::{Dns, ExtraEnvs, ExtraVolumes, Patches, StaticPod};
-use super::reference::{Section, check_gate};
-use super::report::Report;
 use super::version::is_dns_name;
-use super::{components, file, images, normal};
+use super::{components, images};
+use crate::spec::model::reference::{Section, check_gate};
+use crate::spec::parser::file::kubeadm::{Dns, ExtraEnvs, ExtraVolumes, Patches, StaticPod};
+use crate::spec::parser::report::Report;
+use crate::spec::parser::{file, normal};
 
-pub(super) const KUBELET_PATH: &str = "spec.kubeadm.kubeletConfiguration";
-pub(super) const KUBE_PROXY_PATH: &str = "spec.kubeadm.kubeProxyConfiguration";
-pub(super) const EXTRA_ARGS: &str = "spec.kubeadm.extraArgs";
+pub(in crate::spec) const KUBELET_PATH: &str = "spec.kubeadm.kubeletConfiguration";
+pub(in crate::spec) const KUBE_PROXY_PATH: &str = "spec.kubeadm.kubeProxyConfiguration";
+pub(in crate::spec) const EXTRA_ARGS: &str = "spec.kubeadm.extraArgs";
 
 /// Settings that override the defaults of kubeadm.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize, JsonSchema)]
@@ -113,7 +114,7 @@ pub struct ExtraArgs {
 #[derive(JsonSchema)]
 #[serde(untagged)]
 #[expect(dead_code, reason = "only its schema is used")]
-pub(super) enum WrittenArguments {
+pub(in crate::spec) enum WrittenArguments {
     Map(BTreeMap<String, String>),
     List(Vec<WrittenArgument>),
 }
@@ -121,7 +122,7 @@ pub(super) enum WrittenArguments {
 #[derive(JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[expect(dead_code, reason = "only its schema is used")]
-pub(super) struct WrittenArgument {
+pub(in crate::spec) struct WrittenArgument {
     /// The flag, without dashes.
     name: String,
     /// One of its values.
@@ -129,34 +130,34 @@ pub(super) struct WrittenArgument {
 }
 
 /// A field or argument that is derived from the specification, and a hint.
-pub(super) type Owned = (&'static str, &'static str);
+pub(in crate::spec) type Owned = (&'static str, &'static str);
 
-pub(super) const KIND: [Owned; 2] =
+pub(in crate::spec) const KIND: [Owned; 2] =
     [("apiVersion", "remove it: quorate sets it"), ("kind", "remove it: quorate sets it")];
-pub(super) const KUBELET: [Owned; 4] = [
+pub(in crate::spec) const KUBELET: [Owned; 4] = [
     ("clusterDomain", "set spec.network.dnsDomain"),
     ("staticPodPath", "remove it: kubeadm sets it"),
     ("containerRuntimeEndpoint", "remove it: quorate configures containerd"),
     ("authentication", "remove it: kubeadm allows only API servers to connect"),
 ];
-pub(super) const KUBE_PROXY: [Owned; 2] = [
+pub(in crate::spec) const KUBE_PROXY: [Owned; 2] = [
     ("clusterCIDR", "set spec.network.podSubnet"),
     ("clientConnection", "remove it: kubeadm sets the credentials of kube-proxy"),
 ];
-pub(super) const API_SERVER: [Owned; 5] = [
+pub(in crate::spec) const API_SERVER: [Owned; 5] = [
     ("advertise-address", "set the node's address"),
     ("secure-port", "set spec.apiPort"),
     ("etcd-servers", "remove it: etcd runs on the control planes"),
     ("service-cluster-ip-range", "set spec.network.serviceSubnet"),
     ("anonymous-auth", "remove it: kubelets and load balancers check API servers anonymously"),
 ];
-pub(super) const CONTROLLER_MANAGER: [Owned; 3] = [
+pub(in crate::spec) const CONTROLLER_MANAGER: [Owned; 3] = [
     ("cluster-cidr", "set spec.network.podSubnet"),
     ("cluster-name", "set metadata.name"),
     ("service-cluster-ip-range", "set spec.network.serviceSubnet"),
 ];
 const CERTIFICATES: &str = "remove it: etcd has certificates of its own authority";
-pub(super) const ETCD: [Owned; 19] = [
+pub(in crate::spec) const ETCD: [Owned; 19] = [
     ("name", "remove it: it is the name of the node"),
     ("data-dir", "set spec.etcd.local.dataDir"),
     ("wal-dir", "remove it: quorate keeps all data of etcd in one folder"),
@@ -177,7 +178,7 @@ pub(super) const ETCD: [Owned; 19] = [
     ("peer-trusted-ca-file", CERTIFICATES),
     ("peer-client-cert-auth", CERTIFICATES),
 ];
-pub(super) const KUBELET_ARGS: [Owned; 7] = [
+pub(in crate::spec) const KUBELET_ARGS: [Owned; 7] = [
     ("cert-dir", "remove it: quorate requires /var/lib/kubelet/pki"),
     ("hostname-override", "set the node's name"),
     ("node-ip", "set the node's address"),
@@ -198,7 +199,11 @@ const KUBEADM_GATES: [&str; 6] = [
 ];
 
 /// Returns the settings that override the defaults of kubeadm, with normalised addresses.
-pub(super) fn kubeadm(spec: &file::Spec, version: Option<Version>, report: &mut Report) -> Kubeadm {
+pub(in crate::spec) fn kubeadm(
+    spec: &file::Spec,
+    version: Option<Version>,
+    report: &mut Report,
+) -> Kubeadm {
     let file = &spec.kubeadm;
     if let Some(version) = version {
         let section = |name| Section { name, version };
@@ -254,7 +259,7 @@ pub(super) fn kubeadm(spec: &file::Spec, version: Option<Version>, report: &mut 
 }
 
 /// Returns the number of the key for Secrets.
-pub(super) fn encryption(file: &file::Spec, report: &mut Report) -> Option<u16> {
+pub(in crate::spec) fn encryption(file: &file::Spec, report: &mut Report) -> Option<u16> {
     const ARGUMENT: &str = "encryption-provider-config";
     let encryption = file.encryption.as_ref()?;
     if file.kubeadm.extra_args.api_server.get(ARGUMENT).is_some() {
@@ -265,7 +270,7 @@ pub(super) fn encryption(file: &file::Spec, report: &mut Report) -> Option<u16> 
 }
 
 /// Returns the settings that override the defaults of containerd.
-pub(super) fn containerd(
+pub(in crate::spec) fn containerd(
     file: &file::packages::Containerd,
     kubeadm: &Kubeadm,
     version: Option<Version>,

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use quorate_proto::goal::{NodeLabels, Taint};
 
-use super::cluster::{NodeSpec, Role};
-use super::file;
-use super::report::Report;
 use super::version::is_dns_name;
+use crate::spec::model::cluster::{NodeSpec, Role};
+use crate::spec::parser::file;
+use crate::spec::parser::report::Report;
 
-pub(super) const ZONE: &str = "topology.kubernetes.io/zone";
+pub(in crate::spec) const ZONE: &str = "topology.kubernetes.io/zone";
 const REGION: &str = "topology.kubernetes.io/region";
 /// The limit of Kubernetes for all annotations of an object.
 const ANNOTATIONS_KIB: usize = 256;
@@ -18,7 +18,7 @@ const NAME_RULE: &str = "use up to 63 letters, digits, '-', '_' and '.', with an
 const VALUE_RULE: &str = "use up to 63 letters, digits, '-', '_' and '.'";
 
 /// Returns the labels of an entry, with those of its zone and region.
-pub(super) fn labels(entry: &file::Node, path: &str, report: &mut Report) -> NodeLabels {
+pub(in crate::spec) fn labels(entry: &file::Node, path: &str, report: &mut Report) -> NodeLabels {
     let mut labels = entry.labels.clone();
     for (field, label, value) in [("zone", ZONE, &entry.zone), ("region", REGION, &entry.region)] {
         let Some(value) = value else { continue };
@@ -72,7 +72,7 @@ pub(super) fn labels(entry: &file::Node, path: &str, report: &mut Report) -> Nod
 }
 
 /// Warns if the loss of one zone stops etcd. Clusters in a single zone are not warned.
-pub(super) fn zones(nodes: &[(NodeSpec, String)], report: &mut Report) {
+pub(in crate::spec) fn zones(nodes: &[(NodeSpec, String)], report: &mut Report) {
     let with_role = |role| {
         let nodes = nodes.iter().map(|(node, _)| node);
         nodes.filter(move |node| node.roles.contains(&role))
@@ -101,7 +101,7 @@ pub(super) fn zones(nodes: &[(NodeSpec, String)], report: &mut Report) {
 
 /// Checks `--node-labels` by `IsKubeletLabel` in k8s.io/kubelet/pkg/apis: a kubelet exits if it is
 /// to set another label of Kubernetes.
-pub(super) fn of_kubelet(path: &str, text: &str, report: &mut Report) {
+pub(in crate::spec) fn of_kubelet(path: &str, text: &str, report: &mut Report) {
     const DOMAINS: [&str; 2] = ["kubelet.kubernetes.io", "node.kubernetes.io"];
     const NAMES: [&str; 10] = [
         "beta.kubernetes.io/arch",
@@ -134,12 +134,12 @@ pub(super) fn of_kubelet(path: &str, text: &str, report: &mut Report) {
 }
 
 /// Whether the key and the value of a taint are valid.
-pub(super) fn is_taint(taint: &Taint) -> bool {
+pub(in crate::spec) fn is_taint(taint: &Taint) -> bool {
     is_qualified(&taint.key) && taint.value.as_deref().is_none_or(is_value)
 }
 
 /// Whether a text is the name of a label: `NAME` or `PREFIX/NAME`.
-pub(super) fn is_qualified(text: &str) -> bool {
+pub(in crate::spec) fn is_qualified(text: &str) -> bool {
     let (prefix, name) = text.rsplit_once('/').map_or((None, text), |(p, name)| (Some(p), name));
     !name.is_empty() && is_value(name) && prefix.is_none_or(is_dns_name)
 }

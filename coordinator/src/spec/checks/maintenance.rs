@@ -11,7 +11,7 @@ use quorate_proto::parse_duration;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::report::Report;
+use crate::spec::parser::report::Report;
 
 const PATH: &str = "spec.maintenance.rebootWindow";
 const ZONES: &str = "/usr/share/zoneinfo";
@@ -31,7 +31,7 @@ const DAYS: [(&str, Weekday); 7] = [
 /// The settings of `quorate serve --maintain`.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(super) struct Maintenance {
+pub(in crate::spec) struct Maintenance {
     /// When nodes reboot that have a new kernel or the file /run/reboot-required. Default: never.
     reboot_window: Option<Window>,
 }
@@ -77,7 +77,10 @@ impl RebootWindow {
 }
 
 /// Returns `None` if nodes do not reboot by themselves, or after reporting an error.
-pub(super) fn reboot_window(file: &Maintenance, report: &mut Report) -> Option<Box<RebootWindow>> {
+pub(in crate::spec) fn reboot_window(
+    file: &Maintenance,
+    report: &mut Report,
+) -> Option<Box<RebootWindow>> {
     let Window { days, start, duration, time_zone } = file.reboot_window.as_ref()?;
     let days = weekdays(days.as_deref(), report);
     let start = start.as_ref().and_then(|text| {

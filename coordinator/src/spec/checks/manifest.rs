@@ -5,8 +5,8 @@ use quorate_proto::goal::Subnets;
 use serde_json::Value;
 
 use super::kubeadm::{EXTRA_ARGS, Kubeadm};
-use super::reference::boolean;
-use super::report::Report;
+use crate::spec::model::reference::boolean;
+use crate::spec::parser::report::Report;
 
 /// Variables of Calico and Weave Net, and keys in the ConfigMap of Cilium, with the subnet of pods.
 const POOLS: [&str; 5] = [
@@ -18,7 +18,7 @@ const POOLS: [&str; 5] = [
 ];
 
 /// Reports at `path` what the objects of a manifest need, and the cluster does not have.
-pub(super) fn check(
+pub(in crate::spec) fn check(
     documents: &[Value],
     pods: Option<Subnets>,
     kubeadm: &Kubeadm,
@@ -67,7 +67,7 @@ pub(super) fn check(
 }
 
 /// Reports a controller manager that gives Nodes no podCIDR, without which the plugin fails.
-pub(super) fn needs_node_subnets(plugin: &str, kubeadm: &Kubeadm, report: &mut Report) {
+pub(in crate::spec) fn needs_node_subnets(plugin: &str, kubeadm: &Kubeadm, report: &mut Report) {
     const FLAG: &str = "allocate-node-cidrs";
     if kubeadm.extra_args.controller_manager.get(FLAG).and_then(boolean) == Some(false) {
         let path = format!("{EXTRA_ARGS}.controllerManager.{FLAG}");

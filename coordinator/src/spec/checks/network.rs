@@ -5,23 +5,23 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use quorate_proto::goal::Subnets;
 
-use super::cluster::{Network, NodeSpec};
-use super::file;
 use super::kubeadm::{ExtraArgs, KUBELET_PATH, Kubeadm};
 use super::nodes::is_host;
-use super::report::Report;
 use super::version::is_dns_name;
+use crate::spec::model::cluster::{Network, NodeSpec};
+use crate::spec::parser::file;
+use crate::spec::parser::report::Report;
 
-pub(super) const PODS: &str = "10.244.0.0/16";
-pub(super) const SERVICES: &str = "10.96.0.0/12";
-pub(super) const DOMAIN: &str = "cluster.local";
+pub(in crate::spec) const PODS: &str = "10.244.0.0/16";
+pub(in crate::spec) const SERVICES: &str = "10.96.0.0/12";
+pub(in crate::spec) const DOMAIN: &str = "cluster.local";
 const POD: &str = "spec.network.podSubnet";
 const SERVICE: &str = "spec.network.serviceSubnet";
 /// The argument of kube-controller-manager for the prefix of each node's pod subnet.
 const NODE_MASK: &str = "node-cidr-mask-size";
 
 /// Reads the subnets, and checks them against each other and the nodes.
-pub(super) fn network(
+pub(in crate::spec) fn network(
     file: &file::Network,
     kubeadm: &Kubeadm,
     nodes: &[(NodeSpec, String)],
@@ -100,7 +100,7 @@ pub(super) fn network(
 }
 
 /// Whether kubeadm gets no subnet for pods.
-pub(super) fn has_no_pod_subnet(file: &file::Network) -> bool {
+pub(in crate::spec) fn has_no_pod_subnet(file: &file::Network) -> bool {
     file.pod_subnet.as_deref() == Some("none")
 }
 

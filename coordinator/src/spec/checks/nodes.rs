@@ -7,14 +7,15 @@ use std::path::Path;
 use quorate_proto::goal::NODES;
 use quorate_proto::{AGENT_PORT, NodeName};
 
-use super::cluster::{NodeSpec, Role};
-use super::report::Report;
 use super::ssh::{self, SshSpec};
-use super::{file, labels, pool, ranges};
+use super::{labels, pool};
+use crate::spec::model::cluster::{NodeSpec, Role};
+use crate::spec::parser::report::Report;
+use crate::spec::parser::{file, ranges};
 
 /// Expands ranges, and returns the nodes with the paths of their entries. Invalid entries are
 /// reported and skipped.
-pub(super) fn nodes(
+pub(in crate::spec) fn nodes(
     file: &[file::Node],
     ssh: &SshSpec,
     folder: &Path,
@@ -130,7 +131,7 @@ fn agent_addresses(
 }
 
 /// Whether other machines can use an address. kubeadm rejects link-local ones.
-pub(super) fn is_host(address: IpAddr) -> bool {
+pub(in crate::spec) fn is_host(address: IpAddr) -> bool {
     let is_local = match address {
         IpAddr::V4(ip) => ip.is_broadcast() || ip.is_link_local(),
         IpAddr::V6(ip) => ip.is_unicast_link_local() || ip.to_ipv4_mapped().is_some(),

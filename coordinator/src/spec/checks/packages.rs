@@ -7,10 +7,10 @@ use quorate_proto::goal::{DebRepository, PackageSource, RpmRepository, Upstream}
 use quorate_proto::{Version, openpgp};
 
 use super::agents::VARIABLES;
-use super::cluster::PackageSettings;
-use super::companion::{LARGEST, read};
-use super::file;
-use super::report::Report;
+use crate::spec::model::cluster::PackageSettings;
+use crate::spec::parser::companion::{LARGEST, read};
+use crate::spec::parser::file;
+use crate::spec::parser::report::Report;
 
 const REPOSITORY: &str = "spec.packages.repository";
 const RPM_REPOSITORY: &str = "spec.packages.rpmRepository";
@@ -28,7 +28,7 @@ const MINOR: &str = "{minor}";
 const NAME: &str = "kubernetes";
 
 /// Returns the source of packages, and the version of kubeadm, kubelet and kubectl.
-pub(super) fn packages(
+pub(in crate::spec) fn packages(
     spec: &file::Spec,
     version: Option<Version>,
     folder: &Path,
@@ -150,7 +150,7 @@ fn upstream(
 }
 
 /// Returns the warning for a key that has expired, or does soon.
-pub(super) fn expiry(key: &str, now_s: i64) -> Option<String> {
+pub(in crate::spec) fn expiry(key: &str, now_s: i64) -> Option<String> {
     let end_s = openpgp::end_s(key).filter(|end_s| end_s - now_s <= openpgp::WARNING_S)?;
     let day = Timestamp::from_second(end_s).ok()?.strftime("%Y-%m-%d");
     let verb = if end_s <= now_s { "expired" } else { "expires" };
@@ -267,7 +267,7 @@ fn key(
 }
 
 /// Reports a URL with another scheme or with a password, as plans and the store contain URLs.
-pub(super) fn url(path: &str, url: &str, schemes: &[&str], report: &mut Report) {
+pub(in crate::spec) fn url(path: &str, url: &str, schemes: &[&str], report: &mut Report) {
     let rest = url.split_once("://").filter(|(scheme, rest)| {
         let blank = |c: char| c.is_whitespace() || c.is_control();
         schemes.contains(scheme) && !rest.is_empty() && !rest.contains(blank)

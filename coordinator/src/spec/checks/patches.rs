@@ -13,11 +13,12 @@ use quorate_proto::goal::{Patch, PatchKind, merge_fields};
 use serde_json::Value;
 
 use super::api_server_files::{LARGEST, has_secret, has_secret_variable};
-use super::companion::read;
 use super::custom::needs_minor;
-use super::report::Report;
-use super::shape::advice;
-use super::{etcd, file, yaml};
+use super::etcd;
+use crate::spec::parser::companion::read;
+use crate::spec::parser::report::Report;
+use crate::spec::parser::shape::advice;
+use crate::spec::parser::{file, yaml};
 
 const PATH: &str = "spec.kubeadm.patches";
 /// kubeadm's targets, with the first minor version that has each.
@@ -54,7 +55,7 @@ const KNOWN: [&str; 17] = [
 ];
 
 /// Reads the patches into `spec.custom`, or into the configuration of the kubelet.
-pub(super) fn read_all(spec: &mut file::Spec, folder: &Path, report: &mut Report) {
+pub(in crate::spec) fn read_all(spec: &mut file::Spec, folder: &Path, report: &mut Report) {
     let version =
         spec.kubernetes.as_ref().and_then(|it| it.version.as_ref()?.parse::<Version>().ok());
     let given = &spec.kubeadm.patches;
@@ -194,7 +195,7 @@ fn documents(patch: &Patch, spec: &file::Spec) -> Result<Vec<Value>, (String, &'
 }
 
 /// Returns the paths that patches mount into a static pod.
-pub(super) fn mounts(patches: &[Patch], pod: &str) -> Vec<String> {
+pub(in crate::spec) fn mounts(patches: &[Patch], pod: &str) -> Vec<String> {
     fn collect(value: &Value, found: &mut Vec<String>) {
         let path = value.get("mountPath").filter(|_| value.get("$patch").is_none());
         found.extend(path.and_then(Value::as_str).map(str::to_owned));

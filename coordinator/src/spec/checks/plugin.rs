@@ -8,30 +8,31 @@ use quorate_proto::Sha256;
 use quorate_proto::goal::{Endpoint, Manifest, Subnets};
 use serde_json::{Value, json};
 
-use super::cluster::Plugin;
-use super::companion::{LARGEST_MANIFEST, read};
-use super::file::{self, FlannelBackend, PluginName, PluginSettings};
 use super::kubeadm::Kubeadm;
-use super::report::Report;
 use super::version::is_label;
-use super::{images, manifest, yaml};
+use super::{images, manifest};
+use crate::spec::model::cluster::Plugin;
+use crate::spec::parser::companion::{LARGEST_MANIFEST, read};
+use crate::spec::parser::file::{self, FlannelBackend, PluginName, PluginSettings};
+use crate::spec::parser::report::Report;
+use crate::spec::parser::yaml;
 
 const PATH: &str = "spec.network.plugin";
-const FLANNEL: &str = include_str!("../../../packaging/flannel.yaml");
+const FLANNEL: &str = include_str!("../../../../packaging/flannel.yaml");
 /// The images in [`FLANNEL`].
 const FLANNEL_IMAGE: &str = "ghcr.io/flannel-io/flannel:v0.28.4";
 const FLANNEL_CNI_IMAGE: &str = "ghcr.io/flannel-io/flannel-cni-plugin:v1.8.0-flannel1";
 
 /// Inputs for the manifest of a plugin, in addition to its own settings; `None` for invalid ones.
-pub(super) struct PluginInputs<'a> {
-    pub(super) pods: Option<Subnets>,
-    pub(super) kubeadm: &'a Kubeadm,
-    pub(super) endpoint: Option<&'a Endpoint>,
-    pub(super) folder: &'a Path,
+pub(in crate::spec) struct PluginInputs<'a> {
+    pub(in crate::spec) pods: Option<Subnets>,
+    pub(in crate::spec) kubeadm: &'a Kubeadm,
+    pub(in crate::spec) endpoint: Option<&'a Endpoint>,
+    pub(in crate::spec) folder: &'a Path,
 }
 
 /// Reads the settings of the plugin, and creates its manifest.
-pub(super) fn plugin(
+pub(in crate::spec) fn plugin(
     file: &file::Plugin,
     around: &PluginInputs<'_>,
     report: &mut Report,

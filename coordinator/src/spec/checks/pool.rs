@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_proto::goal::{Arguments, FORWARDING, KERNEL_DEFAULTS};
 use serde_json::{Map, Value};
 
-use super::cluster::Role;
-use super::file;
-use super::report::Report;
+use crate::spec::model::cluster::Role;
+use crate::spec::parser::file;
+use crate::spec::parser::report::Report;
 
 /// Packages whose version or service quorate manages.
 const MANAGED: [&str; 15] = [
@@ -28,7 +28,7 @@ const MANAGED: [&str; 15] = [
     "runc",
 ];
 /// The fields of the kubelet's configuration for [`COMMON_FLAGS`].
-pub(super) const COMMON_FIELDS: [&str; 7] = [
+pub(in crate::spec) const COMMON_FIELDS: [&str; 7] = [
     "cgroupDriver",
     "healthzPort",
     "port",
@@ -38,7 +38,7 @@ pub(super) const COMMON_FIELDS: [&str; 7] = [
     "tlsPrivateKeyFile",
 ];
 /// Flags of the kubelet on which ports, certificates or containerd of all nodes depend.
-pub(super) const COMMON_FLAGS: [&str; 7] = [
+pub(in crate::spec) const COMMON_FLAGS: [&str; 7] = [
     "cgroup-driver",
     "healthz-port",
     "port",
@@ -61,7 +61,7 @@ pub struct Pool {
 }
 
 /// Returns the settings of an entry. `kubeadm` checks the values of its flags.
-pub(super) fn pool(entry: &file::Node, path: &str, report: &mut Report) -> Pool {
+pub(in crate::spec) fn pool(entry: &file::Node, path: &str, report: &mut Report) -> Pool {
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "_-".contains(letter);
     let is_name =
         |name: &str| !name.is_empty() && !name.starts_with('-') && name.chars().all(is_plain);

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use super::cluster::{NodeSpec, Role};
 use super::components::{Setting, Settings};
 use super::endpoint::{API_PORT, PORT, Serving};
 use super::kubeadm::Kubeadm;
-use super::report::Report;
+use crate::spec::model::cluster::{NodeSpec, Role};
+use crate::spec::parser::report::Report;
 
 /// A program at a port.
 struct Listener {
@@ -17,7 +17,7 @@ struct Listener {
 }
 
 /// Reports each field whose port is taken, for the first node on which it is.
-pub(super) fn check(
+pub(in crate::spec) fn check(
     serving: &Serving,
     kubeadm: &Kubeadm,
     nodes: &[(NodeSpec, String)],

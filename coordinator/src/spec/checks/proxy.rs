@@ -5,13 +5,13 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::packages;
-use super::report::Report;
+use crate::spec::parser::report::Report;
 
 /// An HTTP proxy.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[schemars(extend("x-hints" = {"noProxy": "write no"}))]
-pub(super) struct Proxy {
+pub(in crate::spec) struct Proxy {
     /// The proxy for http, such as `http://proxy.example.org:3128`.
     http: Option<String>,
     /// The proxy for https, usually the same URL.
@@ -23,7 +23,7 @@ pub(super) struct Proxy {
 }
 
 /// Returns the proxy, without the networks of the cluster.
-pub(super) fn proxy(file: Option<&Proxy>, report: &mut Report) -> goal::Proxy {
+pub(in crate::spec) fn proxy(file: Option<&Proxy>, report: &mut Report) -> goal::Proxy {
     let Some(Proxy { http, https, no }) = file else { return goal::Proxy::default() };
     for (field, url) in [("http", http), ("https", https)] {
         if let Some(url) = url {

@@ -9,10 +9,10 @@ use quorate_proto::{Secret, goal};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::cluster::Registries;
-use super::companion::{LARGEST, read};
-use super::report::Report;
 use super::{images, packages};
+use crate::spec::model::cluster::Registries;
+use crate::spec::parser::companion::{LARGEST, read};
+use crate::spec::parser::report::Report;
 
 /// How containerd reaches a registry.
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -21,7 +21,7 @@ use super::{images, packages};
     "username": "write USER:PASSWORD into a file, and name it in credentialsFile",
     "password": "write USER:PASSWORD into a file, and name it in credentialsFile",
 }))]
-pub(super) struct Registry {
+pub(in crate::spec) struct Registry {
     /// The URL of a mirror, which is asked first. Default: none.
     mirror: Option<String>,
     /// Path of the certificate authority of the mirror or the registry, relative to this file.
@@ -30,7 +30,7 @@ pub(super) struct Registry {
     credentials_file: Option<String>,
 }
 
-pub(super) fn registries(
+pub(in crate::spec) fn registries(
     file: &BTreeMap<String, Registry>,
     folder: &Path,
     report: &mut Report,

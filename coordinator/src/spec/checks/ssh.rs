@@ -5,8 +5,9 @@ use std::path::{Path, PathBuf};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::report::Report;
-use super::{plural, ranges};
+use crate::spec::parser::ranges;
+use crate::spec::parser::report::Report;
+use crate::spec::plural;
 
 /// How `quorate up` and `quorate node install` log in. Fields that are not set come from
 /// ~/.ssh/config.
@@ -19,7 +20,7 @@ use super::{plural, ranges};
     "bastion": "write proxyJump: USER@HOST",
     "password": "the file contains no secrets: log in with identityFile or an SSH agent",
 }))]
-pub(super) struct Ssh {
+pub(in crate::spec) struct Ssh {
     /// Only on a node: the host name or the alias in ~/.ssh/config with which ssh logs in, or a
     /// range of them. Default: the node's name if its `HostName` there is the node's address, or
     /// else that address.
@@ -53,7 +54,7 @@ pub struct SshSpec {
 }
 
 /// Returns the settings at `path`, with those of `outer` for fields that are not set.
-pub(super) fn ssh(
+pub(in crate::spec) fn ssh(
     file: &Ssh,
     outer: &SshSpec,
     path: &str,
@@ -96,7 +97,12 @@ pub(super) fn ssh(
 }
 
 /// Returns `host` for each of the nodes of an entry; empty without it.
-pub(super) fn hosts(file: &Ssh, count: usize, path: &str, report: &mut Report) -> Vec<String> {
+pub(in crate::spec) fn hosts(
+    file: &Ssh,
+    count: usize,
+    path: &str,
+    report: &mut Report,
+) -> Vec<String> {
     let Some(text) = file.host.as_ref().filter(|_| count > 0) else { return Vec::new() };
     let path = format!("{path}.host");
     let hint =
@@ -111,7 +117,7 @@ pub(super) fn hosts(file: &Ssh, count: usize, path: &str, report: &mut Report) -
     hosts
 }
 
-pub(super) fn is_host(text: &str) -> bool {
+pub(in crate::spec) fn is_host(text: &str) -> bool {
     is_word(text, "._:-")
 }
 
@@ -120,7 +126,7 @@ fn is_word(text: &str, marks: &str) -> bool {
     !text.is_empty() && !text.starts_with('-') && text.chars().all(is_plain)
 }
 
-pub(super) fn is_user(text: &str) -> bool {
+pub(in crate::spec) fn is_user(text: &str) -> bool {
     is_word(text, "._@-")
 }
 

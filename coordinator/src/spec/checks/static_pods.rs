@@ -8,10 +8,11 @@ use serde_json::Value;
 
 use super::api_server_files::{LARGEST, has_secret, has_secret_variable};
 use super::custom::PODS;
-use super::file::kubeadm::StaticPod;
-use super::report::Report;
+use super::images;
 use super::version::is_dns_name;
-use super::{companion, images, yaml};
+use crate::spec::parser::file::kubeadm::StaticPod;
+use crate::spec::parser::report::Report;
+use crate::spec::parser::{companion, yaml};
 
 /// Fields by which a pod uses objects of the API. The kubelet rejects a static pod with one.
 const REFERENCES: [&str; 8] = [
@@ -26,7 +27,7 @@ const REFERENCES: [&str; 8] = [
 ];
 
 /// Returns the manifests, and their images.
-pub(super) fn read(
+pub(in crate::spec) fn read(
     file: &[StaticPod],
     folder: &Path,
     report: &mut Report,
@@ -93,7 +94,7 @@ fn containers(pod: &Value) -> impl Iterator<Item = &Value> {
 }
 
 /// Returns the pod of a manifest, or what is wrong with it, and a hint.
-pub(super) fn pod(content: &str) -> Result<Value, (String, &'static str)> {
+pub(in crate::spec) fn pod(content: &str) -> Result<Value, (String, &'static str)> {
     let invalid = |why: &str, hint| Err((format!("the manifest {why}"), hint));
     let mut documents = yaml::documents(content)
         .map_err(|error| (format!("the manifest is not YAML: {}", error.message), "correct it"))?;

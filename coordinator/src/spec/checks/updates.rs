@@ -1,14 +1,14 @@
 //! How changes proceed on a running cluster.
 
-use super::cluster::{NodeSpec, Role};
-use super::file;
-use super::report::Report;
+use crate::spec::model::cluster::{NodeSpec, Role};
+use crate::spec::parser::file;
+use crate::spec::parser::report::Report;
 
 const PATH: &str = "spec.updates.maxUnavailable";
 
 /// Returns how many of the workers may be interrupted simultaneously. Like Kubernetes, it rounds
 /// down.
-pub(super) fn max_unavailable(
+pub(in crate::spec) fn max_unavailable(
     file: &file::Updates,
     nodes: &[&NodeSpec],
     report: &mut Report,

@@ -2,15 +2,15 @@
 
 use quorate_proto::Version;
 
-use super::file::{File, Kubernetes};
-use super::report::Report;
+use crate::spec::parser::file::{File, Kubernetes};
+use crate::spec::parser::report::Report;
 
-pub(super) const API_VERSION: &str = "quorate.dev/v1alpha1";
+pub(in crate::spec) const API_VERSION: &str = "quorate.dev/v1alpha1";
 /// The version of Kubernetes of an import that names none. Each network plugin supports it.
 pub(crate) const SUGGESTED_VERSION: &str = "v1.35.4";
 
 /// Checks the head of the file, and returns the name of the cluster.
-pub(super) fn name(file: &File, report: &mut Report) -> Option<String> {
+pub(in crate::spec) fn name(file: &File, report: &mut Report) -> Option<String> {
     if let Some(version) = file.api_version.as_deref().filter(|v| *v != API_VERSION) {
         let message = format!("unknown apiVersion `{version}`");
         report.error("apiVersion", message, format!("write apiVersion: {API_VERSION}"));
@@ -31,7 +31,7 @@ pub(super) fn name(file: &File, report: &mut Report) -> Option<String> {
 }
 
 /// Whether a text is a DNS label (RFC 1123).
-pub(super) fn is_label(text: &str) -> bool {
+pub(in crate::spec) fn is_label(text: &str) -> bool {
     let plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     (1..=63).contains(&text.len())
         && text.chars().all(|c| plain(c) || c == '-')
@@ -40,12 +40,12 @@ pub(super) fn is_label(text: &str) -> bool {
 }
 
 /// Whether a text is a DNS name.
-pub(super) fn is_dns_name(text: &str) -> bool {
+pub(in crate::spec) fn is_dns_name(text: &str) -> bool {
     text.len() <= 253 && text.split('.').all(is_label)
 }
 
 /// Returns the version if it is supported.
-pub(super) fn version(file: Option<&Kubernetes>, report: &mut Report) -> Option<Version> {
+pub(in crate::spec) fn version(file: Option<&Kubernetes>, report: &mut Report) -> Option<Version> {
     const PATH: &str = "spec.kubernetes.version";
     let (least, most) = (Version::MINORS.start(), Version::MINORS.end());
     let range = format!("choose a released version from v1.{least} to v1.{most}, such as v1.35.4");

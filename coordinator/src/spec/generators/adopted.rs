@@ -10,13 +10,15 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use self::edits::Edits;
-use super::Role;
-use super::api_server_files::has_secret_variable;
-use super::custom::PODS;
-use super::kubeadm::{API_SERVER, CONTROLLER_MANAGER, ETCD, KIND, KUBE_PROXY, KUBELET, Owned};
-use super::network::SERVICES;
-use super::version::API_VERSION;
-use super::yaml::{self, FlowMap};
+use crate::spec::Role;
+use crate::spec::checks::api_server_files::has_secret_variable;
+use crate::spec::checks::custom::PODS;
+use crate::spec::checks::kubeadm::{
+    API_SERVER, CONTROLLER_MANAGER, ETCD, KIND, KUBE_PROXY, KUBELET, Owned,
+};
+use crate::spec::checks::network::SERVICES;
+use crate::spec::checks::version::API_VERSION;
+use crate::spec::parser::yaml::{self, FlowMap};
 
 /// What kubeadm stores for a cluster without further settings.
 const DEFAULTS: &str = include_str!("kubeadm-defaults.yaml");
@@ -128,7 +130,7 @@ pub(crate) fn adopted_with(
 }
 
 /// Returns the same specification as a value, and the settings that it cannot express.
-pub(super) fn document(existing: &Existing) -> (Value, Vec<String>) {
+pub(in crate::spec) fn document(existing: &Existing) -> (Value, Vec<String>) {
     let (file, inexpressible) = file(existing, &existing.settings.kubeadm, Edits::default());
     (json!(file), inexpressible)
 }
@@ -302,13 +304,13 @@ fn default_dns(networking: &Value) -> Value {
 }
 
 /// Returns the default document of this kind.
-pub(super) fn default_of(kind: &str) -> Value {
+pub(in crate::spec) fn default_of(kind: &str) -> Value {
     let documents = yaml::documents(DEFAULTS).unwrap_or_default();
     documents.into_iter().find(|document| document["kind"] == kind).unwrap_or_default()
 }
 
 /// Returns the settings that are neither empty nor equal to the default; null if there are none.
-pub(super) fn differing(found: &Value, default: &Value) -> Value {
+pub(in crate::spec) fn differing(found: &Value, default: &Value) -> Value {
     let is_empty = match found {
         Value::Null => true,
         Value::String(text) => text.is_empty(),
@@ -326,7 +328,7 @@ pub(super) fn differing(found: &Value, default: &Value) -> Value {
 }
 
 /// Adds the path of each setting in a document.
-pub(super) fn paths(prefix: &str, found: &Value, all: &mut Vec<String>) {
+pub(in crate::spec) fn paths(prefix: &str, found: &Value, all: &mut Vec<String>) {
     match found {
         Value::Object(fields) => {
             for (name, value) in fields {
@@ -341,7 +343,7 @@ pub(super) fn paths(prefix: &str, found: &Value, all: &mut Vec<String>) {
 }
 
 /// Returns arguments by name. v1beta4 of kubeadm stores a list, v1beta3 a map.
-pub(super) fn by_name(arguments: &Value) -> Map<String, Value> {
+pub(in crate::spec) fn by_name(arguments: &Value) -> Map<String, Value> {
     let Value::Array(list) = arguments else {
         return arguments.as_object().cloned().unwrap_or_default();
     };
@@ -410,9 +412,9 @@ mod tests {
     #[test]
     fn settings_of_the_cluster_are_kept() {
         let settings = stored(
-            include_str!("tests/adopted/kubeadm.yaml"),
-            include_str!("tests/adopted/kubelet.yaml"),
-            include_str!("tests/adopted/kube-proxy.yaml"),
+            include_str!("../tests/adopted/kubeadm.yaml"),
+            include_str!("../tests/adopted/kubelet.yaml"),
+            include_str!("../tests/adopted/kube-proxy.yaml"),
         );
         let Adopted { text, inexpressible } = adopted(&existing(settings));
         if let Err(problems) = parse(&text, "cluster.yaml", Path::new("")) {

@@ -4,9 +4,10 @@ use quorate_proto::{Diagnose, Diagnostic};
 use serde::Serialize;
 use serde_json::Value;
 
-use super::class::class_of;
-use super::shape::{advice, forms, properties, required, values, wanted};
-use super::{reference, schema};
+use crate::spec::model::class::class_of;
+use crate::spec::model::reference;
+use crate::spec::parser::schema;
+use crate::spec::parser::shape::{advice, forms, properties, required, values, wanted};
 
 /// A field of cluster.yaml, or the whole file.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]

@@ -15,9 +15,10 @@ use serde_json::{Map, Value, json};
 
 use self::inventory::Inventory;
 use super::adopted::{self, Existing};
-use super::companion::{self, ReadError};
-use super::yaml::{self, FlowMap};
-use super::{Machines, Problems, Role, SUGGESTED_VERSION, template};
+use super::template;
+use crate::spec::parser::companion::{self, ReadError};
+use crate::spec::parser::yaml::{self, FlowMap};
+use crate::spec::{Machines, Problems, Role, SUGGESTED_VERSION};
 
 /// The order of fields in the text. Others follow by name.
 const ORDER: [&str; 15] = [
@@ -65,7 +66,7 @@ pub(crate) struct Imported {
     /// Choices that the files do not determine.
     pub(crate) assumed: Vec<String>,
     /// What `spec check` reports for the text.
-    pub(crate) problems: Vec<super::Problem>,
+    pub(crate) problems: Vec<crate::spec::Problem>,
     pub(crate) valid: bool,
 }
 
@@ -135,7 +136,7 @@ impl Import {
         not_carried_over.dedup();
         // It serialises to plain YAML.
         let text = yaml::text(&Ordered(&document)).unwrap_or_default();
-        let (valid, problems) = match super::parse(&text, "cluster.yaml", Path::new("")) {
+        let (valid, problems) = match crate::spec::parse(&text, "cluster.yaml", Path::new("")) {
             Ok(loaded) => (true, loaded.warnings),
             Err(Problems(problems)) => (false, problems),
         };

@@ -14,8 +14,9 @@ use quorate_proto::{Diagnose, Diagnostic, Version};
 pub(crate) use self::hosts::{Hosts, Machine, Resolver};
 pub(crate) use self::machines::Machines;
 pub(crate) use self::plugin::NetworkPlugin;
-use super::version::API_VERSION;
-use super::{Role, SshSpec, ranges};
+use crate::spec::checks::version::API_VERSION;
+use crate::spec::parser::ranges;
+use crate::spec::{Role, SshSpec};
 
 /// The port of an endpoint whose load balancers share their machines with API servers.
 const SHARED_PORT: u16 = 8443;
@@ -306,7 +307,7 @@ fn addresses<'a>(list: impl IntoIterator<Item = &'a Machine>) -> BTreeSet<IpAddr
 }
 
 /// Parses `HOST`, `HOST:PORT` or the URL of a kubeconfig.
-pub(super) fn endpoint(text: &str, port: u16) -> Endpoint {
+pub(in crate::spec) fn endpoint(text: &str, port: u16) -> Endpoint {
     let text = text.trim_start_matches("https://").trim_end_matches('/');
     let with_port = Endpoint::parse(text).filter(|_| text.parse::<IpAddr>().is_err());
     with_port.unwrap_or_else(|| Endpoint { host: text.trim_matches(['[', ']']).to_owned(), port })
@@ -315,7 +316,7 @@ pub(super) fn endpoint(text: &str, port: u16) -> Endpoint {
 /// Returns a text as a value in a flow mapping, in quotes if YAML could read it as something else.
 fn scalar(text: &str) -> String {
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "._/@-".contains(letter);
-    let is_text = super::yaml::value(text) == text;
+    let is_text = crate::spec::parser::yaml::value(text) == text;
     if text.chars().all(is_plain) && is_text {
         text.to_owned()
     } else {

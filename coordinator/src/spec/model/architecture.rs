@@ -45,18 +45,18 @@ impl fmt::Display for Architecture {
 /// The sources that are for one architecture. They replace the general ones in [`ClusterSpec`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Architectures {
-    pub(super) bundles: Specific<PackageSource>,
-    pub(super) images: Specific<Vec<Archive>>,
-    pub(super) etcd: Specific<EtcdRelease>,
+    pub(in crate::spec) bundles: Specific<PackageSource>,
+    pub(in crate::spec) images: Specific<Vec<Archive>>,
+    pub(in crate::spec) etcd: Specific<EtcdRelease>,
 }
 
 /// One kind of source, by architecture.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Specific<T> {
-    pub(super) own: BTreeMap<Architecture, T>,
+pub(in crate::spec) struct Specific<T> {
+    pub(in crate::spec) own: BTreeMap<Architecture, T>,
     /// Whether other architectures have no source. The general one is a copy from `own` then, which
     /// stands in for the source of an unreachable node.
-    pub(super) is_exhaustive: bool,
+    pub(in crate::spec) is_exhaustive: bool,
 }
 
 impl<T> Default for Specific<T> {

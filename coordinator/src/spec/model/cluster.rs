@@ -13,16 +13,16 @@ use quorate_proto::{NodeName, Secret, Version};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::addons::Addons;
 use super::architecture::Architectures;
-use super::components::Settings;
-use super::custom::Custom;
-use super::kubeadm::Kubeadm;
-use super::labels::ZONE;
-use super::maintenance::RebootWindow;
-use super::pool::Pool;
 use super::reference::{Section, boolean};
-use super::ssh::SshSpec;
+use crate::spec::checks::addons::Addons;
+use crate::spec::checks::components::Settings;
+use crate::spec::checks::custom::Custom;
+use crate::spec::checks::kubeadm::Kubeadm;
+use crate::spec::checks::labels::ZONE;
+use crate::spec::checks::maintenance::RebootWindow;
+use crate::spec::checks::pool::Pool;
+use crate::spec::checks::ssh::SshSpec;
 
 /// The specification of a cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -8,8 +8,8 @@ use std::sync::LazyLock;
 use quorate_proto::Version;
 use serde_json::{Map, Value};
 
-use super::report::Report;
-use super::shape::nearest;
+use crate::spec::parser::report::Report;
+use crate::spec::parser::shape::nearest;
 
 /// Sections beside those that have the names of their fields in cluster.yaml.
 const ADMISSION_PLUGINS: &str = "admissionPlugins";
@@ -40,14 +40,19 @@ impl Row {
 
 /// The settings of a component in one version.
 #[derive(Clone, Copy)]
-pub(super) struct Section {
-    pub(super) name: &'static str,
-    pub(super) version: Version,
+pub(in crate::spec) struct Section {
+    pub(in crate::spec) name: &'static str,
+    pub(in crate::spec) version: Version,
 }
 
 impl Section {
     /// Checks a configuration field by field. kubeadm would drop unknown fields with a warning.
-    pub(super) fn check_fields(self, path: &str, fields: &Map<String, Value>, report: &mut Report) {
+    pub(in crate::spec) fn check_fields(
+        self,
+        path: &str,
+        fields: &Map<String, Value>,
+        report: &mut Report,
+    ) {
         for (name, value) in fields {
             self.check_value(&format!("{path}.{name}"), name, value, report);
         }
@@ -81,7 +86,13 @@ impl Section {
     }
 
     /// Checks a flag. A component does not start with an unknown flag or an invalid value.
-    pub(super) fn check_flag(self, path: &str, name: &str, value: &str, report: &mut Report) {
+    pub(in crate::spec) fn check_flag(
+        self,
+        path: &str,
+        name: &str,
+        value: &str,
+        report: &mut Report,
+    ) {
         let Some(kind) = self.kind_of(path, "flag", name, report) else { return };
         let is_valid = match kind {
             "boolean" => boolean(value).is_some(),
@@ -95,7 +106,7 @@ impl Section {
     }
 
     /// Returns the names that only earlier versions have.
-    pub(super) fn removed(self) -> BTreeSet<String> {
+    pub(in crate::spec) fn removed(self) -> BTreeSet<String> {
         let removed = self.rows().filter(|row| *row.minors.end() < self.version.minor);
         removed.map(|row| row.name.to_owned()).collect()
     }
@@ -136,7 +147,7 @@ impl Section {
 }
 
 /// Returns the name, the type and the minor versions of each setting in a section.
-pub(super) fn settings(
+pub(in crate::spec) fn settings(
     section: &str,
 ) -> impl Iterator<Item = (&'static str, &'static str, &'static RangeInclusive<u16>)> {
     let rows = ROWS.iter().filter(move |row| row.section == section);
@@ -144,7 +155,7 @@ pub(super) fn settings(
 }
 
 /// Checks the name of a feature gate, and that it can have this value.
-pub(super) fn check_gate(
+pub(in crate::spec) fn check_gate(
     path: &str,
     (gate, on): (&str, bool),
     version: Version,
@@ -159,7 +170,7 @@ pub(super) fn check_gate(
     }
 }
 
-pub(super) fn check_admission_plugin(
+pub(in crate::spec) fn check_admission_plugin(
     path: &str,
     name: &str,
     version: Version,
@@ -170,7 +181,12 @@ pub(super) fn check_admission_plugin(
 
 /// Checks an item of `--runtime-config`, `GROUP/VERSION[/RESOURCE][=BOOLEAN]`. The API server ignores
 /// an unknown group, and exits at an unknown version of a known one.
-pub(super) fn check_api_version(path: &str, item: &str, version: Version, report: &mut Report) {
+pub(in crate::spec) fn check_api_version(
+    path: &str,
+    item: &str,
+    version: Version,
+    report: &mut Report,
+) {
     let mut parts = item.split('=').next().unwrap_or_default().trim().split('/');
     let (Some(group), Some(named)) = (parts.next(), parts.next()) else { return };
     let section = Section { name: API_VERSIONS, version };
@@ -185,7 +201,7 @@ pub(super) fn check_api_version(path: &str, item: &str, version: Version, report
 
 /// Gives a value the type of its setting if only quotes differ: `maxPods: "110"`, or `cpu: 1` for a
 /// text. kubeadm rejects both.
-pub(super) fn convert(section: &str, name: &str, value: &mut Value) {
+pub(in crate::spec) fn convert(section: &str, name: &str, value: &mut Value) {
     let kind = |name: &str| settings(section).find(|it| it.0 == name).map(|it| it.1);
     let converted = match (kind(name), &mut *value) {
         (Some("mapping"), Value::Object(fields)) => {
@@ -213,7 +229,7 @@ pub(super) fn convert(section: &str, name: &str, value: &mut Value) {
 }
 
 /// Returns the value of a text that Go's `strconv.ParseBool` accepts.
-pub(super) fn boolean(text: &str) -> Option<bool> {
+pub(in crate::spec) fn boolean(text: &str) -> Option<bool> {
     match text.to_lowercase().as_str() {
         "1" | "t" | "true" => Some(true),
         "0" | "f" | "false" => Some(false),
@@ -235,7 +251,7 @@ fn wrong_type(path: &str, value: &str, kind: &str, report: &mut Report) {
 }
 
 /// Returns the seconds of a text that Go's `time.ParseDuration` accepts.
-pub(super) fn seconds(text: &str) -> Option<f64> {
+pub(in crate::spec) fn seconds(text: &str) -> Option<f64> {
     const UNITS: [(&str, f64); 7] = [
         ("ns", 1e-9),
         ("us", 1e-6),

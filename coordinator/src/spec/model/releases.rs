@@ -20,7 +20,7 @@ const RELEASES: [(u16, u16, Date); 8] = [
 const WARNING_S: i64 = 60 * 86_400;
 
 /// Returns the newest tested release up to a minor version.
-pub(super) fn newest_tested(up_to: u16) -> Version {
+pub(in crate::spec) fn newest_tested(up_to: u16) -> Version {
     let [oldest, ..] = RELEASES;
     let (minor, patch, _) = RELEASES.into_iter().rfind(|it| it.0 <= up_to).unwrap_or(oldest);
     Version { major: 1, minor, patch }
@@ -39,7 +39,7 @@ pub(crate) fn end_of_life(version: Version, now_s: i64) -> Option<String> {
 }
 
 /// Returns the remedy for [`end_of_life`].
-pub(super) fn successor_hint(now_s: i64) -> String {
+pub(in crate::spec) fn successor_hint(now_s: i64) -> String {
     let mut tested = Version::MINORS.map(newest_tested);
     match tested.find(|it| end_of_life(*it, now_s).is_none()) {
         Some(Version { minor, .. }) => format!(
@@ -61,7 +61,7 @@ mod tests {
     #[test]
     fn each_supported_minor_has_a_tested_release() {
         assert!(Version::MINORS.eq(RELEASES.map(|it| it.0)));
-        let tested = include_str!("../../../docs/TOPOLOGIES.md");
+        let tested = include_str!("../../../../docs/TOPOLOGIES.md");
         for version in Version::MINORS.map(newest_tested) {
             assert!(tested.contains(&format!("| {version} |")), "{version}");
         }

@@ -5,14 +5,14 @@ use std::io::{self, Read as _};
 use std::path::Path;
 
 /// The largest specification; one for 5000 labelled nodes without ranges has up to 2 MiB.
-pub(super) const LARGEST: usize = 4 * 1024 * 1024;
+pub(in crate::spec) const LARGEST: usize = 4 * 1024 * 1024;
 /// The largest manifest, which must fit into a message to an agent: see
 /// [`quorate_proto::wire::MESSAGE_BYTES`].
-pub(super) const LARGEST_MANIFEST: usize = 4 * 1024 * 1024;
+pub(in crate::spec) const LARGEST_MANIFEST: usize = 4 * 1024 * 1024;
 
 /// Why a file cannot be read.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum ReadError {
+pub(in crate::spec) enum ReadError {
     #[error("cannot read {path}: {source}")]
     Io { path: String, source: io::Error },
     #[error("{path} is larger than the limit of {}", size(*.limit))]
@@ -26,12 +26,12 @@ fn size(bytes: usize) -> String {
 }
 
 /// Returns the text of a file of at most so many bytes, in UTF-8 or UTF-16.
-pub(super) fn read(path: &Path, limit: usize) -> Result<String, ReadError> {
+pub(in crate::spec) fn read(path: &Path, limit: usize) -> Result<String, ReadError> {
     read_with(path, limit, |_| false)
 }
 
 /// Returns the text of a specification, whose comments may be in any encoding, such as Latin-1.
-pub(super) fn read_specification(path: &Path) -> Result<String, ReadError> {
+pub(in crate::spec) fn read_specification(path: &Path) -> Result<String, ReadError> {
     read_with(path, LARGEST, |before| {
         let code = before.split_once(" #").map(|(code, _)| code);
         before.starts_with('#')
@@ -40,7 +40,7 @@ pub(super) fn read_specification(path: &Path) -> Result<String, ReadError> {
 }
 
 /// Returns a file of at most so many bytes.
-pub(super) fn read_bytes(path: &Path, limit: usize) -> Result<Vec<u8>, ReadError> {
+pub(in crate::spec) fn read_bytes(path: &Path, limit: usize) -> Result<Vec<u8>, ReadError> {
     let shown = || path.display().to_string();
     let mut bytes = Vec::new();
     let most = u64::try_from(limit).unwrap_or(u64::MAX).saturating_add(1);

@@ -4,11 +4,11 @@
 //! Required fields are an `Option`, so that the rest of a file can be checked without them: `shape`
 //! reports missing fields.
 
-pub(super) mod addons;
-pub(super) mod etcd;
-pub(super) mod images;
-pub(super) mod kubeadm;
-pub(super) mod packages;
+pub(in crate::spec) mod addons;
+pub(in crate::spec) mod etcd;
+pub(in crate::spec) mod images;
+pub(in crate::spec) mod kubeadm;
+pub(in crate::spec) mod packages;
 
 use std::collections::BTreeMap;
 
@@ -21,40 +21,40 @@ use self::addons::{Addon, Helm, PluginChart};
 use self::etcd::Etcd;
 use self::images::Images;
 use self::packages::{Containerd, Packages};
-use super::bundle::Bundle;
-use super::cluster::Role;
-use super::custom::Custom;
-use super::doctor::Doctor;
-use super::kubeadm::{Kubeadm, WrittenArguments};
-use super::maintenance::Maintenance;
-use super::proxy::Proxy;
-use super::registries::Registry;
-use super::ssh::Ssh;
+use crate::spec::checks::bundle::Bundle;
+use crate::spec::checks::custom::Custom;
+use crate::spec::checks::doctor::Doctor;
+use crate::spec::checks::kubeadm::{Kubeadm, WrittenArguments};
+use crate::spec::checks::maintenance::Maintenance;
+use crate::spec::checks::proxy::Proxy;
+use crate::spec::checks::registries::Registry;
+use crate::spec::checks::ssh::Ssh;
+use crate::spec::model::cluster::Role;
 
 /// The specification of a highly available Kubernetes cluster.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[schemars(title = "quorate cluster.yaml", extend("patternProperties" = {"^x-": true}))]
-pub(super) struct File {
+pub(in crate::spec) struct File {
     /// Always quorate.dev/v1alpha1.
     #[schemars(required)]
-    pub(super) api_version: Option<String>,
+    pub(in crate::spec) api_version: Option<String>,
     /// Always Cluster.
     #[schemars(required)]
-    pub(super) kind: Option<String>,
+    pub(in crate::spec) kind: Option<String>,
     #[schemars(required)]
-    pub(super) metadata: Option<Metadata>,
+    pub(in crate::spec) metadata: Option<Metadata>,
     #[schemars(required)]
-    pub(super) spec: Option<Spec>,
+    pub(in crate::spec) spec: Option<Spec>,
 }
 
 /// The metadata of the cluster.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(super) struct Metadata {
+pub(in crate::spec) struct Metadata {
     /// The cluster's name: a-z, 0-9, '-' and '.'. kubeadm's clusterName.
     #[schemars(required)]
-    pub(super) name: Option<String>,
+    pub(in crate::spec) name: Option<String>,
 }
 
 /// The cluster.
@@ -68,123 +68,123 @@ pub(super) struct Metadata {
     "workers": "list every node under nodes, with roles: [worker]",
     "controlPlanes": "list every node under nodes, with roles: [control-plane]",
 }))]
-pub(super) struct Spec {
+pub(in crate::spec) struct Spec {
     #[schemars(required)]
-    pub(super) kubernetes: Option<Kubernetes>,
+    pub(in crate::spec) kubernetes: Option<Kubernetes>,
     #[schemars(required)]
-    pub(super) endpoint: Option<Endpoint>,
+    pub(in crate::spec) endpoint: Option<Endpoint>,
     /// The port at which each API server listens on its own address. Default: 6443.
     #[schemars(range(min = 1))]
-    pub(super) api_port: Option<u16>,
+    pub(in crate::spec) api_port: Option<u16>,
     #[schemars(required)]
-    pub(super) network: Option<Network>,
+    pub(in crate::spec) network: Option<Network>,
     /// Where etcd runs. Default: stacked, on the control planes.
-    pub(super) etcd: Option<Etcd>,
+    pub(in crate::spec) etcd: Option<Etcd>,
     /// The load balancer at the endpoint. Default: haproxy if a node has the role load-balancer,
     /// otherwise none.
-    pub(super) load_balancer: Option<LoadBalancer>,
+    pub(in crate::spec) load_balancer: Option<LoadBalancer>,
     /// Every machine of the cluster, including load balancers.
     #[schemars(required)]
-    pub(super) nodes: Option<Vec<Node>>,
+    pub(in crate::spec) nodes: Option<Vec<Node>>,
     #[serde(default)]
-    pub(super) ssh: Ssh,
+    pub(in crate::spec) ssh: Ssh,
     #[serde(default)]
-    pub(super) kubeadm: Kubeadm,
+    pub(in crate::spec) kubeadm: Kubeadm,
     /// With cis, the settings of the CIS benchmark that belong to an installer: see docs/CIS.md.
     /// Default: none.
-    pub(super) hardening: Option<Hardening>,
+    pub(in crate::spec) hardening: Option<Hardening>,
     /// What `patches` and `hardening` stand for, once they are read.
     #[serde(skip)]
-    pub(super) custom: Custom,
+    pub(in crate::spec) custom: Custom,
     /// Encrypts Secrets in etcd. Default: they are stored as plain text.
-    pub(super) encryption: Option<Encryption>,
+    pub(in crate::spec) encryption: Option<Encryption>,
     /// Backs up etcd and the files of control planes with restic. Default: daily, on two nodes;
     /// with none, quorate makes no backups.
-    pub(super) backup: Option<Backup>,
+    pub(in crate::spec) backup: Option<Backup>,
     #[serde(default)]
-    pub(super) containerd: Containerd,
+    pub(in crate::spec) containerd: Containerd,
     #[serde(default)]
-    pub(super) packages: Packages,
+    pub(in crate::spec) packages: Packages,
     #[serde(default)]
-    pub(super) images: Images,
+    pub(in crate::spec) images: Images,
     /// The proxy through which nodes fetch packages, images and archives. Default: none.
-    pub(super) proxy: Option<Proxy>,
+    pub(in crate::spec) proxy: Option<Proxy>,
     /// Mirrors, authorities and credentials by registry, such as registry.k8s.io.
     #[serde(default)]
-    pub(super) registries: BTreeMap<String, Registry>,
+    pub(in crate::spec) registries: BTreeMap<String, Registry>,
     /// Nodes fetch everything from a bundle of `quorate bundle create`. Default: none.
-    pub(super) bundle: Option<Bundle>,
+    pub(in crate::spec) bundle: Option<Bundle>,
     /// Manifests and Helm charts, which are installed in this order.
     #[serde(default)]
-    pub(super) addons: Vec<Addon>,
+    pub(in crate::spec) addons: Vec<Addon>,
     #[serde(default)]
-    pub(super) helm: Helm,
+    pub(in crate::spec) helm: Helm,
     #[serde(default)]
-    pub(super) joins: Joins,
+    pub(in crate::spec) joins: Joins,
     #[serde(default)]
-    pub(super) updates: Updates,
+    pub(in crate::spec) updates: Updates,
     #[serde(default)]
-    pub(super) maintenance: Maintenance,
+    pub(in crate::spec) maintenance: Maintenance,
     /// How nodes synchronise their clocks. Default: ntp, an NTP client on each node; with none,
     /// quorate configures nothing.
-    pub(super) time_sync: Option<TimeSync>,
+    pub(in crate::spec) time_sync: Option<TimeSync>,
     /// Whether firewalld or ufw is opened for the cluster on nodes where it is active. Default:
     /// open; with leave, quorate does not change it.
-    pub(super) firewall: Option<Firewall>,
+    pub(in crate::spec) firewall: Option<Firewall>,
     #[serde(default)]
-    pub(super) doctor: Doctor,
+    pub(in crate::spec) doctor: Doctor,
 }
 
 /// The Kubernetes release.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(super) struct Kubernetes {
+pub(in crate::spec) struct Kubernetes {
     /// A released version from v1.30 to v1.37, such as v1.35.4.
     #[schemars(required)]
-    pub(super) version: Option<String>,
+    pub(in crate::spec) version: Option<String>,
 }
 
 /// The address at which clients reach the cluster: controlPlaneEndpoint of kubeadm.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(super) struct Endpoint {
+pub(in crate::spec) struct Endpoint {
     /// An address or a DNS name.
     #[schemars(required)]
-    pub(super) host: Option<String>,
+    pub(in crate::spec) host: Option<String>,
     /// Default: 6443.
     #[schemars(range(min = 1))]
-    pub(super) port: Option<u16>,
+    pub(in crate::spec) port: Option<u16>,
 }
 
 /// The networks of the cluster. They must not overlap each other, or the addresses of nodes.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(super) struct Network {
+pub(in crate::spec) struct Network {
     /// Addresses of pods; every node uses a /24 of it. In a dual-stack cluster two subnets, as in
     /// 10.244.0.0/16,fd00:244::/56; none if only your network plugin knows them. Default:
     /// 10.244.0.0/16.
-    pub(super) pod_subnet: Option<String>,
+    pub(in crate::spec) pod_subnet: Option<String>,
     /// Addresses of services, /12 to /28; in a dual-stack cluster two subnets. Default:
     /// 10.96.0.0/12.
-    pub(super) service_subnet: Option<String>,
+    pub(in crate::spec) service_subnet: Option<String>,
     /// The domain of the cluster's DNS. Default: cluster.local.
-    pub(super) dns_domain: Option<String>,
+    pub(in crate::spec) dns_domain: Option<String>,
     #[schemars(required)]
-    pub(super) plugin: Option<Plugin>,
+    pub(in crate::spec) plugin: Option<Plugin>,
 }
 
 /// The network plugin: flannel, Cilium, Calico, an add-on, your own manifest, or none if you
 /// install one yourself.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(untagged)]
-pub(super) enum Plugin {
+pub(in crate::spec) enum Plugin {
     Named(PluginName),
     Set(PluginSettings),
 }
 
 #[derive(Debug, Clone, Copy, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
-pub(super) enum PluginName {
+pub(in crate::spec) enum PluginName {
     Flannel,
     Cilium,
     Calico,
@@ -193,7 +193,7 @@ pub(super) enum PluginName {
 
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
-pub(super) enum PluginSettings {
+pub(in crate::spec) enum PluginSettings {
     Flannel(Flannel),
     Cilium(Box<PluginChart>),
     Calico(Box<PluginChart>),
@@ -204,53 +204,53 @@ pub(super) enum PluginSettings {
 /// flannel, installed from the manifest of quorate.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(super) struct Flannel {
+pub(in crate::spec) struct Flannel {
     /// How packets travel between nodes. Default: vxlan; host-gw is faster, for nodes in one
     /// subnet.
-    pub(super) backend: Option<FlannelBackend>,
+    pub(in crate::spec) backend: Option<FlannelBackend>,
     /// The UDP port of vxlan. Default: 8472.
     #[schemars(range(min = 1))]
-    pub(super) port: Option<u16>,
+    pub(in crate::spec) port: Option<u16>,
     /// Default: ghcr.io/flannel-io/flannel:v0.28.4.
-    pub(super) image: Option<String>,
+    pub(in crate::spec) image: Option<String>,
     /// Default: ghcr.io/flannel-io/flannel-cni-plugin:v1.8.0-flannel1.
-    pub(super) cni_plugin_image: Option<String>,
+    pub(in crate::spec) cni_plugin_image: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
-pub(super) enum FlannelBackend {
+pub(in crate::spec) enum FlannelBackend {
     Vxlan,
     HostGw,
 }
 
 /// The name of an entry of addons.
 #[derive(Debug, Deserialize, JsonSchema)]
-pub(super) struct AddonName(pub(super) String);
+pub(in crate::spec) struct AddonName(pub(in crate::spec) String);
 
 /// Your own manifest.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(super) struct ManifestFile {
+pub(in crate::spec) struct ManifestFile {
     /// Path of the YAML file, relative to this one.
     #[schemars(required)]
-    pub(super) file: Option<String>,
+    pub(in crate::spec) file: Option<String>,
     /// The images that it uses, so that nodes fetch them before it is applied.
     #[serde(default)]
-    pub(super) images: Vec<String>,
+    pub(in crate::spec) images: Vec<String>,
 }
 
 /// HAProxy or nginx on the nodes with the role load-balancer, or none if you provide the endpoint.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(untagged)]
-pub(super) enum LoadBalancer {
+pub(in crate::spec) enum LoadBalancer {
     Named(LoadBalancerName),
     Set(LoadBalancerSettings),
 }
 
 #[derive(Debug, Clone, Copy, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
-pub(super) enum LoadBalancerName {
+pub(in crate::spec) enum LoadBalancerName {
     Haproxy,
     Nginx,
     None,
@@ -259,73 +259,73 @@ pub(super) enum LoadBalancerName {
 /// One program, by default haproxy, and a virtual IP address for several load balancers.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(super) struct LoadBalancerSettings {
+pub(in crate::spec) struct LoadBalancerSettings {
     /// HAProxy on the nodes with the role load-balancer.
-    pub(super) haproxy: Option<Haproxy>,
+    pub(in crate::spec) haproxy: Option<Haproxy>,
     /// nginx on these nodes, instead of HAProxy.
-    pub(super) nginx: Option<Nginx>,
+    pub(in crate::spec) nginx: Option<Nginx>,
     /// A load balancer on each node of Kubernetes, for the node alone, instead of nodes with the
     /// role load-balancer. endpoint.host has to be a DNS name, which quorate adds to /etc/hosts.
     /// Default: false.
-    pub(super) node_local: Option<bool>,
+    pub(in crate::spec) node_local: Option<bool>,
     /// An address that moves to another load balancer if one fails. Default: none.
     #[serde(rename = "virtualIP")]
-    pub(super) virtual_ip: Option<VirtualIp>,
+    pub(in crate::spec) virtual_ip: Option<VirtualIp>,
 }
 
 /// nginx, which has no settings. It does not check API servers, but avoids one that has refused a
 /// connection.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Nginx {}
+pub(in crate::spec) struct Nginx {}
 
 /// An address that keepalived assigns to one of the load balancers.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(super) struct VirtualIp {
+pub(in crate::spec) struct VirtualIp {
     /// A free address in the subnet of the load balancers. Default: endpoint.host.
-    pub(super) address: Option<String>,
+    pub(in crate::spec) address: Option<String>,
     /// The interface that gets the address. Default: the one with the address of the node.
-    pub(super) interface: Option<String>,
+    pub(in crate::spec) interface: Option<String>,
     /// The VRRP virtual router ID, unique in the subnet. Default: the last number of the address.
     #[serde(rename = "virtualRouterID")]
     #[schemars(range(min = 1))]
-    pub(super) router_id: Option<u8>,
+    pub(in crate::spec) router_id: Option<u8>,
 }
 
 /// HAProxy.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(super) struct Haproxy {
+pub(in crate::spec) struct Haproxy {
     /// How HAProxy checks API servers. Default: readyz (GET /readyz every second); tcp only checks
     /// that the port accepts connections.
-    pub(super) health_check: Option<HealthCheck>,
+    pub(in crate::spec) health_check: Option<HealthCheck>,
 }
 
 #[derive(Debug, Clone, Copy, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
-pub(super) enum HealthCheck {
+pub(in crate::spec) enum HealthCheck {
     Readyz,
     Tcp,
 }
 
 #[derive(Debug, Clone, Copy, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
-pub(super) enum TimeSync {
+pub(in crate::spec) enum TimeSync {
     Ntp,
     None,
 }
 
 #[derive(Debug, Clone, Copy, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
-pub(super) enum Firewall {
+pub(in crate::spec) enum Firewall {
     Open,
     Leave,
 }
 
 #[derive(Debug, Clone, Copy, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
-pub(super) enum Hardening {
+pub(in crate::spec) enum Hardening {
     Cis,
     None,
 }
@@ -336,62 +336,62 @@ pub(super) enum Hardening {
 #[schemars(extend("x-hints" = {
     "extraArgs": "write kubeletExtraArgs",
 }))]
-pub(super) struct Node {
+pub(in crate::spec) struct Node {
     /// Host name, Kubernetes node name and etcd member name. A range such as worker-[1-50] or
     /// worker-[01-50] defines several nodes.
     #[schemars(required)]
-    pub(super) name: Option<String>,
+    pub(in crate::spec) name: Option<String>,
     /// The address of the node. For a range of names: a range of the same length (10.0.1.[1-50]),
     /// or the first address, from which the others are counted up. In a dual-stack cluster both
     /// addresses, separated by a comma.
     #[schemars(required)]
-    pub(super) address: Option<String>,
+    pub(in crate::spec) address: Option<String>,
     /// The roles of the node: control-plane, load-balancer, both, or only worker or etcd.
     #[schemars(required, length(min = 1))]
-    pub(super) roles: Option<Vec<Role>>,
+    pub(in crate::spec) roles: Option<Vec<Role>>,
     /// The port of the agent. Default: 7443.
     #[schemars(range(min = 1))]
-    pub(super) agent_port: Option<u16>,
+    pub(in crate::spec) agent_port: Option<u16>,
     /// The address at which `quorate` calls the agent instead: in a management network, or of a tunnel.
-    pub(super) agent_address: Option<String>,
+    pub(in crate::spec) agent_address: Option<String>,
     /// Overrides spec.ssh for this node, field by field.
     #[serde(default)]
-    pub(super) ssh: Ssh,
+    pub(in crate::spec) ssh: Ssh,
     /// Labels of the Node object. Those that are removed here are removed from the node.
     #[serde(default)]
-    pub(super) labels: BTreeMap<String, String>,
+    pub(in crate::spec) labels: BTreeMap<String, String>,
     /// Annotations of the Node object.
     #[serde(default)]
-    pub(super) annotations: BTreeMap<String, String>,
+    pub(in crate::spec) annotations: BTreeMap<String, String>,
     /// Taints of the Node object, as KEY=VALUE:EFFECT. A control plane also has that of kubeadm,
     /// unless the list is empty.
-    pub(super) taints: Option<Vec<String>>,
+    pub(in crate::spec) taints: Option<Vec<String>>,
     /// The availability zone: the label topology.kubernetes.io/zone.
-    pub(super) zone: Option<String>,
+    pub(in crate::spec) zone: Option<String>,
     /// The region: the label topology.kubernetes.io/region.
-    pub(super) region: Option<String>,
+    pub(in crate::spec) region: Option<String>,
     /// Flags of its kubelet, without dashes. They override spec.kubeadm.extraArgs.kubelet and
     /// kubeletConfiguration.
     #[serde(default)]
     #[schemars(with = "WrittenArguments")]
-    pub(super) kubelet_extra_args: Arguments,
+    pub(in crate::spec) kubelet_extra_args: Arguments,
     /// Fields of its KubeletConfiguration. They are merged over spec.kubeadm.kubeletConfiguration.
     #[serde(default)]
-    pub(super) kubelet_configuration: Map<String, Value>,
+    pub(in crate::spec) kubelet_configuration: Map<String, Value>,
     /// Further packages from the sources of the node, such as open-iscsi.
     #[serde(default)]
-    pub(super) packages: Vec<String>,
+    pub(in crate::spec) packages: Vec<String>,
     /// Further kernel modules, which are loaded now and at each boot.
     #[serde(default)]
-    pub(super) kernel_modules: Vec<String>,
+    pub(in crate::spec) kernel_modules: Vec<String>,
     /// Further kernel parameters, such as vm.max_map_count, which are set now and at each boot.
     #[serde(default)]
-    pub(super) sysctls: BTreeMap<String, String>,
+    pub(in crate::spec) sysctls: BTreeMap<String, String>,
 }
 
 impl Node {
     /// Whether the entry has this role.
-    pub(super) fn has(&self, role: Role) -> bool {
+    pub(in crate::spec) fn has(&self, role: Role) -> bool {
         self.roles.iter().flatten().any(|given| *given == role)
     }
 }
@@ -399,53 +399,53 @@ impl Node {
 /// The encryption of Secrets in etcd.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(super) struct Encryption {
+pub(in crate::spec) struct Encryption {
     /// Default: secretbox, which is XSalsa20 and Poly1305.
     #[serde(rename = "provider")]
-    pub(super) _provider: Option<EncryptionProvider>,
+    pub(in crate::spec) _provider: Option<EncryptionProvider>,
     /// The number of the key. Another number encrypts all Secrets with a new key. Default: 1.
     #[schemars(range(min = 1, max = 32))]
-    pub(super) key: Option<u16>,
+    pub(in crate::spec) key: Option<u16>,
 }
 
 #[derive(Debug, Clone, Copy, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
-pub(super) enum EncryptionProvider {
+pub(in crate::spec) enum EncryptionProvider {
     Secretbox,
 }
 
 /// When and where backups are made, or none.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(untagged)]
-pub(super) enum Backup {
+pub(in crate::spec) enum Backup {
     Named(BackupName),
     Set(BackupSettings),
 }
 
 #[derive(Debug, Clone, Copy, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
-pub(super) enum BackupName {
+pub(in crate::spec) enum BackupName {
     None,
 }
 
 /// The schedule and the repository of backups.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(super) struct BackupSettings {
+pub(in crate::spec) struct BackupSettings {
     /// A calendar event of systemd.time(7), such as daily or Sat 02:00. Default: daily.
-    pub(super) schedule: Option<String>,
+    pub(in crate::spec) schedule: Option<String>,
     /// The repository of restic: a path on each of two nodes, or a place that all nodes share, such
     /// as sftp:USER@HOST:/PATH. Default: /var/backups/quorate.
-    pub(super) repository: Option<String>,
+    pub(in crate::spec) repository: Option<String>,
     /// How many backups are kept for each period. Default: daily: 7.
     #[serde(default)]
-    pub(super) keep: BTreeMap<Period, u16>,
+    pub(in crate::spec) keep: BTreeMap<Period, u16>,
 }
 
 /// A period of `restic forget`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
-pub(super) enum Period {
+pub(in crate::spec) enum Period {
     Last,
     Hourly,
     Daily,
@@ -456,7 +456,7 @@ pub(super) enum Period {
 
 impl Period {
     /// Returns the name as restic writes it.
-    pub(super) fn as_str(self) -> &'static str {
+    pub(in crate::spec) fn as_str(self) -> &'static str {
         match self {
             Self::Last => "last",
             Self::Hourly => "hourly",
@@ -471,17 +471,17 @@ impl Period {
 /// How changes, upgrades and reboots proceed on a running cluster.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(super) struct Updates {
+pub(in crate::spec) struct Updates {
     /// How many workers are interrupted simultaneously, or a share of them such as 10%. Default: 1.
     #[schemars(extend("type" = ["string", "integer", "null"]))]
-    pub(super) max_unavailable: Option<String>,
+    pub(in crate::spec) max_unavailable: Option<String>,
 }
 
 /// How many nodes may join simultaneously.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(super) struct Joins {
+pub(in crate::spec) struct Joins {
     /// Default: 50.
     #[schemars(range(min = 1, max = 1000))]
-    pub(super) workers: Option<u16>,
+    pub(in crate::spec) workers: Option<u16>,
 }

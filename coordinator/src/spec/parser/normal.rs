@@ -3,16 +3,18 @@
 use quorate_proto::goal::{Arguments, Subnets};
 use serde_json::{Map, Value, json};
 
-use super::adopted::default_of;
+use super::file;
 use super::report::Report;
-use super::{file, network, reference};
+use crate::spec::checks::network;
+use crate::spec::generators::adopted::default_of;
+use crate::spec::model::reference;
 
 const SOCKETS: [&str; 2] =
     ["unix:///run/containerd/containerd.sock", "unix:///var/run/containerd/containerd.sock"];
 
 /// Converts DNS names to lower case and values to the types of their settings, and removes derived
 /// settings that have their derived value.
-pub(super) fn normalise(file: &mut file::File, report: &mut Report) {
+pub(in crate::spec) fn normalise(file: &mut file::File, report: &mut Report) {
     let name = file.metadata.as_ref().and_then(|metadata| metadata.name.clone());
     let Some(spec) = &mut file.spec else { return };
     lower_case(spec, report);
@@ -113,7 +115,7 @@ fn remove_flags(arguments: &mut Arguments, derived: &[(&str, &str)]) {
 }
 
 /// Whether a value is equal to `whole`, of whose mappings it may omit fields.
-pub(super) fn is_part(value: &Value, whole: &Value) -> bool {
+pub(in crate::spec) fn is_part(value: &Value, whole: &Value) -> bool {
     match (value, whole) {
         (Value::Object(fields), Value::Object(all)) => {
             fields.iter().all(|(name, value)| all.get(name).is_some_and(|it| is_part(value, it)))

@@ -13,15 +13,15 @@ const SHOWN: usize = 4096;
 
 /// A text and its name.
 #[derive(Debug)]
-pub(super) struct Source {
-    pub(super) name: String,
-    pub(super) text: String,
+pub(in crate::spec) struct Source {
+    pub(in crate::spec) name: String,
+    pub(in crate::spec) text: String,
     /// The position at which each line starts.
     starts: Vec<usize>,
 }
 
 impl Source {
-    pub(super) fn new(name: &str, text: &str) -> Self {
+    pub(in crate::spec) fn new(name: &str, text: &str) -> Self {
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
         let starts = [0].into_iter().chain(text.match_indices('\n').map(|(at, _)| at + 1));
         Self { name: name.to_owned(), text: text.to_owned(), starts: starts.collect() }
@@ -83,7 +83,7 @@ pub struct Problem {
 }
 
 impl Problem {
-    pub(super) fn new(
+    pub(in crate::spec) fn new(
         source: &Source,
         severity: Severity,
         path: &str,
@@ -169,7 +169,7 @@ pub(crate) fn first_few(texts: &[String], most: usize) -> String {
 }
 
 /// Sorts problems by position: first those of the main file, then those of other files.
-pub(super) fn sort(problems: &mut [Problem], main: &Source) {
+pub(in crate::spec) fn sort(problems: &mut [Problem], main: &Source) {
     problems.sort_by_cached_key(|problem| {
         let Problem { file, line, column, severity, .. } = problem;
         (*file != main.name, file.clone(), *line, *column, *severity)

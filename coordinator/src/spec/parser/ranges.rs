@@ -5,11 +5,11 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use quorate_proto::goal::NODES;
 
 /// The address of a node, and the one of the other family.
-pub(super) type Addresses = (IpAddr, Option<IpAddr>);
+pub(in crate::spec) type Addresses = (IpAddr, Option<IpAddr>);
 
 /// Why a range cannot be expanded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(super) enum RangeError {
+pub(in crate::spec) enum RangeError {
     #[error("invalid range in {0:?}")]
     Brackets(String),
     #[error("the range in {0:?} is reversed")]
@@ -27,7 +27,7 @@ pub(super) enum RangeError {
 }
 
 /// Returns the names of a text with or without a range, in order.
-pub(super) fn names(text: &str) -> Result<Vec<String>, RangeError> {
+pub(in crate::spec) fn names(text: &str) -> Result<Vec<String>, RangeError> {
     let Some((before, rest)) = text.split_once('[') else {
         return if text.contains(']') { Err(brackets(text)) } else { Ok(vec![text.to_owned()]) };
     };
@@ -50,7 +50,10 @@ pub(super) fn names(text: &str) -> Result<Vec<String>, RangeError> {
 
 /// Returns the address of each of `count` nodes and, if the text has two, separated by a comma, the
 /// one of the other family.
-pub(super) fn node_addresses(text: &str, count: usize) -> Result<Vec<Addresses>, RangeError> {
+pub(in crate::spec) fn node_addresses(
+    text: &str,
+    count: usize,
+) -> Result<Vec<Addresses>, RangeError> {
     let Some((first, second)) = text.split_once(',') else {
         return Ok(addresses(text, count)?.into_iter().map(|first| (first, None)).collect());
     };
@@ -76,7 +79,7 @@ fn addresses(text: &str, count: usize) -> Result<Vec<IpAddr>, RangeError> {
     }
 }
 
-pub(super) fn later(first: IpAddr, step: usize) -> Option<IpAddr> {
+pub(in crate::spec) fn later(first: IpAddr, step: usize) -> Option<IpAddr> {
     Some(match first {
         IpAddr::V4(ip) => {
             Ipv4Addr::from(u32::from(ip).checked_add(u32::try_from(step).ok()?)?).into()

@@ -14,24 +14,28 @@ use super::tree::{Kind, Tree};
 use super::yaml::{self, Malformed};
 
 /// The problems and defaults of a file so far.
-pub(super) struct Report {
+pub(in crate::spec) struct Report {
     source: Arc<Source>,
     /// Empty until the file is read.
     tree: Tree,
-    pub(super) problems: Vec<Problem>,
+    pub(in crate::spec) problems: Vec<Problem>,
     /// Fields that are not set, with their defaults.
-    pub(super) defaults: Vec<(String, String)>,
+    pub(in crate::spec) defaults: Vec<(String, String)>,
 }
 
 impl Report {
-    pub(super) fn new(name: &str, text: &str) -> Self {
+    pub(in crate::spec) fn new(name: &str, text: &str) -> Self {
         let source = Arc::new(Source::new(name, text));
         let tree = Tree { kind: Kind::Null, span: 0..0 };
         Self { source, tree, problems: Vec::new(), defaults: Vec::new() }
     }
 
     /// Reads the file, whose structure is `schema`. `hint` is for invalid YAML.
-    pub(super) fn read<T: DeserializeOwned>(&mut self, schema: &Value, hint: &str) -> Option<T> {
+    pub(in crate::spec) fn read<T: DeserializeOwned>(
+        &mut self,
+        schema: &Value,
+        hint: &str,
+    ) -> Option<T> {
         let source = Arc::clone(&self.source);
         let tree = yaml::read(&source.text).map_err(|Malformed { message, hint: cause, span }| {
             self.error_at(&span, "", &message, cause.unwrap_or(hint).to_owned());
@@ -46,7 +50,7 @@ impl Report {
     }
 
     /// Reports an error.
-    pub(super) fn error(
+    pub(in crate::spec) fn error(
         &mut self,
         path: &str,
         message: impl Into<String>,
@@ -56,7 +60,7 @@ impl Report {
     }
 
     /// Reports an error at a position without a value.
-    pub(super) fn error_at(
+    pub(in crate::spec) fn error_at(
         &mut self,
         span: &Range<usize>,
         path: &str,
@@ -68,22 +72,32 @@ impl Report {
     }
 
     /// Reports a warning.
-    pub(super) fn warn(&mut self, path: &str, message: impl Into<String>, hint: impl Into<String>) {
+    pub(in crate::spec) fn warn(
+        &mut self,
+        path: &str,
+        message: impl Into<String>,
+        hint: impl Into<String>,
+    ) {
         self.add(Severity::Warning, path, &message.into(), hint.into());
     }
 
     /// Whether an error has been reported.
-    pub(super) fn has_errors(&self) -> bool {
+    pub(in crate::spec) fn has_errors(&self) -> bool {
         self.problems.iter().any(|problem| problem.severity == Severity::Error)
     }
 
     /// Returns the path of a key or a text below `path` that matches, or else `path`.
-    pub(super) fn path_of(&self, path: &str, matches: &dyn Fn(&str) -> bool) -> String {
+    pub(in crate::spec) fn path_of(&self, path: &str, matches: &dyn Fn(&str) -> bool) -> String {
         format!("{path}{}", self.tree.innermost(path).find(matches).unwrap_or_default())
     }
 
     /// Returns the value or the default, which is recorded.
-    pub(super) fn or<T: Display>(&mut self, path: &str, given: Option<T>, default: T) -> T {
+    pub(in crate::spec) fn or<T: Display>(
+        &mut self,
+        path: &str,
+        given: Option<T>,
+        default: T,
+    ) -> T {
         given.unwrap_or_else(|| {
             self.default(path, &default.to_string());
             default
@@ -91,12 +105,12 @@ impl Report {
     }
 
     /// Records the default of a field that is not set.
-    pub(super) fn default(&mut self, path: &str, value: &str) {
+    pub(in crate::spec) fn default(&mut self, path: &str, value: &str) {
         self.defaults.push((path.to_owned(), value.to_owned()));
     }
 
     /// Returns the value, or reports the error.
-    pub(super) fn parsed<T, E: Display>(
+    pub(in crate::spec) fn parsed<T, E: Display>(
         &mut self,
         path: &str,
         value: Result<T, E>,
@@ -106,7 +120,7 @@ impl Report {
     }
 
     /// Returns the result, or all problems if it is missing or there is an error.
-    pub(super) fn finish<T>(&mut self, result: Option<T>) -> Result<T, Problems> {
+    pub(in crate::spec) fn finish<T>(&mut self, result: Option<T>) -> Result<T, Problems> {
         let mut problems = std::mem::take(&mut self.problems);
         // The settings of the cluster are checked again with those of each pool.
         let mut seen = BTreeSet::new();

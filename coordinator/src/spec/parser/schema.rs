@@ -5,11 +5,11 @@ use serde_json::Value;
 use super::file;
 
 /// Returns the schema of the file.
-pub(super) fn whole() -> Value {
+pub(in crate::spec) fn whole() -> Value {
     schemars::schema_for!(file::File).to_value()
 }
 
 /// Returns the schema of one image archive.
-pub(super) fn archive() -> Value {
+pub(in crate::spec) fn archive() -> Value {
     schemars::schema_for!(file::images::Archive).to_value()
 }

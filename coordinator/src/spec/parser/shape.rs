@@ -4,13 +4,18 @@
 use serde_json::{Map, Value};
 use strsim::levenshtein;
 
-use super::agents::VARIABLES;
 use super::report::Report;
 use super::tree::{Key, Kind, Tree};
+use crate::spec::checks::agents::VARIABLES;
 
 /// Returns the value without unknown and invalid fields. Text is taken literally, so `version:
 /// 1.30` stays 1.30.
-pub(super) fn fit(tree: &Tree, text: &str, schema: &Value, report: &mut Report) -> Option<Value> {
+pub(in crate::spec) fn fit(
+    tree: &Tree,
+    text: &str,
+    schema: &Value,
+    report: &mut Report,
+) -> Option<Value> {
     Fit { root: schema, text, report }.value(tree, schema, "")
 }
 
@@ -287,7 +292,7 @@ impl Fit<'_> {
 }
 
 /// Returns the alternatives of a schema, with references resolved and without null.
-pub(super) fn forms<'a>(root: &'a Value, schema: &'a Value) -> Vec<&'a Value> {
+pub(in crate::spec) fn forms<'a>(root: &'a Value, schema: &'a Value) -> Vec<&'a Value> {
     if let Some(name) = schema.get("$ref").and_then(Value::as_str) {
         let found = root.pointer(name.trim_start_matches('#'));
         return found.map(|schema| forms(root, schema)).unwrap_or_default();
@@ -316,13 +321,13 @@ fn without_colon(name: &str) -> &'static str {
 }
 
 /// Returns the expected type, `""` for any. A `[type, null]` is that type.
-pub(super) fn wanted(schema: &Value) -> &str {
+pub(in crate::spec) fn wanted(schema: &Value) -> &str {
     let types = schema.get("type");
     let first = types.and_then(Value::as_array).and_then(|types| types.first());
     first.or(types).and_then(Value::as_str).unwrap_or_default()
 }
 
-pub(super) fn properties(schema: &Value) -> impl Iterator<Item = (&String, &Value)> {
+pub(in crate::spec) fn properties(schema: &Value) -> impl Iterator<Item = (&String, &Value)> {
     schema.get("properties").and_then(Value::as_object).into_iter().flatten()
 }
 
@@ -330,7 +335,7 @@ fn property<'a>(schema: &'a Value, name: &str) -> Option<&'a Value> {
     schema.get("properties").and_then(|properties| properties.get(name))
 }
 
-pub(super) fn required(schema: &Value) -> impl Iterator<Item = &str> {
+pub(in crate::spec) fn required(schema: &Value) -> impl Iterator<Item = &str> {
     let names = schema.get("required").and_then(Value::as_array).into_iter().flatten();
     names.filter_map(Value::as_str)
 }
@@ -340,7 +345,7 @@ fn names(form: &Value) -> Vec<&str> {
     values(form).chain(properties(form).map(|(name, _)| name.as_str())).collect()
 }
 
-pub(super) fn values(form: &Value) -> impl Iterator<Item = &str> {
+pub(in crate::spec) fn values(form: &Value) -> impl Iterator<Item = &str> {
     let values = form.get("enum").and_then(Value::as_array).into_iter().flatten();
     values.chain(form.get("const")).filter_map(Value::as_str)
 }
@@ -353,7 +358,7 @@ fn join(path: &str, name: &str) -> String {
     if path.is_empty() { name.to_owned() } else { format!("{path}.{name}") }
 }
 
-pub(super) fn advice(name: &str, known: &[&str]) -> String {
+pub(in crate::spec) fn advice(name: &str, known: &[&str]) -> String {
     nearest(name, known.iter().copied()).unwrap_or_else(|| {
         let mut list: Vec<_> = known.to_vec();
         list.sort_unstable();
@@ -363,7 +368,10 @@ pub(super) fn advice(name: &str, known: &[&str]) -> String {
 }
 
 /// Returns a hint if a name is a misspelling of a known one.
-pub(super) fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<String> {
+pub(in crate::spec) fn nearest<'a>(
+    name: &str,
+    known: impl Iterator<Item = &'a str>,
+) -> Option<String> {
     let lower = name.to_lowercase();
     let (away, near) =
         known.map(|known| (levenshtein(&lower, &known.to_lowercase()), known)).min()?;

@@ -7,16 +7,16 @@ use serde_json::{Map, Number, Value};
 
 /// A value with its position.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Tree {
-    pub(super) kind: Kind,
+pub(in crate::spec) struct Tree {
+    pub(in crate::spec) kind: Kind,
     /// Bytes of the source. The position of a mapping, a list or an empty value is its key or,
     /// without one, its first entry.
-    pub(super) span: Range<usize>,
+    pub(in crate::spec) span: Range<usize>,
 }
 
 /// The type of a value.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) enum Kind {
+pub(in crate::spec) enum Kind {
     Null,
     Bool(bool),
     Number(Number),
@@ -28,20 +28,20 @@ pub(super) enum Kind {
 
 /// The key of an entry of a mapping.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Key {
-    pub(super) name: String,
-    pub(super) span: Range<usize>,
+pub(in crate::spec) struct Key {
+    pub(in crate::spec) name: String,
+    pub(in crate::spec) span: Range<usize>,
 }
 
 impl Tree {
     /// Returns the position of the value at a path such as `spec.nodes[2].address` or, if it is
     /// missing, of the innermost value around it.
-    pub(super) fn locate(&self, path: &str) -> Range<usize> {
+    pub(in crate::spec) fn locate(&self, path: &str) -> Range<usize> {
         self.innermost(path).span.clone()
     }
 
     /// Returns the value at a path or, if it is missing, the innermost value around it.
-    pub(super) fn innermost(&self, path: &str) -> &Self {
+    pub(in crate::spec) fn innermost(&self, path: &str) -> &Self {
         let path = path.trim_start_matches(['.', '[']);
         // Keys such as registry.k8s.io contain dots, so the longest one counts.
         let ends = [path.len()].into_iter().chain(path.rmatch_indices(['.', '[']).map(|it| it.0));
@@ -59,7 +59,7 @@ impl Tree {
     }
 
     /// Returns the path below this value of a key or a text that matches.
-    pub(super) fn find(&self, matches: &dyn Fn(&str) -> bool) -> Option<String> {
+    pub(in crate::spec) fn find(&self, matches: &dyn Fn(&str) -> bool) -> Option<String> {
         match &self.kind {
             Kind::Text(text) => matches(text).then(String::new),
             Kind::List(items) => (0..)
@@ -74,7 +74,7 @@ impl Tree {
     }
 
     /// Returns the value without its positions.
-    pub(super) fn to_value(&self) -> Value {
+    pub(in crate::spec) fn to_value(&self) -> Value {
         match &self.kind {
             Kind::Null => Value::Null,
             Kind::Bool(value) => Value::Bool(*value),
@@ -93,7 +93,7 @@ impl Tree {
 
 #[cfg(test)]
 mod tests {
-    use crate::spec::yaml;
+    use crate::spec::parser::yaml;
 
     #[test]
     fn missing_value_is_located_by_parent() {

@@ -6,12 +6,12 @@ use std::ops::Range;
 use serde::Serialize;
 use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::{Number, Value};
-pub(super) use serde_saphyr::FlowMap;
+pub(in crate::spec) use serde_saphyr::FlowMap;
 use serde_saphyr::budget::BudgetBreach;
 use serde_saphyr::{Budget, Error, Location, Options, Spanned};
 
-use super::agents::VARIABLES;
 use super::tree::{Key, Kind, Tree};
+use crate::spec::checks::agents::VARIABLES;
 
 /// The deepest nesting of mappings and lists.
 const DEPTH: usize = 32;
@@ -23,16 +23,16 @@ const TEXT_MIB: usize = 16;
 /// Why a text is not a valid YAML document.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
-pub(super) struct Malformed {
-    pub(super) message: String,
+pub(in crate::spec) struct Malformed {
+    pub(in crate::spec) message: String,
     /// `None` if the cause is not known.
-    pub(super) hint: Option<&'static str>,
+    pub(in crate::spec) hint: Option<&'static str>,
     /// The position in bytes.
-    pub(super) span: Range<usize>,
+    pub(in crate::spec) span: Range<usize>,
 }
 
 /// Reads one document, and skips empty ones around it.
-pub(super) fn read(text: &str) -> Result<Tree, Malformed> {
+pub(in crate::spec) fn read(text: &str) -> Result<Tree, Malformed> {
     let all: Vec<Tree> = serde_saphyr::from_multiple_with_options(text, options())
         .map_err(|error| malformed(text, &error))?;
     let mut all = all.into_iter();
@@ -53,7 +53,7 @@ pub(crate) fn value(text: &str) -> Value {
 
 /// Reads several documents, such as a Kubernetes manifest, and skips empty ones. The limits of the
 /// library apply, since definitions of resources are large and deep.
-pub(super) fn documents(text: &str) -> Result<Vec<Value>, Malformed> {
+pub(in crate::spec) fn documents(text: &str) -> Result<Vec<Value>, Malformed> {
     // For kubectl, `defaultMode: 0400` is octal.
     let options = serde_saphyr::options! { legacy_octal_numbers: true };
     let all: Vec<Value> = serde_saphyr::from_multiple_with_options(text, options)
@@ -62,12 +62,16 @@ pub(super) fn documents(text: &str) -> Result<Vec<Value>, Malformed> {
 }
 
 /// Writes one document. Does not fail for plain structures.
-pub(super) fn text(document: &impl Serialize) -> Result<String, serde_saphyr::ser_error::Error> {
+pub(in crate::spec) fn text(
+    document: &impl Serialize,
+) -> Result<String, serde_saphyr::ser_error::Error> {
     serde_saphyr::to_string(document)
 }
 
 /// Writes documents. Does not fail for JSON values.
-pub(super) fn write(documents: &[Value]) -> Result<String, serde_saphyr::ser_error::Error> {
+pub(in crate::spec) fn write(
+    documents: &[Value],
+) -> Result<String, serde_saphyr::ser_error::Error> {
     serde_saphyr::to_string_multiple(documents)
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt as _;
 
 use super::*;
-use crate::spec::bundle_index::{INDEX, Index, needs};
+use crate::spec::model::bundle_index::{INDEX, Index, needs};
 
 #[test]
 #[rustfmt::skip]

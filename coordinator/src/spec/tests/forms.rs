@@ -93,10 +93,10 @@ fn repository_may_have_a_port_or_a_space() {
 
 #[test]
 fn defaults_that_kubeadm_prints_are_accepted() {
-    let mut kubelet = adopted::default_of("KubeletConfiguration");
+    let mut kubelet = generators::adopted::default_of("KubeletConfiguration");
     // It exists only on some nodes, which is a warning.
     kubelet.as_object_mut().unwrap().remove("resolvConf");
-    let kube_proxy = adopted::default_of("KubeProxyConfiguration");
+    let kube_proxy = generators::adopted::default_of("KubeProxyConfiguration");
     let kubeadm =
         serde_json::json!({"kubeletConfiguration": kubelet, "kubeProxyConfiguration": kube_proxy});
     let kubeadm = meaning(&with(&format!("  kubeadm: {kubeadm}\n"))).kubeadm;

@@ -106,7 +106,7 @@ fn flannel_manifest_has_specified_settings() {
     let Plugin::Manifest { manifest, images, .. } = parsed(&text).unwrap().spec.plugin else {
         panic!("no manifest");
     };
-    let documents = yaml::documents(&manifest.yaml).unwrap();
+    let documents = parser::yaml::documents(&manifest.yaml).unwrap();
     let kinds: Vec<_> = documents.iter().map(|d| d["kind"].as_str().unwrap()).collect();
     let wanted = [
         "Namespace",
@@ -146,7 +146,7 @@ fn flannel_uses_both_families_of_a_dual_stack_cluster() {
     assert_eq!(spec.network.pod_subnet.to_string(), "10.244.0.0/16,fd00:244::/56");
     assert_eq!(spec.nodes[1].second_address.unwrap().to_string(), "fd00::11");
     let Plugin::Manifest { manifest, .. } = spec.plugin else { panic!("no manifest") };
-    let documents = yaml::documents(&manifest.yaml).unwrap();
+    let documents = parser::yaml::documents(&manifest.yaml).unwrap();
     let network = documents[4]["data"]["net-conf.json"].as_str().unwrap();
     let network: Value = serde_json::from_str(network).unwrap();
     assert_eq!(network["Network"], "10.244.0.0/16");

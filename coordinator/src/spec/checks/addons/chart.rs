@@ -11,9 +11,10 @@ use quorate_proto::redact::names_secret;
 use serde_json::Value;
 
 use super::{Entry, Read, digest, printable};
-use crate::spec::companion::{self, LARGEST_MANIFEST, ReadError};
-use crate::spec::report::Report;
-use crate::spec::{packages, yaml};
+use crate::spec::checks::packages;
+use crate::spec::parser::companion::{self, LARGEST_MANIFEST, ReadError};
+use crate::spec::parser::report::Report;
+use crate::spec::parser::yaml;
 
 /// A local chart is sent in one message, and each of its files is in the record of the add-on.
 const MOST_FILES: usize = 2000;

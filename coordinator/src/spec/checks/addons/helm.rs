@@ -3,8 +3,9 @@
 use quorate_proto::goal::{Helm, HelmArchive};
 use quorate_proto::{Sha256, Version};
 
-use crate::spec::report::Report;
-use crate::spec::{file, packages};
+use crate::spec::checks::packages;
+use crate::spec::parser::file;
+use crate::spec::parser::report::Report;
 
 const MIRROR: &str = "https://get.helm.sh";
 

@@ -9,9 +9,10 @@ use quorate_proto::goal::{AddonContent, AddonObject, AddonSource, ObjectId};
 use serde_json::Value;
 
 use super::{Around, Entry, Read, digest, printable};
-use crate::spec::companion::{self, LARGEST_MANIFEST};
-use crate::spec::report::Report;
-use crate::spec::{manifest, yaml};
+use crate::spec::checks::manifest;
+use crate::spec::parser::companion::{self, LARGEST_MANIFEST};
+use crate::spec::parser::report::Report;
+use crate::spec::parser::yaml;
 
 const HINT: &str = "use YAML files of Kubernetes objects, as for `kubectl apply -f`";
 

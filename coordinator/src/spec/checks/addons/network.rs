@@ -5,10 +5,10 @@ use quorate_proto::goal::ObjectId;
 use serde_json::{Value, json};
 
 use super::{Around, Entry};
-use crate::spec::file::addons::{Addon, PluginChart};
-use crate::spec::file::{self, Plugin, PluginName, PluginSettings};
-use crate::spec::manifest;
-use crate::spec::report::Report;
+use crate::spec::checks::manifest;
+use crate::spec::parser::file::addons::{Addon, PluginChart};
+use crate::spec::parser::file::{self, Plugin, PluginName, PluginSettings};
+use crate::spec::parser::report::Report;
 
 /// The published chart of a plugin.
 pub(in crate::spec) struct Published {

@@ -7,10 +7,11 @@ use quorate_proto::goal::{ApiServerFiles, Arguments};
 
 use super::Rule::{Each, OneOf};
 use super::{CLOUD_PROVIDER, Rule, Setting, Settings, TLS, items};
-use crate::spec::kubeadm::EXTRA_ARGS;
-use crate::spec::reference::{check_admission_plugin, check_api_version};
-use crate::spec::report::Report;
-use crate::spec::{custom, etcd, file};
+use crate::spec::checks::kubeadm::EXTRA_ARGS;
+use crate::spec::checks::{custom, etcd};
+use crate::spec::model::reference::{check_admission_plugin, check_api_version};
+use crate::spec::parser::file;
+use crate::spec::parser::report::Report;
 
 /// The folders that kubeadm mounts into the API server and the controller manager
 /// (cmd/kubeadm/app/phases/controlplane/volumes.go).

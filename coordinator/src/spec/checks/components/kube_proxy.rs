@@ -7,9 +7,9 @@ use quorate_proto::Version;
 
 use super::Rule::{Each, OneOf};
 use super::{Rule, Settings};
-use crate::spec::file::{self, Plugin, PluginName, PluginSettings};
-use crate::spec::kubeadm::KUBE_PROXY_PATH;
-use crate::spec::report::Report;
+use crate::spec::checks::kubeadm::KUBE_PROXY_PATH;
+use crate::spec::parser::file::{self, Plugin, PluginName, PluginSettings};
+use crate::spec::parser::report::Report;
 
 const LISTENER: Rule = Each(
     |text| text.parse::<SocketAddr>().is_ok() || text.parse::<IpAddr>().is_ok(),

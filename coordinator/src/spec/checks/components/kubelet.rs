@@ -7,9 +7,9 @@ use quorate_proto::goal::Taint;
 
 use super::Rule::{AtLeast, Each, OneOf, Within};
 use super::{CLOUD_PROVIDER, Rule, Setting, Settings, TLS, items};
-use crate::spec::labels;
-use crate::spec::reference::seconds;
-use crate::spec::report::Report;
+use crate::spec::checks::labels;
+use crate::spec::model::reference::seconds;
+use crate::spec::parser::report::Report;
 
 const RESERVED: Rule = Each(
     |item| {

@@ -5,8 +5,9 @@ use std::net::IpAddr;
 use quorate_proto::goal::Subnets;
 
 use super::Settings;
-use crate::spec::report::Report;
-use crate::spec::{file, network};
+use crate::spec::checks::network;
+use crate::spec::parser::file;
+use crate::spec::parser::report::Report;
 
 /// Admission plugins with which the API server exits unless it has their configuration.
 const CONFIGURED: [&str; 2] = ["EventRateLimit", "ImagePolicyWebhook"];

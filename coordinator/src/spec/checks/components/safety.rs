@@ -1,8 +1,8 @@
 //! Warns of settings that are valid, and undo a safe default of kubeadm or Kubernetes.
 
 use super::{Settings, items};
-use crate::spec::kubeadm::Kubeadm;
-use crate::spec::report::Report;
+use crate::spec::checks::kubeadm::Kubeadm;
+use crate::spec::parser::report::Report;
 
 /// A switch, the value that undoes the default, and its effect.
 type Switch = (&'static str, bool, &'static str);

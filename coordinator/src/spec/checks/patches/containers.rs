@@ -3,9 +3,9 @@
 use quorate_proto::goal::{Patch, PatchKind};
 use serde_json::Value;
 
-use crate::spec::components::is_quantity;
-use crate::spec::report::Report;
-use crate::spec::shape::advice;
+use crate::spec::checks::components::is_quantity;
+use crate::spec::parser::report::Report;
+use crate::spec::parser::shape::advice;
 
 const FIELDS: &str = "args command env envFrom image imagePullPolicy lifecycle livenessProbe name ports \
     readinessProbe resizePolicy resources restartPolicy restartPolicyRules securityContext startupProbe \

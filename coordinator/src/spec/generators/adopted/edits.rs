@@ -7,11 +7,12 @@ use quorate_proto::{NodeName, NodeSettings};
 use serde_json::{Map, Value, json};
 
 use super::{Existing, by_name, differing};
-use crate::spec::api_server_files::{has_secret, has_secret_variable};
-use crate::spec::custom::PODS;
-use crate::spec::kubeadm::{KIND, KUBELET, KUBELET_ARGS};
-use crate::spec::pool::{COMMON_FIELDS, COMMON_FLAGS};
-use crate::spec::{Role, first_few, static_pods};
+use crate::spec::checks::api_server_files::{has_secret, has_secret_variable};
+use crate::spec::checks::custom::PODS;
+use crate::spec::checks::kubeadm::{KIND, KUBELET, KUBELET_ARGS};
+use crate::spec::checks::pool::{COMMON_FIELDS, COMMON_FLAGS};
+use crate::spec::checks::static_pods;
+use crate::spec::{Role, first_few};
 
 /// Flags that depend on when and where a component started, and stay as they are.
 const OF_EACH_NODE: [&str; 2] = ["initial-cluster", "initial-cluster-state"];

@@ -8,7 +8,7 @@ use quorate_proto::goal::NODES;
 use serde_json::{Map, Value};
 
 use super::{ImportError, documents};
-use crate::spec::{companion, ranges, yaml};
+use crate::spec::parser::{companion, ranges, yaml};
 
 /// The names of inventories in the samples and the guides of Kubespray.
 const FILES: [&str; 6] =

@@ -4,8 +4,9 @@ use quorate_proto::goal::{Endpoint, Taint};
 use serde_json::{Value, json};
 
 use super::{Draft, merge, put, take};
-use crate::spec::adopted::{by_name, differing, paths};
-use crate::spec::{Role, yaml};
+use crate::spec::Role;
+use crate::spec::generators::adopted::{by_name, differing, paths};
+use crate::spec::parser::yaml;
 
 const KINDS: [&str; 5] = [
     "ClusterConfiguration",

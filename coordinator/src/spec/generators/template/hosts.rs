@@ -6,8 +6,9 @@ use std::str::FromStr;
 use quorate_proto::NodeName;
 
 use super::Machines;
-use crate::spec::nodes::is_host;
-use crate::spec::{ranges, ssh};
+use crate::spec::checks::nodes::is_host;
+use crate::spec::checks::ssh;
+use crate::spec::parser::ranges;
 
 /// The items of one argument, separated by commas or spaces.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use quorate_proto::NodeName;
 use quorate_proto::goal::NODES;
 
-use crate::spec::ranges;
+use crate::spec::parser::ranges;
 
 /// One item of a list: an address, a range of addresses, or `NAME=ADDRESS`.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -2,8 +2,8 @@
 
 use quorate_proto::Version;
 
-use crate::spec::addons::network::{CALICO, CILIUM};
-use crate::spec::releases;
+use crate::spec::checks::addons::network::{CALICO, CILIUM};
+use crate::spec::model::releases;
 
 /// A network plugin that quorate installs by its name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]

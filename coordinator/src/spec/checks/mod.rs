@@ -1,0 +1,32 @@
+//! Turns a `file::File` into the model, with one module for each topic.
+
+pub(super) mod addons;
+pub(super) mod agents;
+pub(super) mod api_server_files;
+pub(super) mod backup;
+pub(super) mod bundle;
+pub(super) mod calendar;
+pub(super) mod components;
+pub(super) mod custom;
+pub(super) mod doctor;
+pub(super) mod endpoint;
+pub(super) mod etcd;
+pub(super) mod hardening;
+pub(super) mod images;
+pub(super) mod kubeadm;
+pub(super) mod labels;
+pub(super) mod maintenance;
+pub(super) mod manifest;
+pub(super) mod network;
+pub(super) mod nodes;
+pub(super) mod packages;
+pub(super) mod patches;
+pub(super) mod plugin;
+pub(super) mod pool;
+pub(super) mod ports;
+pub(super) mod proxy;
+pub(super) mod registries;
+pub(super) mod ssh;
+pub(super) mod static_pods;
+pub(super) mod updates;
+pub(super) mod version;
