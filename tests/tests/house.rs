@@ -126,7 +126,7 @@ fn tables_name_existing_tests() {
     let tests: BTreeSet<&str> = sources.iter().flat_map(|source| tests_of(&source.text)).collect();
     let makefile = std::fs::read_to_string(root().join("Makefile")).unwrap();
     let read = |name| std::fs::read_to_string(root().join("docs").join(name)).unwrap();
-    let (security, comparison) = (read("SECURITY.md"), read("COMPARISON.md"));
+    let (security, comparison) = (read("../tests/tests/attacks/README.md"), read("COMPARISON.md"));
     let mut unknown = Vec::new();
     for row in rows(&security).chain(rows(&comparison)) {
         let shown_by = row.rsplit('|').next().unwrap();

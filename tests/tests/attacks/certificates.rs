@@ -1,6 +1,6 @@
 //! Certificates and TLS, B31 to B49: which client certificates an agent accepts, and which server
 //! certificates an operator accepts. The product's code cannot create most of these certificates.
-//! docs/SECURITY.md lists the tests of the other cases.
+//! README.md lists the tests of the other cases.
 
 use std::time::Duration;
 

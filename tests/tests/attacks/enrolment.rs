@@ -1,6 +1,6 @@
 //! Tokens and enrolment, B1 to B28: the coordinator's real listener and the agent's real code over
 //! TLS on loopback, with a machine in memory. Alarms are log lines; the tests check their causes.
-//! docs/SECURITY.md lists the tests of the other cases.
+//! README.md lists the tests of the other cases.
 
 use std::collections::BTreeSet;
 use std::fs::Permissions;

@@ -1,4 +1,4 @@
-//! Invalid and hostile input, with the numbers of the list in docs/SECURITY.md.
+//! Invalid and hostile input, with the numbers of the list in README.md.
 
 mod agent;
 mod certificates;

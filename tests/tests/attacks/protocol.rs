@@ -1,6 +1,6 @@
 //! Messages and operations, B59 to B87, and contents of goals, B88 to B98, from an operator with a
 //! valid certificate. No refused call changes the machine, and the agent answers afterwards.
-//! docs/SECURITY.md lists the tests of the other cases.
+//! README.md lists the tests of the other cases.
 
 use std::fs;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Invalid specifications, B99 to B118: each is rejected with a helpful message. docs/SECURITY.md
+//! Invalid specifications, B99 to B118: each is rejected with a helpful message. README.md
 //! lists the tests of the other cases.
 
 use std::path::Path;
