@@ -60,6 +60,9 @@ contents:
 - src: docs/tasks/*.md
   dst: /usr/share/doc/quorate/tasks/
   file_info: {mode: 0644}
+- src: docs/CONCEPTS.md
+  dst: /usr/share/doc/quorate/CONCEPTS.md
+  file_info: {mode: 0644}
 - src: docs/GLOSSARY.md
   dst: /usr/share/doc/quorate/GLOSSARY.md
   file_info: {mode: 0644}
