@@ -316,7 +316,7 @@ spec:
       labels: {severity: warning}
       annotations:
         summary: "The clock of {{ $labels.node }} differs from that of Prometheus"
-        description: "One of them does not synchronise its clock. From one second on `quorate apply` is blocked."
+        description: "One of them does not synchronise its clock. `quorate apply` withholds a control plane from 1 s on, and a worker from 30 s on."
         runbook_url: file:///usr/share/doc/quorate/MONITORING.md#alerts
     - alert: AgentDown
       expr: up{job="quorate"} == 0
