@@ -253,7 +253,18 @@ fn remedy(
             accept.unwrap_or_else(|| ", or `quorate destroy` to give up the cluster".to_owned())
         )
     };
-    format!("{advice} (see {RUNBOOK})")
+    let is_specified =
+        |it: &&EtcdMember| spec.etcd_members().any(|node| it.is_of(&node.name, node.address));
+    let voters = observed.etcd().into_iter().flat_map(|(_, etcd)| etcd.voters());
+    let unasked = Vec::from_iter(voters.filter(|it| !is_specified(it)).map(|it| it.name.as_str()));
+    if unasked.is_empty() || have_quorum(holders, observed) {
+        return format!("{advice} (see {RUNBOOK})");
+    }
+    format!(
+        "first add {} to cluster.yaml again, which may have better data. If that is permanently \
+         lost: {advice} (see {RUNBOOK})",
+        unasked.join(", ")
+    )
 }
 
 fn names<'a>(nodes: impl IntoIterator<Item = &'a NodeName>) -> String {

@@ -126,7 +126,8 @@ mod tests {
     use crate::site::Site;
     use crate::spec;
     use crate::store::{Store, StoredEvent};
-    use crate::ui::Output;
+    use crate::ui::hints::Hints;
+    use crate::ui::{Console, Output};
     use crate::workflow::{self, Caller, Paths};
 
     fn note(node: Option<&NodeName>, begin: &str, event: &RunEvent) -> bool {
@@ -149,7 +150,8 @@ mod tests {
             let request = RotateRootsRequest { without, ..RotateRootsRequest::default() };
             let paths = Paths { state: state.clone(), credentials: None };
             let session = Session::open(loaded.clone(), paths).unwrap();
-            let terminal = Terminal::new(Output::Plain);
+            let terminal =
+                Terminal::new(&Console { format: Output::Plain, hints: Hints::default() });
             let outcome = workflow::run(&request, &session, Caller::new(&terminal)).await.unwrap();
             let store = Store::open(&state).unwrap();
             let stored = store.newest_run().unwrap().unwrap();

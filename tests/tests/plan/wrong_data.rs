@@ -86,6 +86,18 @@ fn only_copy_is_never_reset() {
 }
 
 #[test]
+fn voter_that_is_not_specified_may_have_the_best_copy() {
+    let mut cluster = recorded();
+    for node in ["cp-1", "cp-2"] {
+        contradict(&mut cluster, "cp-2", node, identity("ours", 2_000));
+    }
+    cluster.0.nodes.retain(|node| node.name != name("cp-3"));
+    cluster.1.nodes.remove(&name("cp-3"));
+    let said = status(&cluster);
+    assert!(said.contains("next: first add cp-3 to cluster.yaml again"), "{said}");
+}
+
+#[test]
 fn empty_member_is_replaced_if_the_others_have_a_quorum() {
     let mut cluster = recorded();
     empty(&mut cluster.1, "cp-1");

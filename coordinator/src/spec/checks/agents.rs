@@ -77,7 +77,7 @@ fn parts(spec: &ClusterSpec, has_bundle: bool) -> Vec<(&'static str, Value)> {
         firewall: _,
         silenced: _,
     } = spec;
-    let Custom { kubeadm: customisation, static_pods, images: own_images, hardening } = custom;
+    let Custom { kubeadm: customisation, static_pods, images: own_images, hardening } = &**custom;
     let Customisation {
         patches: _,
         extra_volumes,

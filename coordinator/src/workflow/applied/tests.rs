@@ -6,7 +6,8 @@ use super::*;
 use crate::cli::{SPEC, Terminal};
 use crate::site::replace_private;
 use crate::spec::Variant;
-use crate::ui::Output;
+use crate::ui::hints::Hints;
+use crate::ui::{Console, Output};
 
 const AUTHORITY: &str = "-----BEGIN CERTIFICATE-----\n";
 
@@ -32,7 +33,7 @@ fn with_files() -> (TempDir, Loaded) {
     ] {
         replace_private(&at(path), content).unwrap();
     }
-    let terminal = Terminal::new(Output::Plain);
+    let terminal = Terminal::new(&Console { format: Output::Plain, hints: Hints::default() });
     let loaded = crate::workflow::load(&at("work/cluster.yaml"), Variant::AsWritten, &terminal);
     (outer, loaded.unwrap())
 }
