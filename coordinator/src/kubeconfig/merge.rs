@@ -11,7 +11,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::{Access, KubeconfigError, yaml};
-use crate::site::replace_private;
+use crate::site::replace_like;
 
 /// kubectl holds its lock for milliseconds.
 const LOCK_ATTEMPTS: u32 = 50;
@@ -62,7 +62,7 @@ pub(crate) async fn merge(
     if changed {
         if !text.is_empty() {
             let backup = beside(path, ".quorate-backup");
-            replace_private(&backup, text).map_err(failed("write", &backup))?;
+            replace_like(path, &backup, &text).map_err(failed("write", &backup))?;
         }
         write(path, &yaml(&file)).map_err(failed("write", path))?;
     }
@@ -132,10 +132,7 @@ const LISTS: [&str; 3] = ["clusters", "users", "contexts"];
 fn write(path: &Path, text: &str) -> io::Result<()> {
     // The file may be a link into a repository of dotfiles.
     let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
-    // `replace_private` alone would remove a user's `config.new`.
-    let new = beside(&path, ".quorate");
-    replace_private(&new, text)?;
-    fs::rename(&new, &path)
+    replace_like(&path, &path, text)
 }
 
 /// The names of the three entries.

@@ -3,10 +3,11 @@
 
 use std::fs::{DirBuilder, File, OpenOptions, remove_file, rename};
 use std::io::{self, ErrorKind, Read as _, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
 use nix::libc::O_NOFOLLOW;
+use nix::unistd::geteuid;
 use quorate_proto::{Secret, stored};
 use serde::de::IgnoredAny;
 
@@ -55,8 +56,25 @@ pub(crate) fn write_private(path: &Path, content: &str) -> Result<(), SiteError>
 /// Replaces a file atomically. The new one is never readable by others, whatever the mode of the
 /// old one was.
 pub(crate) fn replace_private(path: &Path, content: impl AsRef<[u8]>) -> io::Result<()> {
+    replace(path, content.as_ref(), |new| owner::inherit(new, path))
+}
+
+/// Does the same for a file of a user, which root leaves with the owner of `original`.
+pub(crate) fn replace_like(original: &Path, path: &Path, content: &str) -> io::Result<()> {
+    let owner = original.metadata().ok().filter(|_| geteuid().is_root());
+    replace(path, content.as_bytes(), |new| {
+        owner.map_or(Ok(()), |it| fchown(new, Some(it.uid()), Some(it.gid())))
+    })
+}
+
+fn replace(
+    path: &Path,
+    content: &[u8],
+    set_owner: impl FnOnce(&File) -> io::Result<()>,
+) -> io::Result<()> {
     let mut name = path.as_os_str().to_owned();
-    name.push(".new");
+    // No file of a user has such a name.
+    name.push(".quorate-new");
     let new = PathBuf::from(name);
     // A file that a crash left behind may have another mode.
     match remove_file(&new) {
@@ -64,7 +82,7 @@ pub(crate) fn replace_private(path: &Path, content: impl AsRef<[u8]>) -> io::Res
         Ok(()) | Err(_) => {}
     }
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&new)?;
-    let written = owner::inherit(&file, path).and_then(|()| file.write_all(content.as_ref()));
+    let written = set_owner(&file).and_then(|()| file.write_all(content));
     let written = written.and_then(|()| file.sync_all());
     // A part of the file would keep a full disk full.
     written.and_then(|()| rename(&new, path)).inspect_err(|_| drop(remove_file(&new)))?;
@@ -105,7 +123,7 @@ mod tests {
     fn private_file_replaces_a_readable_one() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("secret");
-        for existing in [path.clone(), folder.path().join("secret.new")] {
+        for existing in [path.clone(), folder.path().join("secret.quorate-new")] {
             std::fs::write(&existing, "old").unwrap();
             std::fs::set_permissions(&existing, std::fs::Permissions::from_mode(0o644)).unwrap();
         }
@@ -114,5 +132,19 @@ mod tests {
         let mode = std::fs::metadata(&path).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
         assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 1);
+    }
+
+    #[test]
+    fn file_of_a_user_keeps_its_owner_and_its_neighbour() {
+        let folder = tempfile::tempdir().unwrap();
+        let [path, neighbour] = ["config", "config.new"].map(|name| folder.path().join(name));
+        for file in [&path, &neighbour] {
+            std::fs::write(file, "mine").unwrap();
+        }
+        let user = if geteuid().is_root() { 1234 } else { geteuid().as_raw() };
+        std::os::unix::fs::chown(&path, Some(user), None).unwrap();
+        replace_like(&path, &path, "merged").unwrap();
+        assert_eq!(path.metadata().unwrap().uid(), user);
+        assert_eq!(std::fs::read_to_string(neighbour).unwrap(), "mine");
     }
 }

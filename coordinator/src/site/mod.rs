@@ -31,7 +31,7 @@ use std::time::{Duration, SystemTime};
 pub use agent_trust::AgentTrust;
 use arc_swap::ArcSwap;
 pub use enrolment::{EnrolEvent, serve_enrolment};
-pub(crate) use folder::replace_private;
+pub(crate) use folder::{replace_like, replace_private};
 pub use keys::ROOT_KEYS;
 pub use operator::OperatorCredentials;
 pub(crate) use operator::{history, own_history};
