@@ -79,7 +79,8 @@ impl KubeconfigArgs {
             return hand_out(&access.document(cluster, user), self.out.as_deref(), output);
         }
         let path = self.out.clone().map_or_else(kubeconfig::default_file, Ok)?;
-        let merged = kubeconfig::merge(&path, &access, cluster, user).await?;
+        let merged =
+            kubeconfig::merge(&path, &kubeconfig::listed_files(), &access, cluster, user).await?;
         output.print_result(&merged, || merged_text(&merged));
         Ok(Exit::Success)
     }
@@ -88,7 +89,14 @@ impl KubeconfigArgs {
 /// Merges the admin kubeconfig into the file of kubectl, and prints a line about it for people.
 pub(super) async fn merge(session: &Session, output: &Console) -> Result<Merged, CliError> {
     let (path, access) = (kubeconfig::default_file()?, Access::of(&fetch(session).await?)?);
-    let merged = kubeconfig::merge(&path, &access, &session.loaded.spec.name, None).await?;
+    let merged = kubeconfig::merge(
+        &path,
+        &kubeconfig::listed_files(),
+        &access,
+        &session.loaded.spec.name,
+        None,
+    )
+    .await?;
     output.print_text(&merged_text(&merged));
     Ok(merged)
 }

@@ -31,6 +31,11 @@ pub(crate) fn default_file() -> Result<PathBuf, KubeconfigError> {
     file_of(std::env::var_os("KUBECONFIG"), std::env::home_dir()).ok_or(KubeconfigError::NoFile)
 }
 
+/// Returns the files in `KUBECONFIG`, all of which kubectl reads.
+pub(crate) fn listed_files() -> Vec<PathBuf> {
+    std::env::split_paths(&std::env::var_os("KUBECONFIG").unwrap_or_default()).collect()
+}
+
 fn file_of(list: Option<OsString>, home: Option<PathBuf>) -> Option<PathBuf> {
     let list = list.unwrap_or_default();
     let files = Vec::from_iter(std::env::split_paths(&list).filter(|it| it != Path::new("")));
@@ -40,9 +45,10 @@ fn file_of(list: Option<OsString>, home: Option<PathBuf>) -> Option<PathBuf> {
 
 /// Merges under kubectl's lock. `user` is `None` for the administrator.
 ///
-/// The former content is kept in `FILE.quorate-backup`.
+/// The former content is kept in `FILE.quorate-backup`. The new entries hide none in `listed`.
 pub(crate) async fn merge(
     path: &Path,
+    listed: &[PathBuf],
     access: &Access,
     cluster: &str,
     user: Option<&str>,
@@ -57,7 +63,12 @@ pub(crate) async fn merge(
     let text = read(path)?;
     let former = parse(&text).map_err(|why| KubeconfigError::Invalid { path: path.into(), why })?;
     let mut file = former.clone();
-    let context = add(&mut file, access, cluster, user);
+    let other = |path: &PathBuf| {
+        parse(&read(path)?).map_err(|why| KubeconfigError::Invalid { path: path.clone(), why })
+    };
+    let listed = listed.iter().filter(|it| it.is_file() && listed.iter().any(|it| it == path));
+    let others = listed.map(other).collect::<Result<Vec<_>, _>>()?;
+    let context = add(&mut file, &others, access, cluster, user);
     let changed = file != former;
     if changed {
         if !text.is_empty() {
@@ -143,14 +154,20 @@ struct Names {
 }
 
 /// Adds or updates the entries, selects their context, and returns its name.
-fn add(file: &mut Value, access: &Access, cluster: &str, user: Option<&str>) -> String {
+fn add(
+    file: &mut Value,
+    others: &[Value],
+    access: &Access,
+    cluster: &str,
+    user: Option<&str>,
+) -> String {
     let mut number = 1;
     let names = loop {
         let cluster = if number == 1 { cluster.to_owned() } else { format!("{cluster}-{number}") };
         let at = format!("{}@{cluster}", user.unwrap_or("kubernetes-admin"));
         let context = user.map_or_else(|| cluster.clone(), |_| at.clone());
         let names = Names { cluster, user: at, context };
-        if are_available(file, &names, access) {
+        if others.iter().chain([&*file]).all(|it| are_available(it, &names, access)) {
             break names;
         }
         number += 1;
@@ -263,8 +280,8 @@ current-context: cloud
         fs::write(&real, OTHERS).unwrap();
         std::os::unix::fs::symlink(&real, &path).unwrap();
         let ours = access("https://lab", "one");
-        assert!(merge(&path, &ours, "lab", None).await.unwrap().changed);
-        assert!(!merge(&path, &ours, "lab", None).await.unwrap().changed);
+        assert!(merge(&path, &[], &ours, "lab", None).await.unwrap().changed);
+        assert!(!merge(&path, &[], &ours, "lab", None).await.unwrap().changed);
 
         let mut file = parse(&fs::read_to_string(&real).unwrap()).unwrap();
         assert_eq!(file["current-context"], "lab");
@@ -276,19 +293,35 @@ current-context: cloud
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 3);
     }
 
+    #[tokio::test]
+    async fn entry_of_a_later_file_is_not_hidden() {
+        let folder = tempfile::tempdir().unwrap();
+        let listed = ["a", "b"].map(|name| folder.path().join(name));
+        fs::write(&listed[1], OTHERS).unwrap();
+        let ours = access("https://lab", "one");
+        let merged = merge(&listed[0], &listed, &ours, "cloud", None).await.unwrap();
+        assert_eq!(merged.context, "cloud-2");
+    }
+
     #[test]
     fn only_entries_of_the_same_cluster_are_updated() {
         let mut file = parse(OTHERS).unwrap();
-        assert_eq!(add(&mut file, &access("https://a", "one"), "cloud", None), "cloud-2");
+        assert_eq!(add(&mut file, &[], &access("https://a", "one"), "cloud", None), "cloud-2");
         file["contexts"][1]["context"]["namespace"] = json!("shop");
-        assert_eq!(add(&mut file, &access("https://b", "one"), "cloud", None), "cloud-2");
-        assert_eq!(add(&mut file, &access("https://b", "two"), "cloud", None), "cloud-2");
+        assert_eq!(add(&mut file, &[], &access("https://b", "one"), "cloud", None), "cloud-2");
+        assert_eq!(add(&mut file, &[], &access("https://b", "two"), "cloud", None), "cloud-2");
         assert_eq!(file["users"][1]["user"]["client-certificate-data"], "two");
         assert_eq!(file["contexts"][1]["context"]["namespace"], "shop");
-        assert_eq!(add(&mut file, &access("https://b", "two"), "cloud", Some("al")), "al@cloud-2");
+        assert_eq!(
+            add(&mut file, &[], &access("https://b", "two"), "cloud", Some("al")),
+            "al@cloud-2"
+        );
         assert_eq!(LISTS.map(|list| file[list].as_array().unwrap().len()), [2, 3, 3]);
         file["users"][2]["user"] = json!({"token": "t"});
-        assert_eq!(add(&mut file, &access("https://b", "two"), "cloud", Some("al")), "al@cloud-3");
+        assert_eq!(
+            add(&mut file, &[], &access("https://b", "two"), "cloud", Some("al")),
+            "al@cloud-3"
+        );
     }
 
     #[tokio::test(start_paused = true)]
@@ -297,14 +330,17 @@ current-context: cloud
         let (path, ours) = (folder.path().join("config"), access("https://lab", "one"));
         for text in ["users: [token: sesame", "kind: Cluster", "- a", "a: b", "users: {a: b}"] {
             fs::write(&path, text).unwrap();
-            let error = merge(&path, &ours, "lab", None).await.unwrap_err();
+            let error = merge(&path, &[], &ours, "lab", None).await.unwrap_err();
             assert!(matches!(error, KubeconfigError::Invalid { .. }), "{text}");
             assert!(!error.to_string().contains("sesame"));
             assert_eq!(fs::read_to_string(&path).unwrap(), text);
         }
         fs::write(&path, OTHERS).unwrap();
         fs::write(beside(&path, ".lock"), "").unwrap();
-        assert!(matches!(merge(&path, &ours, "lab", None).await, Err(KubeconfigError::Locked(_))));
+        assert!(matches!(
+            merge(&path, &[], &ours, "lab", None).await,
+            Err(KubeconfigError::Locked(_))
+        ));
         assert!(beside(&path, ".lock").exists());
     }
 

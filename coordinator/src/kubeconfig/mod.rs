@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-pub(crate) use merge::{Merged, default_file, merge};
+pub(crate) use merge::{Merged, default_file, listed_files, merge};
 use quorate_proto::{Diagnose, Diagnostic, Secret};
 use serde_json::{Value, json};
 pub(crate) use user::{User, issue};
