@@ -27,8 +27,12 @@ pub(crate) fn make_private(folder: &Path) -> Result<(), SiteError> {
     if mode & 0o077 == 0 { Ok(()) } else { Err(SiteError::Exposed { path: folder.to_owned() }) }
 }
 
-/// Records the version of a folder's layout.
+/// Records the version of a folder's layout, and keeps its keys out of a git repository around it.
 pub(super) fn mark_version(folder: &Path) -> Result<(), SiteError> {
+    let ignore = folder.join(".gitignore");
+    if !ignore.exists() {
+        write_private(&ignore, "*\n")?;
+    }
     write_private(&folder.join(stored::FOLDER_MARKER), &stored::folder_marker())
 }
 
@@ -132,6 +136,16 @@ mod tests {
         let mode = std::fs::metadata(&path).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
         assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 1);
+    }
+
+    #[test]
+    fn git_ignores_the_keys_of_a_new_site() {
+        let folder = tempfile::tempdir().unwrap();
+        let [state, keys] = ["state", "keys"].map(|name| folder.path().join(name));
+        crate::site::Site::create_apart(&state, Some(&keys), std::time::SystemTime::now()).unwrap();
+        for folder in [state, keys] {
+            assert_eq!(std::fs::read_to_string(folder.join(".gitignore")).unwrap(), "*\n");
+        }
     }
 
     #[test]
