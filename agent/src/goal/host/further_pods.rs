@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Pod;
 use quorate_proto::goal::{Addition, ConfigFile, Entry, FurtherPods, KubeNode};
+use quorate_proto::redact::{HIDDEN, names_secret};
 use quorate_proto::{ActivityKind, Drift, Finding};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -52,9 +53,18 @@ fn text(pod: &ConfigFile) -> String {
 }
 
 fn differences(found: &str, pod: &ConfigFile) -> Vec<Drift> {
+    let is_own = own_file::is_own(found);
     let [found, wanted] = [found, &pod.content].map(|text| manifest::yaml(text.as_bytes()));
     let merged = merge::three_way(&found, &found, &wanted, &|_| Owner::Quorate);
-    merged.drifts(&path(&pod.name)).map(Drift::in_use).collect()
+    // A viewer sees these, and the manifest of an administrator may have a secret in any field.
+    let hidden = |it: Drift| {
+        if is_own && !names_secret(&it.found) {
+            it
+        } else {
+            Drift { found: HIDDEN.to_owned(), ..it }
+        }
+    };
+    merged.drifts(&path(&pod.name)).map(|it| hidden(it.without_secrets()).in_use()).collect()
 }
 
 pub(super) async fn check(host: &dyn Host, goal: &FurtherPods) -> Result<Finding> {
@@ -180,4 +190,20 @@ async fn await_successor(
     wait::until(ready, host, work, &what, TIMEOUT).await?;
     host.pause(STEADY).await;
     wait::until(ready, host, work, &what, Duration::ZERO).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_of_an_administrator_are_not_reported() {
+        let manifest = |args| format!("spec: {{containers: [{{name: vip, args: [{args}]}}]}}\n");
+        let pod = ConfigFile { name: "vip.yaml".to_owned(), content: manifest("run") };
+        let shown = |found: &str| format!("{:?}", differences(found, &pod));
+        assert!(!differences(&manifest("sesame"), &pod).is_empty());
+        assert!(!shown(&manifest("sesame")).contains("sesame"));
+        assert!(!shown(&format!("{WRITTEN}{}", manifest("--password=sesame"))).contains("sesame"));
+        assert!(shown(&format!("{WRITTEN}{}", manifest("stop"))).contains("stop"));
+    }
 }
