@@ -55,6 +55,19 @@ fn secrets_are_sent_and_in_no_goal() {
 }
 
 #[test]
+fn secret_in_values_is_a_warning() {
+    for (values, is_secret) in [
+        ("{admin: {password: hunter2}}", true),
+        ("{env: [{name: DB_PASSWORD, value: hunter2}]}", true),
+        ("{existingSecret: db, tls: {secretName: web}, token: ''}", false),
+    ] {
+        let loaded = parsed(&listed(&format!("{{name: web, chart: web, values: {values}}}")));
+        let warns = loaded.unwrap().warnings.iter().any(|it| it.message.contains("be a secret"));
+        assert_eq!(warns, is_secret, "{values}");
+    }
+}
+
+#[test]
 fn values_reach_helm_as_written() {
     let values = "{a: {b: '1', c: 1, d: null, e: \"x\\ny\"}, list: [{k: v}], empty: {}}";
     let addons = parsed(&listed(&format!("{{name: web, chart: web, values: {values}}}")));

@@ -11,6 +11,7 @@ use quorate_proto::redact::names_secret;
 use serde_json::Value;
 
 use super::{Entry, Read, digest, printable};
+use crate::spec::checks::api_server_files::is_secret_variable;
 use crate::spec::checks::packages;
 use crate::spec::parser::companion::{self, LARGEST_MANIFEST, ReadError};
 use crate::spec::parser::report::Report;
@@ -142,12 +143,34 @@ fn values(
         content.values.push(Secret::new(text));
     }
     let own = Value::Object(entry.file.values.clone());
+    if let Some(name) = secret_in(&own) {
+        let hint = "move it to a file in valuesFiles, which no plan, record or support bundle has";
+        report.warn(&entry.at("values"), format!("{name:?} seems to be a secret"), hint);
+    }
     content.values.push(Secret::new(own.to_string()));
     let mut leaves = Vec::new();
     for values in entry.derived.iter().chain([&own]) {
         flatten("values", values, &mut leaves);
     }
     inputs.extend(std::collections::BTreeMap::from_iter(leaves));
+}
+
+/// Returns the name of a value or a variable that is a secret, and not the name of a Secret.
+fn secret_in(value: &Value) -> Option<&str> {
+    let is_secret = |(name, text): &(&str, &str)| {
+        let lower = name.to_lowercase();
+        let refers = lower.starts_with("existing") || lower.ends_with("name");
+        !refers && is_secret_variable(name, text)
+    };
+    let fields = || value.as_object().into_iter().flatten();
+    let variable = value["name"].as_str().zip(value["value"].as_str());
+    let texts = fields().filter_map(|(name, it)| Some((name.as_str(), it.as_str()?)));
+    let mut below = fields().map(|(_, it)| it).chain(value.as_array().into_iter().flatten());
+    texts
+        .chain(variable)
+        .find(is_secret)
+        .map(|(name, _)| name)
+        .or_else(|| below.find_map(secret_in))
 }
 
 fn flatten(path: &str, value: &Value, leaves: &mut Inputs) {
