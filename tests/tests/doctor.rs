@@ -459,7 +459,9 @@ fn bundle_hides_planted_secrets() {
         "secretName: canary",
     ];
     cluster.set("cp-1", "kubelet", RunState::Exited, &planted);
-    cluster.spec.text = "extraArgs: {apiServer: {webhook-token: canary, v: '2'}}\n".to_owned();
+    cluster.spec.text = "extraArgs: {apiServer: {webhook-token: canary, v: '2'}}\n\
+        env: [{name: DB_PASSWORD, value: canary}]\nsecretKey: |\n  canary\n"
+        .to_owned();
     let steps = Procedure::BringUp.desired_steps(&cluster.spec, &cluster.gathered.survey.observed);
     let step = steps.unwrap().steps.into_iter().find(|step| step.id.node == name("cp-2")).unwrap();
     let drift = Drift::new("--webhook-token in kube-apiserver.yaml", "old canary", "new canary");

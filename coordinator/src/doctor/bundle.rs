@@ -7,10 +7,11 @@ use flate2::write::GzEncoder;
 use quorate_proto::Redactor;
 use quorate_proto::redact::{HIDDEN, names_secret};
 use serde::Serialize;
+use serde_json::Value;
 use tar::{Builder, Header};
 
 use super::{Gathered, Report};
-use crate::spec::ClusterSpec;
+use crate::spec::{self, ClusterSpec};
 
 const FOLDER: &str = "quorate-bundle";
 
@@ -28,7 +29,7 @@ pub fn entries(spec: &ClusterSpec, gathered: &Gathered, report: &Report, text: &
     let mut files = vec![
         ("report.txt".to_owned(), text.to_owned()),
         ("report.json".to_owned(), json(report)),
-        ("cluster.yaml".to_owned(), spec.text.clone()),
+        ("cluster.yaml".to_owned(), specification(&spec.text)),
         ("differences.json".to_owned(), json(&differences)),
         ("objects.json".to_owned(), json(&gathered.objects)),
     ];
@@ -77,6 +78,24 @@ pub fn archive(entries: &[Entry], now_s: u64) -> io::Result<Vec<u8>> {
 fn json(value: &impl Serialize) -> String {
     // Plain data always serialises.
     serde_json::to_string_pretty(value).unwrap_or_default() + "\n"
+}
+
+/// Returns cluster.yaml without its comments and secrets, which may span lines or follow their name.
+fn specification(text: &str) -> String {
+    fn hide(value: &mut Value, is_secret: bool) {
+        let is_variable = value["name"].as_str().is_some_and(names_secret);
+        match value {
+            Value::String(_) | Value::Number(_) if is_secret => *value = HIDDEN.into(),
+            Value::Array(items) => items.iter_mut().for_each(|it| hide(it, is_secret)),
+            Value::Object(fields) => fields.iter_mut().for_each(|(name, it)| {
+                hide(it, is_secret || names_secret(name) || (is_variable && name == "value"));
+            }),
+            Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
+        }
+    }
+    let mut document = spec::document(text);
+    hide(&mut document, false);
+    serde_saphyr::to_string(&document).unwrap_or_default()
 }
 
 /// Hides secrets by their shape, and by the name before them.
