@@ -199,6 +199,18 @@ mod tests {
     }
 
     #[test]
+    fn markdown_has_no_secret_and_no_digest() {
+        let mut step = pending("cp-1", Goal::Host(HostGoal::SwapOff), &[]);
+        step.finding = Finding::Drifted(vec![
+            Drift::new("values.env", "not set", r#"[{"name":"DB_PASSWORD","value":"sesame"}]"#),
+            Drift::new("valuesFiles[0]", "sha256 sesame", "not set"),
+            Drift::new("values.replicas", "1", "2"),
+        ]);
+        let page = markdown(&spec(), &Plan { steps: vec![step], ..Plan::default() }, Detail::Full);
+        assert!(!page.contains("sesame") && page.contains("values.replicas: 1 -> 2"), "{page}");
+    }
+
+    #[test]
     fn restart_is_listed_once() {
         let mut step = pending("cp-1", Goal::Host(HostGoal::SwapOff), &["a"]);
         step.step.restarts = Some("restarts the kubelet".to_owned());

@@ -2,6 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use quorate_proto::redact::{HIDDEN, names_secret};
+use quorate_proto::{Drift, Finding};
+
 use super::{Detail, changes};
 use crate::plan::Plan;
 use crate::spec::{ClusterSpec, first_few};
@@ -27,10 +30,26 @@ pub fn markdown(spec: &ClusterSpec, plan: &Plan, detail: Detail) -> String {
         page.extend(["\n", &fenced(&around)]);
     }
     if !plan.steps.is_empty() {
-        let steps = fenced(&changes(spec, plan, detail));
+        let steps = fenced(&changes(spec, &without_secrets(plan), detail));
         page.extend(["\n<details><summary>Steps</summary>\n\n", &steps, "\n</details>\n"]);
     }
     page
+}
+
+/// More people read a pull request than may see a secret, or test guesses against its digest.
+fn without_secrets(plan: &Plan) -> Plan {
+    let mut plan = plan.clone();
+    for pending in &mut plan.steps {
+        let Finding::Drifted(drifts) = &mut pending.finding else { continue };
+        for Drift { what, found, wanted, .. } in drifts {
+            for value in [found, wanted].into_iter().filter(|it| *it != "not set") {
+                if value.starts_with("sha256 ") || names_secret(value) || names_secret(what) {
+                    HIDDEN.clone_into(value);
+                }
+            }
+        }
+    }
+    plan
 }
 
 /// Returns the page for a plan that could not be made, so that no comment stays empty.
