@@ -132,7 +132,7 @@ impl Withheld {
         let unready = self.nodes.iter().find(|node| !is_ready(node));
         let reason = |step: &'a Step| {
             let finding = findings.get(&step.id);
-            if step.clears()
+            if finding.is_some_and(|it| has_remains(step, it))
                 || exempt.contains(&step.id)
                 || finding.is_some_and(Finding::is_satisfied)
             {
@@ -171,8 +171,7 @@ impl Withheld {
     /// If the plan has nothing else to change.
     pub(super) fn finish(self, mut plan: Plan) -> Result<Plan, Blocked> {
         let changes = plan.steps.iter().any(|it| {
-            let reverts = it.step.clears() && !it.finding.is_satisfied();
-            reverts || !(it.step.transient || it.step.goal.is_awaited())
+            has_remains(&it.step, &it.finding) || !(it.step.transient || it.step.goal.is_awaited())
         });
         if let Some(blocked) = self.whole().filter(|_| !changes && plan.under_way.is_empty()) {
             return Err(blocked);
@@ -181,4 +180,9 @@ impl Withheld {
         plan.warnings.extend(found.map(|(node, it)| Warning::Withheld { node, reason: it.into() }));
         Ok(plan)
     }
+}
+
+/// Returns whether a step is known to have something of an earlier run to clear.
+fn has_remains(step: &Step, finding: &Finding) -> bool {
+    step.clears() && matches!(finding, Finding::Drifted(_))
 }
