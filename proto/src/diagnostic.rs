@@ -90,7 +90,8 @@ impl Hint {
     /// Creates a hint. Its command is taken from the markup, so that the two cannot differ.
     pub fn new(text: impl Into<String>) -> Self {
         let text = text.into();
-        let mut quoted = text.split('`').skip(1).step_by(2).filter_map(shlex::split);
+        let commands = text.split('`').skip(1).step_by(2).filter_map(|it| it.split(" < ").next());
+        let mut quoted = commands.filter_map(shlex::split);
         let command = quoted.find(|words| matches!(&words[..], [it, _, ..] if it == "quorate"));
         Self { text, command }
     }

@@ -70,8 +70,8 @@ fn objection(drain: &Drain, mut reasons: Vec<String>) -> Option<String> {
     (!reasons.is_empty()).then(|| {
         format!(
             "node {} cannot be drained: {}. Delete these pods or change their budgets, or run \
-             `quorate upgrade` or `quorate node` with --force to delete pods without a controller, or with \
-             --disable-eviction to ignore PodDisruptionBudgets",
+             `quorate upgrade` or `quorate node drain` with --force to delete pods without a \
+             controller, or with --disable-eviction to ignore PodDisruptionBudgets",
             drain.node,
             reasons.join(", "),
         )
