@@ -10,6 +10,7 @@ use arc_swap::ArcSwap;
 use insta::assert_snapshot;
 use quorate::driver::{assess, now_ms};
 use quorate::fleet::{Fleet, GrpcFleet};
+use quorate::plan::Warning;
 use quorate::procedure::Procedure;
 use quorate::spec::{self, ClusterSpec};
 use quorate_agent::executor::dispatch::Dispatcher;
@@ -107,7 +108,14 @@ impl Machines {
         let fleet = GrpcFleet::new(&spec, &self.roots.site(), &credentials).unwrap();
         let fleet: Arc<dyn Fleet> = Arc::new(fleet);
         let assessed = assess(&fleet, &spec, &Procedure::BringUp).await;
-        let reasons = assessed.err().unwrap_or_default();
+        let reasons = assessed.map_or_else(
+            |blocked| blocked,
+            |it| {
+                let withheld =
+                    it.plan.warnings.iter().filter(|it| matches!(it, Warning::Withheld { .. }));
+                withheld.map(ToString::to_string).collect()
+            },
+        );
         for host in &self.hosts {
             assert_eq!(host.history(), Vec::<String>::new(), "a node was changed: {reasons:?}");
         }
@@ -197,7 +205,7 @@ async fn unsuitable_machine_blocks_the_plan() {
 
 /// The text has the measured difference, which depends on the duration of the calls.
 #[tokio::test]
-async fn differing_clocks_block_the_plan() {
+async fn differing_clock_withholds_its_node() {
     let machines = Machines::new();
     machines.hosts[1].state().machine.clock_ms += 65_000;
     let reasons = machines.reasons(PeerAt::Itself).await;

@@ -9,6 +9,8 @@ struct Layers {
     rows: &'static [&'static [&'static str]],
     /// Those that any other may use.
     shared: &'static [&'static str],
+    /// Whether each file of `compat` counts as a part of the modules that use it.
+    has_compat_in_parts: bool,
 }
 
 const AGENT: Layers = Layers {
@@ -25,9 +27,9 @@ const AGENT: Layers = Layers {
         &["host"],
     ],
     shared: &["compat", "daemon", "settings"],
+    has_compat_in_parts: false,
 };
 
-/// `compat` is in no row: each of its files counts as a part of the modules that use it.
 const COORDINATOR: Layers = Layers {
     directory: "coordinator/src/",
     rows: &[
@@ -46,6 +48,7 @@ const COORDINATOR: Layers = Layers {
         &["elapsed", "listener", "random"],
     ],
     shared: &["compat"],
+    has_compat_in_parts: true,
 };
 
 /// Returns the text of a source file without its tests and comments.
@@ -81,7 +84,8 @@ impl Layers {
                 continue;
             }
             let mut text = product(source);
-            for part in named(&text, "compat::") {
+            let parts = named(&text, "compat::").into_iter();
+            for part in parts.filter(|_| self.has_compat_in_parts) {
                 let part = format!("{}compat/{part}.rs", self.directory);
                 text.extend(sources.iter().filter(|it| it.path == part).map(product));
             }

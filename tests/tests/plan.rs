@@ -14,14 +14,14 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use quorate::plan::{
-    Blocked, ClockOffset, ConcurrencyGroup, DesiredSteps, Observation, Observed, Plan,
+    Blocked, ClockOffset, ConcurrencyGroup, DesiredSteps, Observation, Observed, Plan, Warning,
 };
 use quorate::procedure::Procedure;
 use quorate::spec::{ClusterSpec, LoadBalancer, NodeSpec, Role, VirtualIp};
 use quorate_proto::goal::{BalancerGoal, BalancerProgram, EtcdGoal, HostGoal, Kind};
 use quorate_proto::{
-    Drift, EtcdFacts, EtcdMember, Facts, Finding, Goal, KubernetesFacts, NodeFacts, NodeName,
-    StepId,
+    Diagnostic, Drift, EtcdFacts, EtcdMember, Facts, Finding, Goal, KubernetesFacts, NodeFacts,
+    NodeName, StepId,
 };
 use quorate_tests::sim::{
     End, Log, Random, Rules, SimCluster, apply, name, observe, pending, plan, sample,
@@ -102,6 +102,15 @@ fn applied(
     differing: &[(&str, Finding)],
 ) -> Result<Plan, Blocked> {
     judged(&Procedure::BringUp.desired_steps(spec, observed)?, observed, only(differing))
+}
+
+/// Returns the withheld nodes, each with the reason.
+fn withheld(warnings: &[Warning]) -> Vec<(&str, &Diagnostic)> {
+    let reasons = warnings.iter().filter_map(|warning| {
+        let Warning::Withheld { node, reason } = warning else { return None };
+        Some((node.as_str(), &**reason))
+    });
+    reasons.collect()
 }
 
 fn missing() -> Finding {
@@ -439,9 +448,10 @@ fn data_without_authority_blocks_the_plan() {
     for node in ["cp-2", "worker-1"] {
         let mut observed = observed.clone();
         facts_mut(&mut observed, node).kubernetes.ca = None;
-        let blocked = Procedure::BringUp.desired_steps(&world.spec, &observed).unwrap_err();
-        let named = |blocked: &Blocked| blocked.to_string().starts_with(node);
-        assert!(matches!(blocked, Blocked::DataWithoutAuthority { .. }) && named(&blocked));
+        // A worker is only withheld, which blocks a plan that has nothing else to do.
+        let blocked = applied(&world.spec, &observed, &[]).unwrap_err();
+        assert_eq!(matches!(blocked, Blocked::DataWithoutAuthority { .. }), node == "cp-2");
+        assert!(blocked.to_string().starts_with(node), "{blocked}");
     }
 }
 
@@ -450,11 +460,11 @@ fn slow_response_is_not_clock_skew() {
     let (world, mut observed) = running_cluster(3, 0);
     // The response took two seconds: by their middle cp-1 would be 1.5 s behind.
     set_clock(&mut observed, ClockOffset { least_ms: -2_500, most_ms: -500 });
-    assert!(Procedure::BringUp.desired_steps(&world.spec, &observed).is_ok());
+    assert_eq!(applied(&world.spec, &observed, &[]).unwrap().warnings, []);
 
     set_clock(&mut observed, ClockOffset { least_ms: -3_500, most_ms: -1_500 });
-    let blocked = Procedure::BringUp.desired_steps(&world.spec, &observed).unwrap_err();
-    assert!(matches!(blocked, Blocked::ClocksApart { apart_ms: 1_500, .. }), "{blocked}");
+    let blocked = applied(&world.spec, &observed, &[]).unwrap_err();
+    assert!(blocked.to_string().contains("differ by 1500 ms"), "{blocked}");
 }
 
 #[test]
@@ -467,7 +477,7 @@ fn clock_that_rejects_signatures_blocks_plan() {
         }
         let blocked = Procedure::BringUp.desired_steps(&world.spec, &observed).err();
         let wanted =
-            apart.map(|apart_s| Blocked::ClockOfNode { node: name("lb-1"), apart_s, limit_s: 300 });
+            apart.map(|apart_s| Blocked::ClockOfNode { node: name("cp-1"), apart_s, limit_s: 300 });
         assert_eq!(blocked, wanted, "{offset_ms}");
     }
 }

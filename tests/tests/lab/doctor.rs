@@ -68,6 +68,7 @@ impl Diagnosis {
             let mut call = cluster.lab.quorate(&cluster.spec(), &[command, "--output", "json"]);
             let output = call.output().unwrap();
             let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
+            let report = report.get("error").cloned().unwrap_or(report);
             let named = at(&report, "/verdict/kind");
             let next = at(&report, "/verdict/hints/0/text").or_else(|| at(&report, "/next"));
             println!("{command} names {named:?}, and advises {next:?}");

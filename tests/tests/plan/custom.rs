@@ -8,6 +8,7 @@ use quorate_tests::sim::sample;
 
 use super::{
     applied, assert_order, bare, facts_mut, find, in_use, missing, planned, running_cluster,
+    withheld,
 };
 
 fn add_pod(spec: &mut ClusterSpec) {
@@ -71,8 +72,10 @@ fn hardening_needs_a_newer_agent() {
     let plan = applied(&world.spec, &observed, &differing).unwrap();
     assert_order(&plan, &["worker-2/kubelet-started", "worker-2/hardened"]);
     facts_mut(&mut observed, "worker-1").capabilities.remove("hardening");
-    let blocked = applied(&world.spec, &observed, &differing).unwrap_err();
-    assert!(blocked.to_string().contains("spec.hardening"), "{blocked}");
+    let plan = applied(&world.spec, &observed, &differing).unwrap();
+    let [("worker-1", why)] = withheld(&plan.warnings)[..] else { panic!("{:?}", plan.warnings) };
+    assert!(why.to_string().contains("spec.hardening"), "{why}");
+    assert!(plan.steps.iter().all(|it| it.step.id.node.as_str() != "worker-1"));
 }
 
 #[test]

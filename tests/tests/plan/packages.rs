@@ -7,7 +7,7 @@ use quorate_proto::goal::Kind;
 use quorate_proto::{Drift, Finding};
 use quorate_tests::sim::name;
 
-use crate::plan::{change_node, facts_mut, planned, running_cluster};
+use crate::plan::{applied, change_node, facts_mut, planned, running_cluster};
 
 const NODES: [&str; 5] = ["cp-1", "cp-2", "cp-3", "worker-1", "worker-2"];
 
@@ -101,6 +101,6 @@ fn old_agent_gets_a_revision_and_no_new_goal() {
         }
     }
     spec.packages.containerd_version = "2.2.1".parse().ok();
-    let blocked = Procedure::BringUp.desired_steps(&spec, &observed).unwrap_err();
+    let blocked = applied(&spec, &observed, &[]).unwrap_err();
     insta::assert_snapshot!(blocked.to_string());
 }

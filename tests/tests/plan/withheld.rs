@@ -1,7 +1,6 @@
 //! Plans in which one node has a problem of its own, while the load balancer has stopped.
 
-use quorate::plan::Warning;
-use quorate_proto::{Diagnostic, Version};
+use quorate_proto::Version;
 
 use super::*;
 
@@ -14,14 +13,6 @@ fn set_clock(observed: &mut Observed, node: &str, ahead_ms: i64) {
 
 fn runs(plan: &Plan, step: &str) -> bool {
     plan.steps.iter().any(|it| it.step.id.to_string() == step)
-}
-
-fn reasons(plan: &Plan) -> Vec<(&str, &Diagnostic)> {
-    let reasons = plan.warnings.iter().filter_map(|warning| {
-        let Warning::Withheld { node, reason } = warning else { return None };
-        Some((node.as_str(), &**reason))
-    });
-    reasons.collect()
 }
 
 #[test]
@@ -40,13 +31,15 @@ fn wrong_clock_withholds_its_node_but_not_ntp() {
         let (mut world, mut observed) = running_cluster(3, 2);
         world.spec.time_sync = true;
         set_clock(&mut observed, node, ahead_ms);
-        let differing = [BALANCER, "/sysctls", "/time-sync"].map(|end| (end, missing()));
+        let own = format!("{node}/kubelet-started");
+        let differing =
+            [BALANCER, "worker-1/sysctls", &own, "/time-sync"].map(|end| (end, missing()));
         let plan = applied(&world.spec, &observed, &differing).unwrap();
         assert!(runs(&plan, BALANCER) && runs(&plan, "worker-1/sysctls"), "{node}");
         assert!(runs(&plan, &format!("{node}/time-sync")), "{node}");
-        assert!(!runs(&plan, &format!("{node}/sysctls")), "{node}");
+        assert!(!runs(&plan, &own), "{node}");
         assert!(
-            matches!(reasons(&plan)[..], [(of, why)] if of == node && why.kind == "clocks-apart")
+            matches!(withheld(&plan.warnings)[..], [(of, why)] if of == node && why.kind == "clocks-apart")
         );
     }
 }
@@ -59,7 +52,7 @@ fn kubelet_upgraded_by_hand_withholds_only_its_node() {
     let differing = [(BALANCER, missing()), ("worker-2/sysctls", missing())];
     let plan = applied(&world.spec, &observed, &differing).unwrap();
     assert!(runs(&plan, BALANCER) && !runs(&plan, "worker-2/sysctls"));
-    let [("worker-2", why)] = reasons(&plan)[..] else { panic!("{:?}", plan.warnings) };
+    let [("worker-2", why)] = withheld(&plan.warnings)[..] else { panic!("{:?}", plan.warnings) };
     let advice = why.to_string();
     assert!(advice.contains(&format!("install kubelet {} on worker-2", world.spec.version)));
     assert!(!advice.contains("spec.kubernetes.version"), "{advice}");
@@ -71,9 +64,9 @@ fn kubelet_upgraded_by_hand_withholds_only_its_node() {
 fn nothing_is_interrupted_while_a_control_plane_is_withheld() {
     let (world, mut observed) = running_cluster(3, 2);
     set_clock(&mut observed, "cp-2", 1_500);
-    let differing = [(BALANCER, missing()), ("cp-1/kubelet-config", in_use())];
+    let differing = [(BALANCER, missing()), ("cp-1/kubelet-started", in_use())];
     let restarts = |observed: &Observed| {
-        runs(&applied(&world.spec, observed, &differing).unwrap(), "cp-1/kubelet-config")
+        runs(&applied(&world.spec, observed, &differing).unwrap(), "cp-1/kubelet-started")
     };
     assert!(!restarts(&observed));
     set_clock(&mut observed, "cp-2", 0);

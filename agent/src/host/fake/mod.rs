@@ -57,7 +57,7 @@ pub struct FakeHost(Arc<Mutex<State>>);
 pub struct State {
     pub files: BTreeMap<String, Vec<u8>>,
     /// The uptime when each file was written.
-    written_ms: BTreeMap<String, u64>,
+    pub written_ms: BTreeMap<String, u64>,
     /// Modes of the files that were written through the host.
     pub modes: BTreeMap<String, u32>,
     pub machine: Machine,
@@ -84,7 +84,7 @@ pub struct State {
     /// Arguments of a former API server that still waits for its watches; empty if there is none.
     pub former_api_server: Vec<String>,
     /// The manifest with which each static pod was last seen, and the uptime when it starts.
-    started: BTreeMap<String, (Vec<u8>, u64)>,
+    pub started: BTreeMap<String, (Vec<u8>, u64)>,
     /// Programs in pods, with their arguments.
     pub in_pods: Vec<(String, Vec<String>)>,
     /// Milliseconds since the machine booted. Without a real clock, only `pause` changes it.
