@@ -7,7 +7,9 @@ use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
 use quorate_proto::goal::Endpoint;
-use quorate_proto::{Diagnose, Diagnostic, EtcdMember, GoalId, NodeName, Sha256, StepId, Version};
+use quorate_proto::{
+    Diagnose as _, Diagnostic, EtcdMember, GoalId, NodeName, Sha256, StepId, Version,
+};
 
 pub(super) use self::diagnostics::{CLOCKS_APART, refusal};
 use super::Edit;

@@ -6,7 +6,9 @@ mod diagnostics;
 use std::collections::BTreeMap;
 
 use quorate_proto::diagnosis::RestrictedFolder;
-use quorate_proto::{Diagnose, Diagnostic, Finding, GoalId, NodeName, StepId, UnderWay, Version};
+use quorate_proto::{
+    Diagnose as _, Diagnostic, Finding, GoalId, NodeName, StepId, UnderWay, Version,
+};
 use serde::{Deserialize, Serialize};
 
 use super::quorum::Count;

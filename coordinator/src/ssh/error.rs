@@ -44,7 +44,7 @@ impl Diagnose for SshError {
         match self {
             Self::Program(why) => Diagnostic::new("ssh-program", format!("cannot run ssh: {why}"))
                 .hint("install the client of OpenSSH on this machine"),
-            Self::Folder(why) => Diagnostic::new("ssh-folder", why.to_string())
+            Self::Folder(why) => Diagnostic::new("ssh-folder", why)
                 .hint("set XDG_RUNTIME_DIR to a short path of a folder that only you can access"),
             Self::Unreachable { host, why } => Diagnostic::new(
                 "ssh-unreachable",
@@ -85,7 +85,7 @@ impl Diagnose for SshError {
                 ),
             )
             .hint("run the command at a terminal, or give the password with --sudo-password-file"),
-            Self::Failed(why) => Diagnostic::new("ssh-failed", why.to_string()),
+            Self::Failed(why) => Diagnostic::new("ssh-failed", why),
             Self::Timeout(time) => {
                 Diagnostic::new("ssh-timeout", format!("no result after {} s", time.as_secs()))
             }

@@ -81,7 +81,7 @@ pub(crate) enum ImportError {
 impl Diagnose for ImportError {
     fn diagnostic(&self) -> Diagnostic {
         match self {
-            Self::Unreadable(why) => Diagnostic::new("import-unreadable", why.to_string()).hint(
+            Self::Unreadable(why) => Diagnostic::new("import-unreadable", why).hint(
                 "name a configuration of kubeadm, or an inventory of Kubespray or its folder",
             ),
             Self::Invalid { place, message, hint } => {

@@ -121,8 +121,8 @@ impl Diagnose for Obstacle {
                 "machine-port-closed",
                 format!("port {port} cannot be reached: {why}"),
             )
-            .hint(hint.to_string()),
-            Self::Failing(why) => Diagnostic::new("machine-failing", why.to_string())
+            .hint(hint),
+            Self::Failing(why) => Diagnostic::new("machine-failing", why)
                 .hint("run `journalctl -u quorate-agent` there"),
         }
     }
