@@ -205,9 +205,10 @@ async fn unsuitable_machine_blocks_the_plan() {
 
 /// The text has the measured difference, which depends on the duration of the calls.
 #[tokio::test]
-async fn differing_clock_withholds_its_node() {
+async fn differing_clock_withholds_its_node_and_the_init() {
     let machines = Machines::new();
     machines.hosts[1].state().machine.clock_ms += 65_000;
     let reasons = machines.reasons(PeerAt::Itself).await;
-    assert!(reasons.len() == 1 && reasons[0].contains("clocks"), "{reasons:?}");
+    // A new cluster's certificates wait for all clocks.
+    assert!(reasons.len() == 2 && reasons.iter().all(|it| it.contains("clocks")), "{reasons:?}");
 }

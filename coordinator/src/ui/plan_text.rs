@@ -185,7 +185,13 @@ fn blocked_and_warnings(plan: &Plan) -> String {
     let warning = |warning: &Warning| format!("  {}\n", hints::entry(&warning.diagnostic(), 4));
     // The warnings about single nodes follow each other.
     let kinds = plan.warnings.chunk_by(|one, next| discriminant(one) == discriminant(next));
-    let mut text: String = kinds.map(|kind| few(kind.iter().map(warning))).collect();
+    let distinct = |kind: &[Warning]| {
+        // One reason may withhold several nodes.
+        let mut texts = Vec::from_iter(kind.iter().map(warning));
+        texts.dedup();
+        few(texts)
+    };
+    let mut text: String = kinds.map(distinct).collect();
     let withheld =
         BTreeSet::from_iter(plan.warnings.iter().filter_map(|it| Some(it.withheld()?.0)));
     let (waiting, lost): (Vec<_>, Vec<_>) =
