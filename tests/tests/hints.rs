@@ -15,7 +15,13 @@ const VALUES: [&str; 9] =
 fn texts(source: &str) -> Vec<String> {
     let product = source.split("\nmod tests {").next().unwrap();
     let lines = product.lines().map(str::trim_start).filter(|line| !line.starts_with("//"));
-    Vec::from_iter(lines).join("\n").replace("\\\n", "").lines().map(str::to_owned).collect()
+    Vec::from_iter(lines)
+        .join("\n")
+        .replace("\\\n", "")
+        .replace("\\\"", "\"")
+        .lines()
+        .map(str::to_owned)
+        .collect()
 }
 
 /// Returns each command of `quorate` in the texts of the product, with its file.
