@@ -124,7 +124,7 @@ async fn budget_without_evictions_is_a_difference() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn pods_are_deleted_after_a_timeout_on_request() {
     for delete_after_timeout in [false, true] {
         let host = initialised().await;
@@ -181,7 +181,7 @@ async fn cordon_of_unknown_node_lists_nodes() {
     assert_eq!(finding, Finding::Refused { why });
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn pod_that_tolerates_the_cordon_has_to_leave() {
     let (host, goal) = (initialised().await, drained(Evictions::DEFAULT));
     let start = |uid: &str| {
@@ -203,10 +203,12 @@ async fn pod_that_tolerates_the_cordon_has_to_leave() {
     assert!(!check(&goal, &host).await.is_satisfied(), "a later command passes the budget");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn timeout_names_the_pod_and_what_holds_it() {
     let (host, goal) = (initialised().await, drained(Evictions::DEFAULT));
-    let ending = json!({"deletionTimestamp": "2026-01-01T00:00:00Z", "finalizers": ["a.org/hold"]});
+    let mut ending = replicated();
+    ending["deletionTimestamp"] = "2026-01-01T00:00:00Z".into();
+    ending["finalizers"] = json!(["a.org/hold"]);
     let objects = [pod("web", &replicated()), budget("web", 0), pod("job", &ending)];
     host.state().cluster.shared().objects.extend(objects);
     insta::assert_snapshot!(apply(&goal, &host, &sample::material()).await.unwrap_err());
@@ -242,7 +244,7 @@ async fn drain_waits_for_volumes_of_evicted_pods() {
     assert_satisfied(&goal, &host).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn hanging_webhook_is_no_timeout_of_the_drain() {
     let host = initialised().await;
     host.state().cluster.shared().objects.extend([pod("web", &replicated()), budget("web", 0)]);
