@@ -207,6 +207,7 @@ async fn pod_that_tolerates_the_cordon_has_to_leave() {
 async fn timeout_names_the_pod_and_what_holds_it() {
     let (host, goal) = (initialised().await, drained(Evictions::DEFAULT));
     let mut ending = replicated();
+    ending["name"] = "job".into();
     ending["deletionTimestamp"] = "2026-01-01T00:00:00Z".into();
     ending["finalizers"] = json!(["a.org/hold"]);
     let objects = [pod("web", &replicated()), budget("web", 0), pod("job", &ending)];
