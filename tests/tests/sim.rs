@@ -165,7 +165,7 @@ fn ignored_unreachable_join_is_caught() {
     let rules = Rules { unreachable_slots: false, ..Rules::ALL };
     let fault_rates = FaultRates::UNREACHABLE;
     finds_from(
-        &[208],
+        &[333],
         rules,
         fault_rates.at_planes(95),
         &["changes of etcd's membership at the same time"],
@@ -206,7 +206,7 @@ fn trusted_exit_code_is_caught() {
 #[test]
 fn second_cluster_is_caught() {
     finds_from(
-        &[34],
+        &[366],
         Rules { init_guard: false, ..Rules::ALL },
         FaultRates::UNREACHABLE,
         &["initialised a second cluster"],
