@@ -4,6 +4,9 @@ use quorate_proto::goal::{Drain, DrainPurpose, Evictions, Scheduling};
 
 use super::*;
 
+/// A drain looks at its pods all the time, also on a simulated clock.
+const BRIEF: Evictions = Evictions { timeout_s: 60, ..Evictions::DEFAULT };
+
 /// Returns the goals that cordon cp-1 and uncordon it again.
 pub(super) fn cordoning() -> Vec<Goal> {
     [true, false].map(|unschedulable| scheduling("cp-1", unschedulable)).to_vec()
@@ -129,7 +132,7 @@ async fn pods_are_deleted_after_a_timeout_on_request() {
     for delete_after_timeout in [false, true] {
         let host = initialised().await;
         host.state().cluster.shared().objects.extend([pod("web", &replicated()), budget("web", 0)]);
-        let goal = drained(Evictions { delete_after_timeout, ..Evictions::DEFAULT });
+        let goal = drained(Evictions { delete_after_timeout, ..BRIEF });
         assert_eq!(apply(&goal, &host, &sample::material()).await.is_ok(), delete_after_timeout);
         assert_eq!(check(&goal, &host).await.is_satisfied(), delete_after_timeout);
     }
@@ -183,7 +186,7 @@ async fn cordon_of_unknown_node_lists_nodes() {
 
 #[tokio::test(start_paused = true)]
 async fn pod_that_tolerates_the_cordon_has_to_leave() {
-    let (host, goal) = (initialised().await, drained(Evictions::DEFAULT));
+    let (host, goal) = (initialised().await, drained(BRIEF));
     let start = |uid: &str| {
         let (path, mut pod) = pod("web", &replicated());
         pod["metadata"]["uid"] = uid.into();
@@ -205,7 +208,7 @@ async fn pod_that_tolerates_the_cordon_has_to_leave() {
 
 #[tokio::test(start_paused = true)]
 async fn timeout_names_the_pod_and_what_holds_it() {
-    let (host, goal) = (initialised().await, drained(Evictions::DEFAULT));
+    let (host, goal) = (initialised().await, drained(BRIEF));
     let mut ending = replicated();
     ending["name"] = "job".into();
     ending["deletionTimestamp"] = "2026-01-01T00:00:00Z".into();
@@ -250,7 +253,7 @@ async fn hanging_webhook_is_no_timeout_of_the_drain() {
     let host = initialised().await;
     host.state().cluster.shared().objects.extend([pod("web", &replicated()), budget("web", 0)]);
     host.state().cluster.shared().behind_dead_webhook.insert("eviction");
-    let goal = drained(Evictions { delete_after_timeout: true, ..Evictions::DEFAULT });
+    let goal = drained(Evictions { delete_after_timeout: true, ..BRIEF });
     apply(&goal, &host, &sample::material()).await.unwrap_err();
     assert!(!check(&goal, &host).await.is_satisfied(), "the budget is passed");
 }
