@@ -20,7 +20,6 @@ use quorate_proto::{
 use tokio::sync::{Mutex, mpsc};
 use tracing::Instrument as _;
 
-use crate::etcd_data;
 use crate::executor::audit::{self, Audit, AuditError};
 use crate::executor::failure;
 use crate::executor::ledger::{Begun, Content, Ledger, LedgerError};
@@ -171,22 +170,15 @@ impl Worker {
             let under_way = state.running().map(|operation| operation.begun.facts());
             (state.ledger.content.term.clone(), under_way, state.audit.head().cloned())
         };
-        let host = &*self.host;
+        let (host, began_ms) = (&*self.host, self.host.uptime_ms());
         let mut kubernetes = facts::kubernetes(host).await?;
         // These may wait for unreachable machines.
-        let (etcd, nodes, troubled) =
-            tokio::join!(facts::etcd(host), facts::nodes(host), facts::troubled_workloads(host));
+        let (etcd, nodes, troubled) = tokio::join!(
+            Box::pin(facts::etcd_in_detail(host, &mut kubernetes, began_ms)),
+            facts::nodes(host),
+            facts::troubled_workloads(host)
+        );
         kubernetes.troubled_workloads = troubled.unwrap_or_default();
-        if kubernetes.etcd_data && etcd.as_ref().is_none_or(|etcd| etcd.leader.is_none()) {
-            kubernetes.etcd_commit = etcd_data::wal::commit(host).await;
-        }
-        if let Some(state) = &mut kubernetes.etcd_state {
-            state.diverged = etcd_data::diverged(host, etcd.as_ref()).await;
-        }
-        if etcd.is_some() {
-            kubernetes.etcd_database =
-                crate::node::etcd_space::own(host).await.ok().map(|(_, own)| own);
-        }
         Ok(Facts {
             node: node.clone(),
             agent_version: env!("CARGO_PKG_VERSION").to_owned(),

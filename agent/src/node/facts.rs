@@ -34,6 +34,8 @@ pub(crate) use self::certificates::{of as certificates, self_signed, served};
 
 /// Describe must be fast, so an API server that sends no page for so long counts as unreachable.
 const API_WITHIN: Duration = Duration::from_secs(3);
+/// The coordinator waits five seconds for the facts.
+const ETCD_WITHIN: Duration = Duration::from_secs(4);
 
 /// Returns the parts of a cluster that are on the disk of the node.
 pub async fn kubernetes(host: &dyn Host) -> Result<KubernetesFacts> {
@@ -177,6 +179,32 @@ pub async fn etcd(host: &dyn Host) -> Option<EtcdFacts> {
     } else {
         None
     }
+}
+
+/// Returns the same, and adds the member's database, log and differences to the other facts. A slow
+/// member leaves these unknown, so that its agent does not count as down.
+pub(crate) async fn etcd_in_detail(
+    host: &dyn Host,
+    facts: &mut KubernetesFacts,
+    began_ms: u64,
+) -> Option<EtcdFacts> {
+    let etcd = etcd(host).await;
+    let used = Duration::from_millis(host.uptime_ms().saturating_sub(began_ms));
+    let left = ETCD_WITHIN.saturating_sub(used).max(Duration::from_millis(300));
+    let lacks_leader = facts.etcd_data && etcd.as_ref().is_none_or(|etcd| etcd.leader.is_none());
+    let commit = async { if lacks_leader { etcd_data::wal::commit(host).await } else { None } };
+    let diverged = Box::pin(etcd_data::diverged(host, etcd.as_ref()));
+    let database = Box::pin(async {
+        etcd.as_ref()?;
+        super::etcd_space::own(host).await.ok().map(|(_, own)| own)
+    });
+    let (commit, diverged, database) =
+        tokio::join!(commit, within(host, left, diverged), within(host, left, database));
+    (facts.etcd_commit, facts.etcd_database) = (commit, database.flatten());
+    if let Some(state) = &mut facts.etcd_state {
+        state.diverged = diverged.unwrap_or_default();
+    }
+    etcd
 }
 
 /// Returns all nodes of the cluster from the API server on this node; `None` if they are unknown.
