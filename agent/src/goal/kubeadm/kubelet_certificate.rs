@@ -98,6 +98,36 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> 
     }
 }
 
+/// Gives a kubelet whose certificate has expired the means to request another one. Without them it
+/// exits at each start.
+pub(super) async fn replace_expired(
+    host: &dyn Host,
+    work: &Work<'_>,
+    node: &KubeNode,
+) -> Result<()> {
+    let expires_s = host.read(KUBELET_PEM).await?.and_then(|pem| pki::expires_s(&pem));
+    let now_s = host.clock_s().await;
+    if expires_s.is_none_or(|expires_s| expires_s > now_s) {
+        return Ok(());
+    }
+    if node.is_control_plane() {
+        let kubeconfig = phase::node_kubeconfig(host, work, node).await?;
+        host.write(KUBELET_CONF, kubeconfig.expose().as_bytes(), 0o600).await?;
+    } else {
+        write_bootstrap(host, node, phase::material(work)?.token.expose()).await?;
+    }
+    host.remove(KUBELET_PEM).await
+}
+
+/// Writes the same file as `kubeadm join`, which rejects a node that is Ready. The node may be Ready
+/// because its kubelet is still running with the lost certificate.
+async fn write_bootstrap(host: &dyn Host, node: &KubeNode, token: &str) -> Result<()> {
+    let ca = pki::first_certificate(&host.text(CA).await?.unwrap_or_default());
+    let bootstrap = config::bootstrap_kubeconfig(&node.cluster, &ca, token);
+    host.write(BOOTSTRAP_CONF, bootstrap.expose().as_bytes(), 0o600).await?;
+    host.remove(KUBELET_CONF).await
+}
+
 /// Lets the kubelet use the endpoint of the specification, if that answers this node.
 async fn change_server(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<()> {
     let at = ApiServer::Endpoint(node.cluster.endpoint.to_string());
@@ -113,12 +143,7 @@ async fn request(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<()
     // kubeadm removes the file when it stops waiting, and the token of an earlier run is
     // invalid.
     if !String::from_utf8_lossy(&bootstrap).contains(token) {
-        // The same file as that of `kubeadm join`, which rejects a node that is Ready. The node
-        // may be Ready because its kubelet is still running with the lost certificate.
-        let ca = pki::first_certificate(&host.text(CA).await?.unwrap_or_default());
-        let bootstrap = config::bootstrap_kubeconfig(&node.cluster, &ca, token);
-        host.write(BOOTSTRAP_CONF, bootstrap.expose().as_bytes(), 0o600).await?;
-        host.remove(KUBELET_CONF).await?;
+        write_bootstrap(host, node, token).await?;
         return restart_kubelet(host, work).await;
     }
     if node.is_control_plane() {

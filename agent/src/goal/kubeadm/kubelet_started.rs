@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::crashes::Starts;
 use super::kubelet_state::{self, CHECKPOINTS, SELF_SIGNED, outdates_checkpoints};
 use super::leadership::{CONTROLLER_MANAGER, await_leader};
-use super::{api_server, guard, pods};
+use super::{api_server, guard, kubelet_certificate, pods};
 use crate::goal::etcd::hand_over_lead;
 use crate::goal::host::{hardened, packages};
 use crate::goal::replacement::Replacement;
@@ -136,6 +136,7 @@ async fn settings(
 /// the kubelet writes it earlier.
 async fn start(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<()> {
     if host.read(KUBELET_PEM).await?.is_some() {
+        kubelet_certificate::replace_expired(host, work, node).await?;
         if host.read(KUBELET_CONF).await?.is_none() && host.read(BOOTSTRAP_CONF).await?.is_none() {
             let ca = host.text(CA).await?.unwrap_or_default();
             let kubeconfig = config::kubelet_kubeconfig(node, &ca);
