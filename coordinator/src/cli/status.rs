@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep};
 use super::args::StrictArgs;
 use super::cluster::also_as;
 use super::{CliError, ClusterArgs, Exit};
+use crate::kubeconfig;
 use crate::run::driver::{RunLock, now_ms, survey};
 use crate::status::{self, Runs, Status};
 use crate::store::Store;
@@ -47,6 +48,10 @@ impl StatusArgs {
         }
         let found = self.status(&session).await?;
         self.print(&found, &session);
+        let now_s = i64::try_from(now_ms() / 1_000).unwrap_or(i64::MAX);
+        for warning in kubeconfig::expiring(&session.loaded.spec, now_s) {
+            self.cluster.output.print_warning(&warning);
+        }
         Ok(self.strict.exit(found.status.nodes.iter().all(|node| node.unreachable.is_none())))
     }
 

@@ -1,6 +1,7 @@
 //! Kubeconfigs for people: merged into kubectl's file, or with a certificate of their own.
 
 mod api;
+mod expiry;
 mod merge;
 mod user;
 
@@ -9,6 +10,7 @@ use std::path::PathBuf;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+pub(crate) use expiry::expiring;
 pub(crate) use merge::{Merged, default_file, listed_files, merge};
 use quorate_proto::{Diagnose, Diagnostic, Secret};
 use serde_json::{Value, json};
