@@ -54,10 +54,9 @@ impl Steps for Renewal {
     fn steps(&self, spec: &ClusterSpec, observed: &Observed) -> Result<DesiredSteps, Blocked> {
         let state = ClusterState::of_existing(spec, observed)?;
         // The certificates contain settings that cannot change, such as the service subnet.
-        let ((), withheld) =
+        let ((), mut withheld) =
             check_apart(spec, observed, |it| check_immutable(spec, it, &VERSIONS))?;
         let mut builder = StepsBuilder::new(spec, &state).renewing(self.before_s);
-        builder.warn(withheld);
         // `quorate apply` adds new nodes.
         let has = |node: &NodeSpec, joined: fn(&Facts) -> bool| {
             observed.facts(&node.name).is_none_or(joined)
@@ -93,7 +92,12 @@ impl Steps for Renewal {
             let requests = Goal::Cluster(ClusterGoal::KubeletRequests(kubelets));
             builder.add(primary, requests, &[serving]);
         }
-        Ok(builder.finish())
+        let mut desired = builder.finish();
+        // A worker with another address holds up nothing unless its own certificate is due.
+        let has_step = |node: &NodeName| desired.steps.iter().any(|step| step.id.node == *node);
+        withheld.retain(|it| it.withheld().is_none_or(|(node, _)| has_step(node)));
+        desired.warnings.splice(..0, withheld);
+        Ok(desired)
     }
 }
 
