@@ -68,7 +68,12 @@ impl Capability {
     /// Also records the identity of the cluster.
     pub const ETCD_SEAL: Self = Self::new("etcd-seal", "0.3.0", "the seal of an etcd member");
 
+    /// Also keeps the files with which its components have worked.
+    pub const REPAIR: Self =
+        Self::new("repair", "0.3.0", "`quorate repair` and `quorate node rejoin`");
+
     const ALL: &[Self] = &[
+        Self::REPAIR,
         Self::ETCD_SEAL,
         Self::REMOVAL_RECORD,
         Self::OWN_DRAIN,
@@ -118,6 +123,7 @@ impl Capability {
 
     fn of_kind(kind: Kind) -> Option<Self> {
         const ADDED: &[(Capability, &[Kind])] = &[
+            (Capability::REPAIR, &[Kind::Mended, Kind::Vacated]),
             (Capability::ETCD_SEAL, &[Kind::EtcdSealed]),
             (Capability::REMOVAL_RECORD, &[Kind::RemovalRecorded]),
             (Capability::POOL_PACKAGES, &[Kind::FurtherPackages]),

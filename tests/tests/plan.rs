@@ -6,6 +6,7 @@ mod edges;
 mod kubelets;
 mod neighbours;
 mod packages;
+mod repair;
 mod unknown;
 mod withheld;
 pub(crate) mod wrong_data;

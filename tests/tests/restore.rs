@@ -45,7 +45,7 @@ fn without_leader() -> (ClusterSpec, Observed) {
     (spec, observed)
 }
 
-fn daily() -> Backups {
+pub(crate) fn daily() -> Backups {
     let (schedule, repository) = ("daily".to_owned(), "/var/backups/quorate".to_owned());
     Backups { schedule, repository, keep: BTreeMap::new() }
 }

@@ -131,6 +131,11 @@ impl Etcd for LinuxHost {
         self.status_at(&Arc::new(credentials().await?), url).await.map(space::database)
     }
 
+    async fn end_corrupt_alarm(&self, url: &str) -> Result<()> {
+        let member = first_channel(&Arc::new(credentials().await?), &[url.to_owned()]).await?;
+        space::end_corrupt_alarm(member, &name(url)).await
+    }
+
     async fn maintain_etcd(&self, url: &str, task: Upkeep) -> Result<()> {
         let member = first_channel(&Arc::new(credentials().await?), &[url.to_owned()]).await?;
         space::maintain(member, &name(url), task).await

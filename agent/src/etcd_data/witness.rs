@@ -78,6 +78,11 @@ pub(crate) async fn forget(host: &dyn Host) -> Result<()> {
     if host.read(record::PATH).await?.is_some() { host.remove(record::PATH).await } else { Ok(()) }
 }
 
+/// Returns whether the node has such a record.
+pub(crate) async fn remembers(host: &dyn Host) -> Result<bool> {
+    Ok(host.read(record::PATH).await?.is_some())
+}
+
 /// Returns why the node's data may be the best copy; `None` if it has none, or the members at these
 /// client URLs have all its writes.
 ///

@@ -15,6 +15,7 @@ mod others_serve;
 mod own_file;
 mod patched;
 mod pending_restart;
+mod repair;
 mod replacement;
 mod runtime;
 #[cfg(test)]
@@ -53,6 +54,15 @@ pub(crate) async fn record_bases(host: &dyn Host, goals: &[Goal]) -> Result<()> 
         } else if let Goal::Cluster(ClusterGoal::Addons(node)) = goal {
             cluster::addons::record_bases(host, node).await?;
         }
+    }
+    Ok(())
+}
+
+/// Keeps the configuration with which a complete run has left the components, for a repair.
+pub(crate) async fn record_working(host: &dyn Host, goals: &[Goal]) -> Result<()> {
+    repair::working::record(host).await?;
+    if goals.iter().any(|goal| matches!(goal, Goal::Cluster(ClusterGoal::Addons(_)))) {
+        repair::dns::record(host).await?;
     }
     Ok(())
 }

@@ -52,6 +52,11 @@ pub trait Etcd: Send + Sync {
     async fn maintain_etcd(&self, url: &str, task: Upkeep) -> Result<()> {
         Err(super::HostError::unreachable(url, format!("this host cannot let it {task}")))
     }
+    /// Ends the alarm CORRUPT of all members, through the one at a client URL.
+    async fn end_corrupt_alarm(&self, url: &str) -> Result<()> {
+        Err(super::HostError::unreachable(url, "this host cannot end the alarm"))
+    }
+
     /// Returns the members as one of those at these client URLs lists them. This node's own member
     /// may belong to another cluster.
     async fn etcd_at(&self, urls: &[String]) -> Result<EtcdFacts> {

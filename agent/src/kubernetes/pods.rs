@@ -62,6 +62,12 @@ pub(crate) fn is_of_daemon_set(pod: &Pod) -> bool {
     pod.owner_references().iter().any(|owner| owner.kind == "DaemonSet")
 }
 
+/// Returns whether a pod writes the network configuration of its node.
+pub(crate) fn is_network_plugin(pod: &Pod) -> bool {
+    let mut paths = volumes(pod).flat_map(|it| &it.host_path);
+    is_of_daemon_set(pod) && paths.any(|it| it.path == "/etc/cni/net.d")
+}
+
 pub(crate) fn tolerations(pod: &Pod) -> impl Iterator<Item = &Toleration> {
     pod.spec.iter().flat_map(|spec| spec.tolerations.iter().flatten())
 }

@@ -37,6 +37,7 @@ mod plan;
 mod procedure;
 mod remove;
 mod renew;
+mod repair;
 mod replace;
 mod restore;
 mod rotate;
@@ -88,6 +89,7 @@ enum Command {
     Status(status::StatusArgs),
     Dashboard(dashboard::DashboardArgs),
     Doctor(doctor::DoctorArgs),
+    Repair(repair::RepairArgs),
     Drill(drill::DrillArgs),
     /// Prepare the monitoring of a cluster with Prometheus
     #[command(subcommand)]
@@ -115,7 +117,7 @@ enum Command {
     /// Change the endpoint at which clients reach the cluster
     #[command(subcommand)]
     Endpoint(endpoint::EndpointCommand),
-    /// Enrol, replace, remove, drain and reboot nodes
+    /// Enrol, rejoin, replace, remove, drain and reboot nodes
     #[command(subcommand)]
     Node(node::NodeCommand),
     /// Issue credentials to operators on other machines, and links to the page
@@ -164,6 +166,7 @@ impl Cli {
             Command::Status(args) => args.run().await,
             Command::Dashboard(args) => Box::pin(args.run()).await,
             Command::Doctor(args) => args.run().await,
+            Command::Repair(args) => Box::pin(args.run()).await,
             Command::Drill(args) => Box::pin(args.run()).await,
             Command::Metrics(args) => args.run(),
             Command::Runs(args) => args.run(),

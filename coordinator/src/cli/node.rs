@@ -1,5 +1,5 @@
 //! `quorate node`: `token` is here, other subcommands are in `nodes`, `claim`, `remove`, `replace`,
-//! `cordon` and `maintain`.
+//! `repair`, `cordon` and `maintain`.
 
 use std::time::{Duration, SystemTime};
 
@@ -13,6 +13,7 @@ use super::install::{CloudInitArgs, InstallArgs};
 use super::maintain::MaintainArgs;
 use super::nodes::{ApproveArgs, ListArgs};
 use super::remove::RemoveArgs;
+use super::repair::RejoinArgs;
 use super::replace::ReplaceArgs;
 use super::{CliError, Exit, SiteArgs};
 use crate::site::TokenTerms;
@@ -30,6 +31,7 @@ pub(super) enum NodeCommand {
     Claim(ClaimArgs),
     Remove(RemoveArgs),
     Replace(ReplaceArgs),
+    Rejoin(RejoinArgs),
     /// Mark nodes as unschedulable
     Cordon(CordonArgs),
     /// Mark nodes as schedulable
@@ -71,6 +73,7 @@ impl NodeCommand {
             Self::Remove(args) => Box::pin(args.run()).await,
             // Its future contains those of several runs.
             Self::Replace(args) => Box::pin(args.run()).await,
+            Self::Rejoin(args) => Box::pin(args.run()).await,
             Self::Cordon(args) => Box::pin(args.run(true)).await,
             Self::Uncordon(args) => Box::pin(args.run(false)).await,
             Self::Drain(args) => Box::pin(args.run()).await,

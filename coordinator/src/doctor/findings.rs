@@ -7,6 +7,7 @@ use quorate_proto::NodeName;
 use quorate_proto::diagnosis::{Cause, Severity};
 use serde::Serialize;
 
+use super::Case;
 use super::symptom::{Confidence, Part, Symptom};
 use crate::spec::{ClusterSpec, first_few};
 
@@ -31,6 +32,11 @@ pub struct Finding {
 
 /// Returns the causes, worst first.
 pub(super) fn of(spec: &ClusterSpec, symptoms: &[Symptom]) -> Vec<Finding> {
+    cases(spec, symptoms).into_iter().map(|case| case.finding).collect()
+}
+
+/// Returns the same with their subjects.
+pub(super) fn cases(spec: &ClusterSpec, symptoms: &[Symptom]) -> Vec<Case> {
     let causes: Vec<Option<usize>> =
         symptoms.iter().map(|it| cause_of(it, symptoms, spec)).collect();
     let mut groups: BTreeMap<String, Group<'_>> = BTreeMap::new();
@@ -43,10 +49,15 @@ pub(super) fn of(spec: &ClusterSpec, symptoms: &[Symptom]) -> Vec<Finding> {
         if std::ptr::eq(root, symptom) { &mut group.roots } else { &mut group.effects }
             .push(symptom);
     }
-    let mut findings: Vec<_> =
-        groups.into_values().map(|it| (it.finding(), it.first.part)).collect();
-    findings.sort_by_key(|(it, part)| (Reverse(it.severity), Reverse(it.confidence), *part));
-    findings.into_iter().map(|(finding, _)| finding).collect()
+    let mut findings: Vec<_> = groups.into_values().map(|it| (it.finding(), it.first)).collect();
+    findings.sort_by_key(|(it, first)| (Reverse(it.severity), Reverse(it.confidence), first.part));
+    let case = |(finding, first): (Finding, &Symptom)| {
+        // A warning may be a pending edit, and a new machine has nothing to repair.
+        let is_fault =
+            first.cause.row().severity > Severity::Warning && first.part != Part::NewMachine;
+        Case::new(finding, &first.subject, is_fault && first.remedy.is_none())
+    };
+    findings.into_iter().map(case).collect()
 }
 
 /// Returns the position of the most likely cause of a symptom.

@@ -11,7 +11,9 @@ mod findings;
 mod gather;
 mod package_keys;
 mod practices;
+pub(crate) mod prescription;
 mod probes;
+mod remedies;
 mod survey;
 mod symptom;
 mod symptoms;
@@ -26,6 +28,7 @@ pub use practices::{PracticeResult, Verdict};
 pub use probes::dns_query;
 use quorate_proto::diagnosis::{Evidence, NodeObject, Objects};
 use quorate_proto::{Facts, NodeName};
+pub(crate) use remedies::Case;
 use serde::Serialize;
 pub use survey::{MeasuredPath, Measurements, PathState, Preflight, measure, preflight};
 pub use symptom::Confidence;
@@ -74,6 +77,15 @@ pub struct Report {
 impl Report {
     /// Diagnoses a cluster. `now_ms` is the time in milliseconds since 1970.
     pub fn of(spec: &ClusterSpec, gathered: &Gathered, now_ms: u64) -> Self {
+        Self::with_cases(spec, gathered, now_ms).0
+    }
+
+    /// Also returns what a repair needs to know of each finding.
+    pub(crate) fn with_cases(
+        spec: &ClusterSpec,
+        gathered: &Gathered,
+        now_ms: u64,
+    ) -> (Self, Vec<Case>) {
         let now_s = i64::try_from(now_ms / 1_000).unwrap_or(i64::MAX);
         let cluster = Cluster { spec, gathered, observed: &gathered.survey.observed, now_s };
         let operations = cluster.observed.all_facts().filter_map(|facts| {
@@ -86,19 +98,19 @@ impl Report {
         let failed =
             gathered.failed_calls.iter().chain(survey.into_iter().flat_map(|it| &it.failed_calls));
         let skipped = survey.into_iter().flat_map(|it| &it.skipped);
-        Self {
+        let cases =
+            verdict::with_remedy_of_etcd(findings::cases(spec, &symptoms::of(cluster)), cluster);
+        let report = Self {
             cluster: spec.name.clone(),
             exists: cluster.exists(),
             is_complete: failed.clone().next().is_none(),
-            findings: verdict::with_remedy_of_etcd(
-                findings::of(spec, &symptoms::of(cluster)),
-                cluster,
-            ),
+            findings: cases.iter().map(|it| it.finding.clone()).collect(),
             practices: practices::of(cluster),
             operations: operations.collect(),
             not_examined: failed.chain(skipped).cloned().chain(missing).collect(),
             survey: survey.cloned(),
-        }
+        };
+        (report, cases)
     }
 
     /// Returns whether all nodes were examined, and have no problem.

@@ -1,12 +1,15 @@
 //! The one judgement of a troubled cluster: its cause and the next command, for `status`, plans,
 //! failed runs and the dashboard. It is the worst finding of `doctor`.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorate_proto::diagnosis::{Cause, Severity};
 use quorate_proto::{Diagnose, Diagnostic, EtcdMember, Facts, NodeFacts};
 
-use super::{Cluster, Confidence, Finding, Gathered, Report, exists, gather_after, has_cluster};
+use super::{
+    Case, Cluster, Confidence, Finding, Gathered, Report, exists, gather_after, has_cluster,
+};
 use crate::fleet::Fleet;
 use crate::plan::wrong_data::WrongData;
 use crate::plan::{Clocks, ClusterState, Observed};
@@ -28,9 +31,11 @@ impl Diagnose for Finding {
 }
 
 impl Report {
-    /// Returns the worst finding that keeps a component of the cluster from working.
+    /// Returns the worst finding that keeps a component of the cluster, or its plans, from working.
     pub(crate) fn worst(&self) -> Option<&Finding> {
-        self.findings.iter().find(|it| it.severity >= Severity::Error && !it.is_peripheral)
+        let matters =
+            |it: &&Finding| it.severity >= Severity::Error || it.cause == Cause::SameMachineId;
+        self.findings.iter().filter(matters).find(|it| !it.is_peripheral)
     }
 }
 
@@ -98,7 +103,10 @@ fn is_troubled(spec: &ClusterSpec, observed: &Observed) -> bool {
     };
     let is_unwell =
         |node: &NodeSpec| observed.facts(&node.name).is_some_and(|it| is_unwell(node, it));
+    let mut ids = BTreeSet::new();
+    let mut machines = observed.all_facts().map(|it| &it.machine.machine_id);
     spec.nodes.iter().any(is_unwell)
+        || machines.any(|id| !id.is_empty() && !ids.insert(id))
         || etcd.is_some_and(|etcd| etcd.members.iter().any(EtcdMember::is_joining))
         || VirtualIpStatus::of(spec, observed).is_some_and(|it| !it.is_assigned())
         || Clocks::of(spec, observed).is_ok_and(|it| !it.wrong.is_empty())
@@ -106,11 +114,8 @@ fn is_troubled(spec: &ClusterSpec, observed: &Observed) -> bool {
 }
 
 /// Lets the findings about etcd as a whole name the command that `status` derives from its members.
-pub(super) fn with_remedy_of_etcd(
-    mut findings: Vec<Finding>,
-    cluster: Cluster<'_>,
-) -> Vec<Finding> {
-    let is_of_etcd = |it: &&mut Finding| {
+pub(super) fn with_remedy_of_etcd(mut cases: Vec<Case>, cluster: Cluster<'_>) -> Vec<Case> {
+    let is_of_etcd = |Case { finding: it, .. }: &&mut Case| {
         let causes = [Cause::QuorumLost, Cause::MachineDown, Cause::EtcdFull];
         it.severity == Severity::Critical && causes.contains(&it.cause)
     };
@@ -118,7 +123,9 @@ pub(super) fn with_remedy_of_etcd(
     if WrongData::of(cluster.spec, cluster.observed).is_none()
         && let Some(remedy) = etcd_remedy(cluster.spec, cluster.observed)
     {
-        findings.iter_mut().filter(is_of_etcd).for_each(|it| it.remedy.clone_from(&remedy));
+        for case in cases.iter_mut().filter(is_of_etcd) {
+            (case.finding.remedy, case.by_hand) = (remedy.clone(), remedy.clone());
+        }
     }
-    findings
+    cases
 }

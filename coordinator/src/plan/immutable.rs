@@ -55,7 +55,8 @@ impl Diagnose for Edit {
                     Some(command) => {
                         format!("run `{command}` or, if it has changed no component, {back}")
                     }
-                    None => back,
+                    None => moved(field, nodes)
+                        .map_or_else(|| back.clone(), |it| format!("{it}, or {back}")),
                 },
             ),
             Class::Rolling | Class::Free => ((*why).to_owned(), back),
@@ -65,6 +66,15 @@ impl Diagnose for Edit {
             format!("{field} is {in_force} on {names}, but {specified} in cluster.yaml: {why}");
         nodes.iter().fold(Diagnostic::new("edited", message), Diagnostic::on).hint(hint)
     }
+}
+
+/// Returns how nodes get the address that cluster.yaml has for them.
+fn moved(field: &str, nodes: &[NodeName]) -> Option<String> {
+    let node = nodes.first().filter(|_| field == ADDRESS)?;
+    Some(format!(
+        "if the machine has moved, run `quorate node rejoin {node}`, which keeps the labels and \
+         taints that `quorate node remove {node}` deletes"
+    ))
 }
 
 /// Returns the command that changes a field.

@@ -33,7 +33,9 @@ pub(super) fn warnings(
     let troubled = troubled.map(|it| Warning::TroubledWorkloads { workloads: it.clone() });
     // These steps are the remedy for unhealthy voters.
     let repairs = |step: &&Step| matches!(step.goal.kind(), Kind::EtcdStopped | Kind::EtcdDisarmed);
-    let etcd = observed.etcd().filter(|_| !pending.iter().any(repairs));
+    let has = |kind| pending.iter().any(|step| step.goal.kind() == kind);
+    let replaces_member = has(Kind::EtcdMemberRemoved) && !has(Kind::NodeRemoved);
+    let etcd = observed.etcd().filter(|_| !pending.iter().any(repairs) && !replaces_member);
     let voters = etcd.map(|(_, facts)| Count::of(facts));
     let voters = voters.filter(|count| count.unhealthy > 0 && count.tolerance() == 0);
     let voters = voters.map(|Count { voters, unhealthy, .. }| Warning::NoTolerance {

@@ -21,6 +21,8 @@ pub(crate) struct WrongData {
     pub(crate) holders: Vec<NodeName>,
     /// Whether the holders have a quorum, and no other member serves clients.
     pub(crate) is_contained: bool,
+    /// Whether the holders have a quorum.
+    pub(crate) has_quorum: bool,
     pub(crate) remedy: String,
 }
 
@@ -60,9 +62,10 @@ impl WrongData {
         });
         let holders = Vec::from_iter(holders.into_iter().map(|facts| facts.node.clone()));
         let is_silent = |it: &Defect| observed.facts(&it.node).is_none_or(|it| it.etcd.is_none());
-        let is_contained = have_quorum(&holders, observed) && defects.iter().all(is_silent);
+        let has_quorum = have_quorum(&holders, observed);
+        let is_contained = has_quorum && defects.iter().all(is_silent);
         let remedy = remedy(&defects, &holders, spec, observed);
-        Some(Self { defects, holders, is_contained, remedy })
+        Some(Self { defects, holders, is_contained, has_quorum, remedy })
     }
 
     /// Returns whether a node's data are wrong.
@@ -180,8 +183,14 @@ fn has_lost_data(node: &NodeSpec, facts: &Facts, state: &EtcdData, observed: &Ob
     // Its kubelet got a certificate from an API server that used this member.
     let has_served =
         held.static_pods.iter().any(|pod| pod == "etcd") && held.in_force.kubelet_node.is_some();
-    let had_member = state.identity.is_some() || state.is_sealed == Some(true) || has_served;
     let led = observed.etcd().map(|(_, etcd)| etcd).filter(|etcd| etcd.leader.is_some());
+    // A reinstalled machine remembers nothing.
+    let mut voters = led.iter().flat_map(|etcd| etcd.voters());
+    let is_missed = voters.any(|it| it.name == node.name.as_str() && !it.healthy)
+        && !held.static_pods.iter().any(|pod| pod == "etcd")
+        && facts.under_way.is_none();
+    let had_member =
+        state.identity.is_some() || state.is_sealed == Some(true) || has_served || is_missed;
     had_member && led.is_none_or(|etcd| etcd.voters().any(|it| it.is_of(&node.name, node.address)))
 }
 
@@ -221,10 +230,17 @@ fn remedy(
         )
     } else if have_quorum(holders, observed) {
         let first = defects.first().map_or("NODE", |it| it.node.as_str());
-        let each = if defects.len() > 1 { " and the same for the others" } else { "" };
+        // A member that serves may be the one that is right, so a person has to name it.
+        let is_silent = |it: &Defect| observed.facts(&it.node).is_none_or(|it| it.etcd.is_none());
+        let command = if defects.iter().all(is_silent) {
+            "`quorate repair`".to_owned()
+        } else {
+            format!("`quorate node rejoin {first}`")
+        };
         format!(
-            "{} have the data and a quorum: {mount}. Otherwise remove {wrong} from cluster.yaml, \
-             run `quorate node remove {first} --reset`{each}, undo the edit and run `quorate apply`",
+            "{} have the data and a quorum: {mount}. Otherwise run {command}, which gives \
+             it a new member. To retire the machine, take it out of cluster.yaml and run `quorate \
+             node remove {first} --reset`",
             names(holders)
         )
     } else if !unreachable.is_empty() {

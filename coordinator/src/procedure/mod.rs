@@ -23,6 +23,8 @@ mod hand_over;
 mod join;
 mod maintain;
 mod remove;
+mod repair;
+mod repair_scope;
 mod replace;
 mod reset;
 mod restore;
@@ -49,6 +51,7 @@ use quorate_proto::Goal;
 use quorate_proto::goal::{ClusterGoal, Drain, Reset, Scheduling};
 use quorate_trust::Role;
 pub use remove::{Removal, Then};
+pub use repair::{Repair, RepairWork};
 pub use replace::Replacement;
 pub(crate) use restore::unfinished_restore;
 pub use restore::{AbortRestore, Restoration};
@@ -119,6 +122,8 @@ pub enum Procedure {
     Destroy,
     /// Takes a removed node out of the load balancers.
     Forget(Forget),
+    /// One run of `quorate repair` or `quorate node rejoin`.
+    Repair(Repair),
 }
 
 /// The parts that differ between procedures.
@@ -174,6 +179,7 @@ impl Procedure {
             Self::UpgradeAgents(upgrade) => upgrade,
             Self::Destroy => &Destruction,
             Self::Forget(forget) => forget,
+            Self::Repair(repair) => repair,
         }
     }
 
@@ -227,7 +233,8 @@ impl Procedure {
                 | Self::UpgradeAgents(_)
                 | Self::Destroy
         );
-        !is_safe && (!wrong.is_contained || self.applies_specification())
+        let isolates = matches!(self.plain(), Self::Repair(repair) if repair.isolates(wrong));
+        !is_safe && !isolates && (!wrong.is_contained || self.applies_specification())
     }
 
     /// Lists every step, including satisfied ones.

@@ -22,6 +22,7 @@ pub mod nodes_text;
 mod output;
 pub(crate) mod plain;
 pub mod plan_text;
+pub(crate) mod repair_text;
 pub mod runs_text;
 pub mod status_text;
 pub mod summary;

@@ -9,6 +9,7 @@ use quorate_proto::goal::Kind;
 use quorate_proto::{Diagnose as _, Diagnostic, Facts, Role as OperatorRole, Sha256, stored};
 use serde::{Deserialize, Serialize};
 
+use super::repair::{RejoinRequest, RepairRequest};
 use super::{
     DrillRequest, Flow, HandOverRequest, Journal, MaintainRequest, Notice, Observer, Problem,
     RemoveRequest, ReplaceRequest, RestoreRequest, Session, UpgradeRequest, Workflow,
@@ -272,7 +273,9 @@ fn end_requests(session: &Session) -> Result<(), WorkflowError> {
         DrillRequest::KIND,
         HandOverRequest::KIND,
         MaintainRequest::KIND,
+        RejoinRequest::KIND,
         RemoveRequest::KIND,
+        RepairRequest::KIND,
         ReplaceRequest::KIND,
         RestoreRequest::KIND,
         UpgradeRequest::KIND,

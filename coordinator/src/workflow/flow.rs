@@ -238,8 +238,12 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
             begun.map_err(|error| self.warn_not_stored(&error)).ok()?
         });
         let unchanged = first.plan.is_complete().then(|| first.observed.clone());
-        let (store, verdict) =
-            (&mut session.paths.history()?, Box::pin(session.verdict_after_failure()));
+        // A repair diagnoses again by itself.
+        let is_repair = matches!(procedure.plain(), Procedure::Repair(_));
+        let verdict = Box::pin(async move {
+            if is_repair { None } else { session.verdict_after_failure().await }
+        });
+        let store = &mut session.paths.history()?;
         let outcome = apply_titled(request, title, first, store, view(), verdict).await?;
         if let Some(change) = change.filter(|_| outcome == Outcome::Satisfied)
             && let Err(error) = change.complete(state, &spec.name)

@@ -20,6 +20,7 @@ mod notice;
 mod own_run;
 mod precedence;
 mod remove;
+pub(crate) mod repair;
 mod replace;
 mod restore;
 mod roles;

@@ -39,7 +39,7 @@ pub(crate) async fn run_with<E: From<WorkflowError>>(
     let surveys = surveys && installation.has_new_machines();
     session.require_role(Procedure::BringUp.least_role())?;
     let mut flow = Flow::<()>::new(session, caller).await?;
-    if !installation.run_in(&flow).await? {
+    if !installation.run_locked(&flow).await? {
         return Ok(INTERRUPTED);
     }
     if surveys {

@@ -1,5 +1,9 @@
 //! The table of causes, with one row for each.
 
+use super::Remedy::{
+    self, BackUp, Defragment, EndAlarm, PutBack, Readmit, Rejoin, RemoveLearner, ReplaceMember,
+    Restart, RestartNetwork, RestartProxy, Settings, StartAgent,
+};
 use super::Severity::{self, Critical, Error, Warning};
 use crate::table::table;
 
@@ -11,6 +15,10 @@ pub struct Signature {
     /// The remedy, with braces as in `text`. `NODE` stands for the name of the node.
     pub remedy: &'static str,
     pub severity: Severity,
+    /// What `quorate repair` tries, the mildest first.
+    pub remedies: &'static [Remedy],
+    /// Why it needs a person, if there is no such remedy or none has helped.
+    pub manual: &'static str,
     /// Texts that must all be in the output of a failed step, on any lines.
     pub(super) output: &'static [&'static str],
     /// Texts of which one is enough in that output.
@@ -20,8 +28,25 @@ pub struct Signature {
 }
 
 const fn row(text: &'static str, remedy: &'static str) -> Signature {
-    Signature { text, remedy, severity: Error, output: &[], any_output: &[], log: &[] }
+    Signature {
+        text,
+        remedy,
+        severity: Error,
+        remedies: &[],
+        manual: OF_A_COMMAND,
+        output: &[],
+        any_output: &[],
+        log: &[],
+    }
 }
+
+const OF_A_COMMAND: &str = "it has stopped another command, which has to be run again";
+const NOT_HELPED: &str = "quorate has no further remedy for it";
+const HARDWARE: &str = "quorate cannot change power, cables or hardware";
+const NETWORK: &str = "the network, and firewall rules of others, are not quorate's to change";
+const SYSTEM: &str = "this part of the operating system is not quorate's to change";
+const CHOICE: &str = "a choice between copies of the data can lose writes";
+const INTENDED: &str = "only a person knows whether that is intended";
 
 impl Signature {
     const fn in_output(self, output: &'static [&'static str]) -> Self {
@@ -34,6 +59,14 @@ impl Signature {
 
     const fn in_log(self, log: &'static [&'static str]) -> Self {
         Self { log, ..self }
+    }
+
+    const fn repaired(self, remedies: &'static [Remedy]) -> Self {
+        Self { remedies, manual: NOT_HELPED, ..self }
+    }
+
+    const fn manual(self, manual: &'static str) -> Self {
+        Self { manual, ..self }
     }
 
     const fn severity(self, severity: Severity) -> Self {
@@ -51,7 +84,8 @@ table! {
             "free some space (`df -h` and `df -i` show where: usually in /var/lib/etcd, \
              /var/lib/containerd or /var/log), then run the same command again")
             .in_output(&["o space left on device"])
-            .in_log(&["o space left on device"]);
+            .in_log(&["o space left on device"])
+            .manual("only a person knows which files can be deleted");
     // The status after SIGKILL.
     Killed "killed"
         => row("it was killed by a person or for lack of memory",
@@ -66,7 +100,8 @@ table! {
              in spec.packages, and run `quorate apply`; with `upstream: true`, that command \
              fetches the key as soon as it is extended")
             .any_in_output(&["EXPKEYSIG", "key is not live", "signature: key has expired"])
-            .severity(Warning);
+            .severity(Warning)
+            .manual(SYSTEM);
     PackageKeyWrong "package-key-wrong"
         => row("the node has no valid key for the signature of a package repository",
             "download the current key of the repository that the output names, replace that in \
@@ -77,7 +112,8 @@ table! {
                 "GPG signature verification error",
                 "Public key for ",
                 "Public key is not installed",
-            ]);
+            ])
+            .manual(SYSTEM);
     PackagesNotSigned "packages-not-signed"
         => row("a package or its repository has no signature",
             "check the URL that the output names, and that no proxy answers in its place; a mirror \
@@ -88,7 +124,8 @@ table! {
                 "GPG signature is not available",
                 ".rpm is not signed",
                 "The package is not signed",
-            ]);
+            ])
+            .manual(SYSTEM);
     BalancerNotRouting "balancer-not-routing"
         => row("the load balancer does not yet route to the first API server",
             "check that `curl -k https://ENDPOINT/livez` returns ok, then run `quorate apply` \
@@ -104,24 +141,28 @@ table! {
             "run `swapoff -a`, remove swap from /etc/fstab and disable zram, then run `quorate \
              apply` again")
             .in_output(&["running with swap on is not supported"])
-            .in_log(&["running with swap on is not supported"]);
+            .in_log(&["running with swap on is not supported"])
+            .repaired(&[Settings]);
     InotifyLimits "inotify-limits"
         => row("the limits of inotify are too low",
             "raise fs.inotify.max_user_instances and fs.inotify.max_user_watches in a file of \
              /etc/sysctl.d, run `sysctl --system`, then `quorate apply` again")
             .in_output(&["too many open files"])
-            .in_log(&["too many open files"]);
+            .in_log(&["too many open files"])
+            .manual(SYSTEM);
     KubeletNotRunning "kubelet-not-running"
         => row("the kubelet does not run",
             "read `journalctl -u kubelet`: swap, another cgroup driver than containerd's, an \
              unknown flag or a stopped containerd are the usual causes")
-            .in_output(&["127.0.0.1:10248/healthz"]);
+            .in_output(&["127.0.0.1:10248/healthz"])
+            .repaired(&[Restart, PutBack, Settings, Rejoin]);
     CriDisabled "cri-disabled"
         => row("containerd runs without its CRI plugin, or is too old",
             "check that disabled_plugins in /etc/containerd/config.toml does not contain cri, \
              then run `quorate apply` again")
             .in_output(&["unknown service runtime.v1.RuntimeService"])
-            .in_log(&["unknown service runtime.v1."]);
+            .in_log(&["unknown service runtime.v1."])
+            .repaired(&[PutBack, Settings]);
     ConntrackMissing "conntrack-missing"
         => row("the package conntrack is missing",
             "install conntrack on the node and run `quorate apply` again")
@@ -130,31 +171,37 @@ table! {
         => row("the node does not forward IPv4",
             "a file in /etc/sysctl.d that sorts after k8s.conf may set net.ipv4.ip_forward to 0: \
              correct it, then run `quorate apply` again")
-            .in_output(&["[ERROR FileContent--proc-sys-net-ipv4-ip_forward]"]);
+            .in_output(&["[ERROR FileContent--proc-sys-net-ipv4-ip_forward]"])
+            .repaired(&[Settings]);
     ImagePull "image-pull"
         => row("an image cannot be pulled",
             "check that the node reaches the registry, or name image archives in spec.images")
             .in_output(&["[ERROR ImagePull]"])
-            .in_log(&["ImagePullBackOff", "ErrImagePull", "ErrImageNeverPull"]);
+            .in_log(&["ImagePullBackOff", "ErrImagePull", "ErrImageNeverPull"])
+            .repaired(&[PutBack]);
     KernelUnsupported "kernel-unsupported"
         => row("the kernel or its cgroups are not as the kubelet needs them",
             "read the lines above: a missing cgroup needs another kernel or its argument \
              cgroup_enable; to ignore other differences, add SystemVerification to \
              spec.kubeadm.ignorePreflightErrors")
-            .in_output(&["[ERROR SystemVerification]"]);
+            .in_output(&["[ERROR SystemVerification]"])
+            .manual(SYSTEM);
     TooFewCpus "too-few-cpus"
         => row("a control plane needs two processors",
             "add processors, or add NumCPU to spec.kubeadm.ignorePreflightErrors")
-            .in_output(&["[ERROR NumCPU]"]);
+            .in_output(&["[ERROR NumCPU]"])
+            .manual(HARDWARE);
     TooLittleMemory "too-little-memory"
         => row("a control plane needs 1700 MB of memory",
             "add memory, or add Mem to spec.kubeadm.ignorePreflightErrors")
-            .in_output(&["[ERROR Mem]"]);
+            .in_output(&["[ERROR Mem]"])
+            .manual(HARDWARE);
     PortInUse "port-in-use"
         => row("another process listens on a port that Kubernetes needs",
             "find it with `ss -ltnp` and stop it, then run `quorate apply` again")
             .in_output(&["[ERROR Port-"])
-            .in_log(&["ddress already in use"]);
+            .in_log(&["ddress already in use"])
+            .manual("quorate ends no program of others");
     FormerEtcdData "former-etcd-data"
         => row("/var/lib/etcd holds data of an earlier member",
             "move it out of that directory, where it stays available, then run `quorate apply` again")
@@ -177,19 +224,22 @@ table! {
             "compare `date` on the nodes and check that they synchronise their clocks; then run \
              `quorate certs status`")
             .in_output(&["certificate has expired or is not yet valid"])
-            .in_log(&["certificate has expired or is not yet valid"]);
+            .in_log(&["certificate has expired or is not yet valid"])
+            .repaired(&[Settings, Restart]);
     NameNotInCertificate "name-not-in-certificate"
         => row("an API server's certificate lacks a name that clients use",
             "add the name to certSANs, delete /etc/kubernetes/pki/apiserver.crt and .key on that \
              node, and run `quorate apply` again")
             .in_output(&["x509: certificate is valid for"])
-            .in_log(&["x509: certificate is valid for"]);
+            .in_log(&["x509: certificate is valid for"])
+            .repaired(&[Settings]);
     UnknownAuthority "unknown-authority"
         => row("the node has files of another cluster, or another cluster answers",
             "compare /etc/kubernetes/pki/ca.crt on the nodes; if that of this node is of a former \
              cluster, move /var/lib/etcd/member away and run `kubeadm reset` there")
             .in_output(&["x509: certificate signed by unknown authority"])
-            .in_log(&["x509: certificate signed by unknown authority"]);
+            .in_log(&["x509: certificate signed by unknown authority"])
+            .repaired(&[Settings, Restart]);
     NodeNameTaken "node-name-taken"
         => row("a node of this name is Ready in the cluster already",
             "if it is this machine, run `quorate apply` again in a minute; if not, one of the two \
@@ -205,12 +255,14 @@ table! {
         => row("etcd 3.5 left a member marked as learner, and 3.6 does not start with it",
             "upgrade all members to etcd 3.5.26 or newer before you upgrade to 3.6")
             .in_output(&["membership: too many learner members"])
-            .in_log(&["membership: too many learner members"]);
+            .in_log(&["membership: too many learner members"])
+            .manual(NOT_HELPED);
     LearnerLeft "learner-left"
         => row("an earlier join left a learner in etcd",
             "finish that node's join with `quorate apply`; if its machine has failed, remove it \
              from cluster.yaml and run `quorate node remove NAME`")
-            .in_output(&["too many learner members in cluster"]);
+            .in_output(&["too many learner members in cluster"])
+            .repaired(&[RemoveLearner, Settings]);
     PromotedTwice "promoted-twice"
         => row("kubeadm promoted the member twice, and the first time was successful",
             "run `quorate apply` again, which continues from here")
@@ -236,12 +288,14 @@ table! {
         => row("the configuration names a feature gate that this version does not have",
             "remove it from the kubelet's configuration or the extra arguments in cluster.yaml")
             .in_output(&["unknown feature gate"])
-            .in_log(&["unknown feature gate", "unrecognized feature gate"]);
+            .in_log(&["unknown feature gate", "unrecognized feature gate"])
+            .repaired(&[PutBack, Settings]);
     CniNotInitialised "cni-not-initialised"
         => row("no pod network is installed yet, or /opt/cni/bin lacks its plugins",
             "check that kubernetes-cni is installed, then run `quorate apply` again")
             .in_output(&["cni plugin not initialized"])
-            .in_log(&["cni plugin not initialized"]);
+            .in_log(&["cni plugin not initialized"])
+            .repaired(&[RestartNetwork]);
     SeveralBudgets "several-budgets"
         => row("Kubernetes never evicts a pod that two PodDisruptionBudgets select",
             "change one of their selectors, then run the same command again")
@@ -259,7 +313,8 @@ table! {
         => row("{} does not know one of its arguments",
             "remove it from spec.kubeadm.extraArgs or from the file on the node, then run \
              `quorate apply`")
-            .in_log(&["unknown flag: ", "flag provided but not defined"]);
+            .in_log(&["unknown flag: ", "flag provided but not defined"])
+            .repaired(&[PutBack, Settings]);
     ConfigInvalid "config-invalid"
         => row("{} rejects its configuration",
             "correct the file that the message names, or run `quorate apply`, which writes its \
@@ -270,217 +325,277 @@ table! {
                 "found in configuration file",
                 "nginx.conf test failed",
                 "Error during parsing",
-            ]);
+            ])
+            .repaired(&[PutBack, Settings]);
     CredentialsMissing "credentials-missing"
         => row("{} lacks a certificate, a key or a kubeconfig",
             "run `quorate plan` to see what creates the file again, then `quorate apply`")
-            .in_log(&[".crt: no such file", ".key: no such file", "kubelet.conf: no such file"]);
+            .in_log(&[".crt: no such file", ".key: no such file", "kubelet.conf: no such file"])
+            .repaired(&[Settings, Restart, Rejoin]);
     DnsLoop "dns-loop"
         => row("CoreDNS forwards queries to itself",
             "name a resolver outside of the node in the Corefile or in the kubelet's resolvConf, \
              then delete the pods of CoreDNS")
-            .in_log(&["plugin/loop: Loop"]);
+            .in_log(&["plugin/loop: Loop"])
+            .repaired(&[PutBack]);
     EtcdDamaged "etcd-damaged"
         => row("the data of an etcd member are damaged",
-            "remove the member and let it join again: see the runbook etcd-damaged.md")
+            "replace the member with `quorate node rejoin NODE`; see the runbook etcd-damaged.md")
             .in_log(&[
                 "failed to open database",
                 "failed to recover v3 backend",
                 "crc mismatch",
                 "go.etcd.io/bbolt.",
                 "Was the raft log corrupted",
-            ]);
+            ])
+            .repaired(&[ReplaceMember]);
     MemberRemoved "member-removed"
         => row("the member of the node was removed from etcd",
-            "remove the node from cluster.yaml, run `quorate node remove NODE --reset`, add it \
-             again and run `quorate apply`")
-            .in_log(&["has been permanently removed from the cluster"]);
+            "run `quorate node rejoin NODE`")
+            .in_log(&["has been permanently removed from the cluster"])
+            .repaired(&[ReplaceMember]);
     MachineDown "machine-down"
         => row("the machine is off, or not connected to the network",
             "check its power and its network; if it is permanently lost, remove it from \
-             cluster.yaml and run `quorate node remove NODE`");
+             cluster.yaml and run `quorate node remove NODE`")
+            .manual(HARDWARE);
     JumpHostDown "jump-host-down"
         => row("the jump host of the node is unavailable, so the state of the node is unknown",
-            "log in to the jump host with `ssh`, and check `ssh.proxyJump` in cluster.yaml");
+            "log in to the jump host with `ssh`, and check `ssh.proxyJump` in cluster.yaml")
+            .manual(HARDWARE);
     AgentDown "agent-down"
         => row("the machine is running, but its agent does not answer",
             "run `systemctl restart quorate-executor.socket quorate-agent` on the node, and check \
-             that port 7443 is open");
+             that port 7443 is open")
+            .repaired(&[StartAgent]).manual("only the agent can act on its node");
     AgentRejects "agent-rejects"
         => row("the agent rejects calls, or is not trusted",
             "read `journalctl -u quorate-agent -u quorate-executor` on the node, and run `quorate \
-             trust status`");
+             trust status`")
+            .manual("only the agent can act on its node");
     ClockWrong "clock-wrong"
         => row("the clock differs from those of the other nodes",
-            "run `timedatectl status` on the node, and let it synchronise its clock");
+            "run `timedatectl status` on the node, and let it synchronise its clock")
+            .manual(SYSTEM);
     SameMachineId "same-machine-id"
         => row("several nodes have the same machine ID",
             "run `rm /etc/machine-id; systemd-machine-id-setup` on all of them but one")
-            .severity(Warning);
+            .severity(Warning)
+            .manual(SYSTEM);
     FolderRestricted "folder-restricted"
         => row("the options of the mount {} prevent the work of the node",
             "run `mount -o remount,rw,exec {}` on the node, and correct /etc/fstab; a disk with \
-             errors in `dmesg` needs a repair first");
+             errors in `dmesg` needs a repair first")
+            .manual(SYSTEM);
     PortBlocked "port-blocked"
         => row("connections to port {} are blocked",
             "open the port between the nodes, also in routers and security groups: `iptables-save` \
-             and `nft list ruleset` on the node show its own rules");
+             and `nft list ruleset` on the node show its own rules")
+            .manual(NETWORK);
     PathMtu "path-mtu"
         => row("large packets are lost between this node and others",
             "find the largest size that passes with `ping -M do -s SIZE` between them, and correct \
-             the MTU of the switch or tunnel, or lower that of the nodes");
+             the MTU of the switch or tunnel, or lower that of the nodes")
+            .manual(NETWORK);
     SourceAddress "source-address"
         => row("the node sends from another address than its own in cluster.yaml",
             "etcd rejects such a peer, and firewalls may: write that address into cluster.yaml, or \
-             set `src` in the node's route to the others, which `ip route get ADDRESS` shows");
+             set `src` in the node's route to the others, which `ip route get ADDRESS` shows")
+            .manual(NETWORK);
     MtuDiffers "mtu-differs"
         => row("the MTU of {} differs from that of the other nodes",
             "run `ip link set {} mtu NUMBER` on the node, and correct its network configuration")
-            .severity(Warning);
+            .severity(Warning)
+            .manual(NETWORK);
     CertificateExpired "certificate-expired"
         => row("a certificate has expired",
-            "run `quorate certs renew`");
+            "run `quorate certs renew`")
+            .repaired(&[Settings]);
     ForeignAuthority "foreign-authority"
         => row("the node has the certificate authority of another cluster",
             "copy /etc/kubernetes/pki/ca.crt from a control plane; if the node belongs to another \
-             cluster, remove it from cluster.yaml");
+             cluster, remove it from cluster.yaml")
+            .repaired(&[PutBack]).manual(INTENDED);
     ServiceStopped "service-stopped"
         => row("the service {} was stopped",
-            "run `systemctl start {}` on the node, or `quorate apply`");
+            "run `systemctl start {}` on the node, or `quorate apply`")
+            .repaired(&[Restart, Settings]);
     ComponentFails "component-fails"
         => row("{} does not keep running",
-            "read its log on the node, with `journalctl -u {}` or in /var/log/pods");
+            "read its log with `quorate logs NODE {}`")
+            .repaired(&[Restart, PutBack, Settings, ReplaceMember, Rejoin]);
     ManifestMissing "manifest-missing"
         => row("the static pod {} has no manifest",
-            "run `quorate apply`");
+            "run `quorate apply`")
+            .repaired(&[PutBack, Settings]);
     ManifestInvalid "manifest-invalid"
         => row("the manifest of the static pod {} is invalid",
-            "move /etc/kubernetes/manifests/{}.yaml away on the node, then run `quorate apply`");
+            "move /etc/kubernetes/manifests/{}.yaml away on the node, then run `quorate apply`")
+            .repaired(&[PutBack, Settings]);
     ManifestRepeated "manifest-repeated"
         => row("several manifests define the static pod {}",
             "move the copies out of /etc/kubernetes/manifests on the node: the kubelet reads \
-             every file there");
+             every file there")
+            .repaired(&[PutBack]);
     EtcdFull "etcd-full"
         => row("etcd has reached its quota, and accepts no writes",
             "compact and defragment it: see the runbook etcd-full.md")
-            .severity(Critical);
+            .severity(Critical)
+            .repaired(&[Defragment]);
     EtcdCorrupt "etcd-corrupt"
         => row("the members of etcd have different data, and it accepts no writes",
             "find the member that differs: see the runbook etcd-damaged.md")
-            .severity(Critical);
+            .severity(Critical)
+            .repaired(&[EndAlarm]).manual(CHOICE);
     EtcdDataMissing "etcd-data-missing"
         => row("an etcd member has no data, and does not start",
-            "mount its disk, or replace the member: see the runbook wrong-data.md");
+            "mount its disk, or replace the member: see the runbook wrong-data.md")
+            .repaired(&[ReplaceMember]).manual(CHOICE);
     EtcdDataForeign "etcd-data-foreign"
         => row("an etcd member has the data of another cluster",
             "find the best copy with `quorate status`: see the runbook wrong-data.md")
-            .severity(Critical);
+            .severity(Critical)
+            .repaired(&[ReplaceMember]).manual(CHOICE);
     EtcdDataOlder "etcd-data-older"
         => row("an etcd member has older data, without writes that etcd has acknowledged",
             "find the best copy with `quorate status`: see the runbook wrong-data.md")
-            .severity(Critical);
+            .severity(Critical)
+            .repaired(&[ReplaceMember]).manual(CHOICE);
     EtcdDataDiverged "etcd-data-diverged"
         => row("an etcd member has different data than the others",
             "choose the copy to keep: see the runbook wrong-data.md")
-            .severity(Critical);
+            .severity(Critical)
+            .manual(CHOICE);
     EtcdDiskSlow "etcd-disk-slow"
         => row("the disk of etcd is slow",
             "find what else uses the disk of /var/lib/etcd with `iostat -x 1` on the node, or \
-             give etcd an SSD of its own");
+             give etcd an SSD of its own")
+            .manual(HARDWARE);
     MemberUnhealthy "member-unhealthy"
         => row("an etcd member is not healthy",
-            "read its log on the node: `quorate doctor --bundle FILE` collects it");
+            "read its log on the node: `quorate doctor --bundle FILE` collects it")
+            .repaired(&[Restart, PutBack, ReplaceMember]);
     MemberUnknown "member-unknown"
         => row("etcd has the member {}, which is not in cluster.yaml",
-            "add the node to cluster.yaml, or run `quorate node remove {}`");
+            "add the node to cluster.yaml, or run `quorate node remove {}`")
+            .manual(INTENDED);
     QuorumLost "quorum-lost"
         => row("etcd has no leader, and accepts no writes",
             "start the members of etcd; if most are permanently lost, see the runbook \
              quorum-lost.md")
-            .severity(Critical);
+            .severity(Critical)
+            .manual(CHOICE);
     ApiServerNotReady "api-server-not-ready"
         => row("the API server is not ready",
             "read its log in /var/log/pods on the node; `pkill -KILL kube-apiserver` there \
-             restarts one that hangs");
+             restarts one that hangs")
+            .repaired(&[Restart, PutBack, Settings, Rejoin]);
     BackendDisabled "backend-disabled"
         => row("the load balancer sends no connections to {}",
             "run `systemctl reload haproxy` on the node, which enables all backends")
-            .severity(Warning);
+            .severity(Warning)
+            .repaired(&[Restart]);
     BackendDown "backend-down"
         => row("the health check of the load balancer fails for the API server",
-            "run `curl --insecure https://NODE:6443/readyz` on the load balancer");
+            "run `curl --insecure https://NODE:6443/readyz` on the load balancer")
+            .manual(NETWORK);
     VirtualIpMissing "virtual-ip-missing"
         => row("no load balancer has the virtual IP address",
             "read `journalctl -u keepalived` on the load balancers")
-            .severity(Critical);
+            .severity(Critical)
+            .repaired(&[Restart, Settings]);
     VirtualIpSplit "virtual-ip-split"
         => row("several load balancers have the virtual IP address",
-            "allow IP protocol 112 (VRRP) between them");
+            "allow IP protocol 112 (VRRP) between them")
+            .manual(NETWORK);
     EndpointDown "endpoint-down"
         => row("the endpoint leads to no API server",
             "see the runbook endpoint-lost.md")
-            .severity(Critical);
+            .severity(Critical)
+            .repaired(&[Settings]);
     EndpointUnreachable "endpoint-unreachable"
         => row("the node does not reach an API server at the endpoint",
             "check /etc/hosts, the routes and the firewall of the node with `curl --insecure \
-             https://{}/readyz`");
+             https://{}/readyz`")
+            .repaired(&[Settings]).manual(NETWORK);
     NodeNotReady "node-not-ready"
         => row("the node is not Ready",
-            "run `kubectl describe node NODE`, and read `journalctl -u kubelet` on the node");
+            "run `kubectl describe node NODE`, and read `journalctl -u kubelet` on the node")
+            .repaired(&[Restart, PutBack, Settings, Rejoin]);
     NodeUnderPressure "node-under-pressure"
         => row("the kubelet evicts pods because of {}",
-            "run `kubectl describe node NODE`, and free what it lacks");
+            "run `kubectl describe node NODE`, and free what it lacks")
+            .manual(HARDWARE);
     NodeDeleted "node-deleted"
         => row("the node has joined, but Kubernetes does not have it",
-            "run `systemctl restart kubelet` on the node, then `quorate apply`");
+            "run `systemctl restart kubelet` on the node, then `quorate apply`")
+            .repaired(&[Settings]);
     NodeCordoned "node-cordoned"
         => row("the node accepts no pods",
             "run `quorate node uncordon NODE` when the work on it is complete")
-            .severity(Warning);
+            .severity(Warning)
+            .repaired(&[Settings]).manual(INTENDED);
+    NodeReleased "node-released"
+        => row("the node runs, but has the taint out-of-service",
+            "remove that taint with `kubectl taint` once the previous pods of the node are gone")
+            .severity(Warning)
+            .repaired(&[Readmit]);
     NodeUnknown "node-unknown"
         => row("the cluster has the node {}, which is not in cluster.yaml",
             "add the node to cluster.yaml, or run `quorate node remove {}`")
-            .severity(Warning);
+            .severity(Warning)
+            .manual(INTENDED);
     NodeNotJoined "node-not-joined"
         => row("the node has not joined the cluster",
             "run `quorate apply`")
-            .severity(Warning);
+            .severity(Warning)
+            .repaired(&[ReplaceMember, Settings]);
     CniMissing "cni-missing"
         => row("the node has no configuration of a network plugin",
             "delete the pod of the plugin on this node with `kubectl delete pod`: its successor \
-             writes the file again");
+             writes the file again")
+            .repaired(&[RestartNetwork]);
     CniForeign "cni-foreign"
         => row("containerd uses the network configuration {}",
             "move it out of /etc/cni/net.d on the node, then restart the pods that were started \
-             with it");
+             with it")
+            .repaired(&[PutBack]).manual(INTENDED);
     SystemPodFails "system-pod-fails"
         => row("the pod {} does not start",
-            "run `kubectl describe pod` and `kubectl logs --previous` for it");
+            "run `kubectl describe pod` and `kubectl logs --previous` for it")
+            .repaired(&[Restart, PutBack]);
     PodNetworkBlocked "pod-network-blocked"
         => row("packets do not pass between the pods of this node and those of others",
             "open the port of the network plugin between the nodes, for flannel UDP 8472, and \
-             read the log of its pod");
+             read the log of its pod")
+            .repaired(&[RestartNetwork]).manual(NETWORK);
     ServicesUnreachable "services-unreachable"
         => row("the node reaches pods, but not their Service",
-            "read the log of kube-proxy on this node; `kubectl delete pod` restarts it");
+            "read the log of kube-proxy on this node; `kubectl delete pod` restarts it")
+            .repaired(&[RestartProxy]);
     DnsWithoutPods "dns-without-pods"
         => row("the cluster has no pod of CoreDNS",
             "run `kubectl -n kube-system scale deployment coredns --replicas=2`")
-            .severity(Critical);
+            .severity(Critical)
+            .repaired(&[PutBack, Settings]);
     DnsDown "dns-down"
         => row("no pod of CoreDNS is ready",
             "run `kubectl -n kube-system describe pods -l k8s-app=kube-dns`")
-            .severity(Critical);
+            .severity(Critical)
+            .repaired(&[Restart, PutBack]);
     BackupFails "backup-fails"
         => row("the last backup does not protect the cluster",
             "read `journalctl -u quorate-backup` on the node, then run `quorate backup now`")
-            .severity(Warning);
+            .severity(Warning)
+            .repaired(&[BackUp]);
     SettingsDiffer "settings-differ"
         => row("a goal of cluster.yaml is not satisfied: {}",
             "run `quorate plan` to see the necessary changes, then `quorate apply`")
-            .severity(Warning);
+            .severity(Warning)
+            .repaired(&[Settings]);
     PlanBlocked "plan-blocked"
         => row("quorate cannot plan changes of the cluster",
             "run `quorate plan`, which prints the whole reason and what to do")
-            .severity(Warning);
+            .severity(Warning)
+            .manual(NOT_HELPED);
 }

@@ -6,6 +6,7 @@ mod evidence;
 mod folders;
 mod objects;
 mod practices;
+mod remedies;
 mod survey;
 
 pub use causes::{Cause, Signature};
@@ -16,6 +17,7 @@ pub use evidence::{
 pub use folders::RestrictedFolder;
 pub use objects::{Budget, NodeObject, Objects, PodObject, Resources};
 pub use practices::{Practice, Recommendation};
+pub use remedies::{Remedy, Treatment};
 use serde::Serialize;
 pub use survey::{Connection, Fsync, PathMtu, Port, Protocol, SurveyReply, SurveyStep};
 
@@ -140,6 +142,16 @@ mod tests {
             (missing.to_owned(), PackagesNotSigned),
         ] {
             assert_eq!(Cause::in_output([&*line]), Some(cause), "{line}");
+        }
+    }
+
+    #[test]
+    fn remedies_go_from_mild_to_strong() {
+        for cause in Cause::ALL {
+            let strong = |it: &Remedy| [Remedy::ReplaceMember, Remedy::Rejoin].contains(it);
+            // A member without data is in the way of the join.
+            let is_ordered = cause.row().remedies.is_sorted_by_key(strong);
+            assert!(is_ordered || *cause == Cause::NodeNotJoined, "{cause}");
         }
     }
 

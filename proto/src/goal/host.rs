@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::custom::EtcdFolder;
 use super::kubeadm::KubeNode;
+use super::repair::{Mending, Vacating};
 use crate::agent_package::PackageForm;
 use crate::digest::Sha256;
 use crate::drill::Fault;
@@ -46,6 +47,8 @@ pub enum HostGoal {
     AgentInstalled(AgentRelease),
     /// The new agent has executed a command of the coordinator, and stays.
     AgentConfirmed(AgentRelease),
+    Mended(Box<Mending>),
+    Vacated(Box<Vacating>),
 }
 
 /// A control plane has these static pods beside those of kubeadm, and no other that quorate wrote.

@@ -9,6 +9,7 @@ mod document;
 mod etcd;
 mod host;
 mod kubeadm;
+mod repair;
 mod runtime;
 mod subnets;
 mod table;
@@ -43,6 +44,7 @@ pub use kubeadm::{
     CaRotation, CaStage, Cluster, Endpoint, Entry, ExternalEtcd, ExtraArgs, KubeNode, KubeadmGoal,
     Peer, REGISTRY, SIGNING_CA, encryption_keys, encryption_path, kubelet_managers, node_ip,
 };
+pub use repair::{Action, Component, Mending, Vacated, Vacating};
 pub use runtime::{Archive, Containerd, ContainerdVersion, Images, Registry, Release, RuntimeGoal};
 pub use subnets::{Subnets, SubnetsError};
 pub use table::{Interruption, Kind, Lifetime, Material, Traits};
@@ -96,6 +98,8 @@ impl Goal {
             Self::Host(HostGoal::Rebooted(goal)) => Some(&goal.on),
             Self::Host(HostGoal::FaultSurvived(goal)) => Some(&goal.on),
             Self::Host(HostGoal::FurtherPods(goal)) => Some(&goal.on),
+            Self::Host(HostGoal::Mended(goal)) => Some(&goal.on),
+            Self::Host(HostGoal::Vacated(goal)) => Some(&goal.on),
             Self::Host(_)
             | Self::Runtime(_)
             | Self::Balancer(_)
@@ -147,6 +151,9 @@ impl Goal {
 
     /// Returns the component that the goal restarts or reloads on a node that is already in use.
     pub fn interrupts(&self) -> Option<Interruption> {
+        if let Self::Host(HostGoal::Mended(goal)) = self {
+            return goal.action.interrupts();
+        }
         // The first certificate of a worker's kubelet needs no restart.
         let is_first = matches!(
             self,

@@ -231,7 +231,7 @@ macro_rules! table {
 table! {
     Host(HostGoal) {
         Inspected "inspected"
-            => text("removing leftovers of a former cluster", "the machine is suitable for Kubernetes")
+            => text("inspecting the machine", "the machine is suitable for Kubernetes")
                 .by_hand("ip route show && cat /etc/resolv.conf").within_s(60);
         Proxy "proxy"
             => text("configuring the proxy", "only downloads use a proxy")
@@ -302,6 +302,11 @@ table! {
             => text("removing the cluster from the machine", "the machine has no part of the cluster")
                 .by_hand("ls /etc/kubernetes /var/lib/kubelet /var/lib/etcd").within_s(900)
                 .by_admin();
+        Mended "mended" named |goal| goal.action.subject(),
+            => text("repairing {}", "{} is repaired").within_s(300).interrupts(Interruption::Kubelet);
+        Vacated "vacated" named |goal| goal.part.id(), shown |goal| goal.part.row().to_owned(),
+            => text("removing {its part of the cluster}", "the node is free of {its part of the cluster}")
+                .within_s(900).by_admin();
         AgentInstalled "agent-installed" shown |release| release.version.clone(),
             => text("installing agent {}", "agent {} is installed")
                 .by_hand("journalctl --unit quorate-agent-upgrade").within_s(900).by_admin();
@@ -466,7 +471,7 @@ table! {
                 .by_hand("journalctl --unit quorate-temporary-api-server").within_s(900)
                 .with(Material::BackupPassword);
         BackupsEnded "backups-ended"
-            => text("ending backups", "the node makes no backups")
+            => text("ending backups", "backups are left to other nodes, or are off")
                 .by_hand("systemctl status quorate-backup.timer").within_s(60);
         AuthorityRestored "authority-restored"
             => text("restoring the certificate authorities", "the certificate authorities are restored")

@@ -55,17 +55,27 @@ async fn call(member: Channel, task: Upkeep) -> Result<(), Status> {
             KvClient::new(member).compact(request).await.map(drop)
         }
         Upkeep::Defragment => client.defragment(DefragmentRequest {}).await.map(drop),
-        Upkeep::Disarm => {
-            // Each member that has reached its quota has an alarm of its own.
-            let mut alarms = client.alarm(AlarmRequest::default()).await?.into_inner().alarms;
-            alarms.retain(|it| it.alarm() == AlarmType::Nospace);
-            for AlarmMember { member_id, alarm } in alarms {
-                let action = AlarmAction::Deactivate.into();
-                client.alarm(AlarmRequest { action, member_id, alarm }).await?;
-            }
-            Ok(())
-        }
+        Upkeep::Disarm => disarm(client, AlarmType::Nospace).await,
     }
+}
+
+pub(super) async fn end_corrupt_alarm(member: Channel, name: &str) -> Result<()> {
+    let ended = disarm(MaintenanceClient::new(member), AlarmType::Corrupt);
+    let ended = tokio::time::timeout(Duration::from_secs(20), ended).await;
+    ended.map_err(|elapsed| HostError::unreachable(name, elapsed))?.map_err(|status| {
+        HostError::NotYet(format!("{name} did not end its alarm: {}", status.message()))
+    })
+}
+
+/// Each affected member has an alarm of its own.
+async fn disarm(mut client: MaintenanceClient<Channel>, kind: AlarmType) -> Result<(), Status> {
+    let mut alarms = client.alarm(AlarmRequest::default()).await?.into_inner().alarms;
+    alarms.retain(|it| it.alarm() == kind);
+    for AlarmMember { member_id, alarm } in alarms {
+        let action = AlarmAction::Deactivate.into();
+        client.alarm(AlarmRequest { action, member_id, alarm }).await?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]

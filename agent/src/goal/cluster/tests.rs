@@ -29,6 +29,7 @@ mod older_config;
 mod readiness;
 mod reads;
 mod reboot;
+mod remedies;
 mod removal;
 mod renewal;
 mod repairs;
@@ -71,6 +72,7 @@ pub(in crate::goal) fn ordered() -> Vec<Goal> {
     goals.push(fault::goal("1"));
     goals.push(reboot::goal());
     goals.push(reset::goal());
+    goals.extend(remedies::goals());
     goals.push(Goal::Kubeadm(KubeadmGoal::NodeRegistered, sample::node(Entry::Init)));
     goals.push(readiness::pod_network());
     goals.push(upgrade::apis_of("v1.36.4"));

@@ -536,9 +536,10 @@ fn moved(node: &KubeNode, facts: &EtcdFacts) -> Option<String> {
     let known = facts.members.iter().find(|member| member.name == node.node.as_str())?;
     let url = known.peer_urls.first()?;
     Some(format!(
-        "is the etcd member at {url}, not at {}: correct its address in cluster.yaml, or replace the \
-         node by one with another name",
-        Member::peer_url(node.address)
+        "is the etcd member at {url}, not at {}: correct its address in cluster.yaml or, if the \
+         machine has moved, run `quorate node rejoin {}`",
+        Member::peer_url(node.address),
+        node.node
     ))
 }
 

@@ -85,8 +85,5 @@ pub(super) fn lost_data(EtcdMember { id, name, .. }: &EtcdMember) -> String {
 
 /// Returns the commands that give a node a new member.
 pub(super) fn replacement(node: &str) -> String {
-    format!(
-        "remove {node} from cluster.yaml and run `quorate node remove {node} --reset`, which moves \
-         its data aside; then add it again and run `quorate apply`"
-    )
+    format!("run `quorate node rejoin {node}`, which moves its data aside and joins it again")
 }

@@ -46,7 +46,7 @@ pub(super) async fn check(host: &dyn Host) -> Result<Finding> {
         return Ok(Finding::Refused { why });
     }
     let mut drifts = vec![Drift::new("the cluster", format!("present in {first}"), "removed")];
-    for (path, copy) in foreign_pods(host).await? {
+    for (path, copy) in foreign_pods(host, "destroy").await? {
         let wanted = format!("removed, with a copy in {copy}");
         drifts.push(Drift::new(path, "not written by quorate", wanted).foreign());
     }
@@ -61,9 +61,7 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>) -> Result<()> {
     if let Some(why) = reset::foreign_member(host).await? {
         return Err(HostError::Refused(why));
     }
-    for (path, copy) in foreign_pods(host).await? {
-        host.write(&copy, &host.read(&path).await?.unwrap_or_default(), 0o600).await?;
-    }
+    copy_foreign_pods(host, "destroy").await?;
     let is_member = parts.iter().any(|part| OF_ETCD.contains(&part.as_str()));
     reset::run(host, work, is_member, "cluster").await
 }
@@ -87,9 +85,17 @@ async fn parts(host: &dyn Host) -> Result<Vec<String>> {
     Ok(found)
 }
 
+/// Copies the administrator's static pods. The names of the copies end with the occasion.
+pub(in crate::goal) async fn copy_foreign_pods(host: &dyn Host, occasion: &str) -> Result<()> {
+    for (path, copy) in foreign_pods(host, occasion).await? {
+        host.write(&copy, &host.read(&path).await?.unwrap_or_default(), 0o600).await?;
+    }
+    Ok(())
+}
+
 /// Returns the administrator's static pods, which kubeadm deletes too, with the paths of their
 /// copies.
-async fn foreign_pods(host: &dyn Host) -> Result<Vec<(String, String)>> {
+async fn foreign_pods(host: &dyn Host, occasion: &str) -> Result<Vec<(String, String)>> {
     let (own, mut found) = (manifest::COMPONENTS.map(manifest::path), Vec::new());
     for name in host.list(MANIFESTS).await?.iter().filter(|name| !name.starts_with('.')) {
         let path = format!("{MANIFESTS}/{name}");
@@ -100,7 +106,7 @@ async fn foreign_pods(host: &dyn Host) -> Result<Vec<(String, String)>> {
                 .await
                 .is_ok_and(|text| !text.is_some_and(|it| own_file::is_own(&it)))
         {
-            found.push((path, format!("/etc/quorate/{name}{BACKUP}destroy")));
+            found.push((path, format!("/etc/quorate/{name}{BACKUP}{occasion}")));
         }
     }
     Ok(found)

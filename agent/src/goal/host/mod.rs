@@ -4,7 +4,7 @@ pub(in crate::goal) mod agent;
 mod api_server_files;
 mod apt;
 mod boot_file;
-mod cluster_removed;
+pub(in crate::goal) mod cluster_removed;
 mod dnf;
 mod etcd_folder;
 mod fault_survived;
@@ -24,7 +24,7 @@ pub(in crate::goal) mod packages;
 mod packages_available;
 pub(in crate::goal) mod proxy;
 mod rebooted;
-mod reset;
+pub(in crate::goal) mod reset;
 pub(in crate::goal) mod service_running;
 mod swap_off;
 mod sysctls;
@@ -34,6 +34,7 @@ use quorate_proto::goal::HostGoal;
 
 use self::agent::{confirmed as agent_confirmed, installed as agent_installed};
 use super::modules;
+use super::repair::{mended, vacated};
 
 modules!(HostGoal {
     HostGoal::Inspected(goal) => inspected(goal),
@@ -60,4 +61,6 @@ modules!(HostGoal {
     HostGoal::ClusterRemoved => cluster_removed(),
     HostGoal::AgentInstalled(release) => agent_installed(release),
     HostGoal::AgentConfirmed(release) => agent_confirmed(release),
+    HostGoal::Mended(goal) => mended(goal),
+    HostGoal::Vacated(goal) => vacated(goal),
 });

@@ -1,9 +1,10 @@
 //! Goal: Kubernetes and etcd are removed from a machine that is no longer part of its cluster.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use quorate_proto::goal::Reset;
-use quorate_proto::{ActivityKind, Drift, Finding, Secret};
+use quorate_proto::{ActivityKind, Drift, Finding, NodeName, Secret};
 
 use crate::etcd_data::witness;
 use crate::goal::Work;
@@ -21,7 +22,7 @@ const SCRIPT: &str = include_str!("reset.sh");
 const TIMEOUT: Duration = Duration::from_secs(600);
 /// Exists from the first change to the last. The credentials with which the cluster was asked are
 /// gone after an interruption. Its content is the argument of the script.
-pub(super) const STARTED: &str = "/var/lib/quorate-executor/reset";
+pub(in crate::goal) const STARTED: &str = "/var/lib/quorate-executor/reset";
 
 pub(super) async fn check(host: &dyn Host, reset: &Reset) -> Result<Finding> {
     let mut left = Vec::new();
@@ -48,12 +49,12 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, reset: &Reset) -> Re
     run(host, work, has_member(host).await?, "node").await
 }
 
-async fn has_member(host: &dyn Host) -> Result<bool> {
+pub(in crate::goal) async fn has_member(host: &dyn Host) -> Result<bool> {
     Ok(host.read(ETCD_CA).await?.is_some() && !etcd_folder::is_unmanaged(host).await?)
 }
 
 /// Returns why `kubeadm reset` would end a member of an etcd that others manage.
-pub(super) async fn foreign_member(host: &dyn Host) -> Result<Option<String>> {
+pub(in crate::goal) async fn foreign_member(host: &dyn Host) -> Result<Option<String>> {
     if !etcd_folder::is_unmanaged(host).await? {
         return Ok(None);
     }
@@ -70,7 +71,7 @@ pub(super) async fn foreign_member(host: &dyn Host) -> Result<Option<String>> {
 }
 
 /// Runs the script, for one `node` or for the whole `cluster`.
-pub(super) async fn run(
+pub(in crate::goal) async fn run(
     host: &dyn Host,
     work: &Work<'_>,
     is_member: bool,
@@ -96,6 +97,26 @@ pub(super) async fn run(
     host.remove(STARTED).await
 }
 
+/// Returns why a member has to keep its data: the others list it, or lack one of its writes.
+pub(in crate::goal) async fn member_objection(
+    host: &dyn Host,
+    node: &NodeName,
+    address: IpAddr,
+    others: &[String],
+    remedy: &str,
+) -> Result<Option<String>> {
+    if host.etcd_at(others).await?.members.iter().any(|member| member.is_of(node, address)) {
+        return Ok(Some(format!("{node} is still a member of etcd: {remedy}")));
+    }
+    let Some(evidence) = witness::best_copy(host, others).await? else { return Ok(None) };
+    let data = etcd_folder::member(host).await?;
+    Ok(Some(format!(
+        "{node} may have the best copy of etcd's data ({evidence}): follow \
+         docs/runbooks/wrong-data.md. To give up that copy, stop its member and move {data} \
+         away, then run the same command again"
+    )))
+}
+
 /// Returns why the machine must not be reset: its cluster still has the node.
 async fn objection(host: &dyn Host, reset: &Reset) -> Result<Option<String>> {
     let Reset { node, address, endpoint, etcd } = reset;
@@ -104,17 +125,9 @@ async fn objection(host: &dyn Host, reset: &Reset) -> Result<Option<String>> {
         return Ok(Some(why));
     }
     if has_member(host).await? {
-        let members = host.etcd_at(etcd).await?.members;
-        if members.iter().any(|member| member.is_of(node, *address)) {
-            return Ok(Some(format!("{node} is still a member of etcd: {remedy}")));
-        }
-        if let Some(evidence) = witness::best_copy(host, etcd).await? {
-            let data = etcd_folder::member(host).await?;
-            return Ok(Some(format!(
-                "{node} may have the best copy of etcd's data ({evidence}): follow \
-                 docs/runbooks/wrong-data.md. To give up that copy, stop its member and move {data} \
-                 away, then run the same command again"
-            )));
+        let why = member_objection(host, node, *address, etcd, &remedy).await?;
+        if why.is_some() {
+            return Ok(why);
         }
     }
     // The API server of a removed control plane has no etcd any more.

@@ -12,6 +12,7 @@ use crate::backup::{restore, servers};
 use crate::goal::Work;
 use crate::goal::merge::{self, Merged, Owner};
 use crate::goal::patched::Patched;
+use crate::goal::repair::working;
 use crate::host::{Host, HostError, Result};
 use crate::kubeadm::manifest::{self, StaticPod, VOLUME};
 use crate::kubeadm::render;
@@ -175,6 +176,7 @@ impl<'a> Manifest<'a> {
         let digest = Sha256::of(self.rendered.as_bytes());
         let base = format!("{BASES}{}-{:.12}.yaml", self.component, digest.as_str());
         host.write(&base, self.rendered.as_bytes(), 0o600).await?;
+        working::forget(host, self.component).await?;
         host.write(&path, format!("{COMMENT}{base}\n{pod}").as_bytes(), 0o600).await
     }
 

@@ -21,7 +21,7 @@ pub(in crate::goal) mod manifests;
 mod marked;
 mod next_authority;
 mod next_authority_sealed;
-mod node_registered;
+pub(in crate::goal) mod node_registered;
 pub(in crate::goal) mod pods;
 mod static_pods;
 pub(in crate::goal) mod successors;

@@ -100,7 +100,7 @@ async fn has_stale_bridge(host: &dyn Host, node: &Node) -> Result<bool> {
     Ok(global.any(|address| is_outside(&subnets, address)))
 }
 
-async fn own_pods(host: &dyn Host, name: &NodeName) -> Result<Vec<Pod>> {
+pub(in crate::goal) async fn own_pods(host: &dyn Host, name: &NodeName) -> Result<Vec<Pod>> {
     list(Api::all(host.client(&ApiServer::OfKubelet).await?), pods::of_node(name), Some).await
 }
 
@@ -112,11 +112,7 @@ async fn restart_plugin(
     node: &Node,
 ) -> Result<()> {
     for pod in &own_pods(host, name).await? {
-        let is_plugin = pods::is_of_daemon_set(pod)
-            && pods::volumes(pod)
-                .flat_map(|it| &it.host_path)
-                .any(|it| it.path == "/etc/cni/net.d");
-        if is_plugin && pod.creation_timestamp() < node.creation_timestamp() {
+        if pods::is_network_plugin(pod) && pod.creation_timestamp() < node.creation_timestamp() {
             restart(host, work, pod).await?;
         }
     }
@@ -151,7 +147,7 @@ async fn replace_bridge(
 }
 
 /// Ends the sandbox of a pod. Its object stays, so no webhook can keep it from starting again.
-async fn restart(host: &dyn Host, work: &Work<'_>, pod: &Pod) -> Result<()> {
+pub(in crate::goal) async fn restart(host: &dyn Host, work: &Work<'_>, pod: &Pod) -> Result<()> {
     let ctr = |args: &[&str]| Command::new("ctr", &[&["--namespace=k8s.io"], args].concat());
     work.progress.doing(ActivityKind::Own, format!("restarting pod {}", full_name(pod)));
     let filter = format!(

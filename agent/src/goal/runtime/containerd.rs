@@ -9,6 +9,7 @@ use quorate_proto::goal::Containerd;
 use quorate_proto::{ActivityKind, Drift, Finding};
 
 use self::config::{CONFIG, Change, changes};
+use crate::goal::repair::working;
 use crate::goal::{Work, own_file, pending_restart};
 use crate::host::systemd::{ServiceState, reload_units, systemctl};
 use crate::host::{Command, Host, HostError, Result};
@@ -57,6 +58,7 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &Containerd) -
     let changes = changes(host, goal, release).await?;
     if !changes.is_empty() {
         pending_restart::record(host, &service).await?;
+        working::forget(host, UNIT).await?;
     }
     for change in &changes {
         if change.is_foreign() {

@@ -6,6 +6,7 @@ use quorate_proto::diagnosis::{Cause, EtcdEvidence};
 use crate::doctor::Cluster;
 use crate::doctor::symptom::Confidence::{High, Low, Medium};
 use crate::doctor::symptom::{Part, Symptom};
+use crate::spec::NodeSpec;
 
 pub(super) fn add(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
     if !cluster.spec.manages_etcd() {
@@ -15,7 +16,13 @@ pub(super) fn add(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
     if let Some(etcd) = view {
         members(cluster, etcd, found);
     }
-    if view.is_none_or(|etcd| etcd.leader.is_none()) && !cluster.is_serving() {
+    // Members whose machines run, and whose agents are silent, may well have a leader.
+    let is_silent = |node: &NodeSpec| {
+        found.iter().any(|it| it.part == Part::Agent && it.node.as_ref() == Some(&node.name))
+            && cluster.observed.facts(&node.name).is_none()
+    };
+    let is_unknown = cluster.spec.etcd_members().all(is_silent);
+    if view.is_none_or(|etcd| etcd.leader.is_none()) && !cluster.is_serving() && !is_unknown {
         let evidence = if view.is_some() { "no member reports one" } else { "no member answers" };
         found.push(Symptom::new(Cause::QuorumLost, Part::Etcd, Low, evidence));
     }

@@ -12,6 +12,8 @@ use crate::doctor::symptom::{Part, Symptom};
 use crate::doctor::{Cluster, dns_query, majority};
 use crate::spec::first_few;
 
+const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
+
 pub(super) fn add(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
     network_plugin(cluster, found);
     let Some(objects) = &cluster.gathered.objects else { return };
@@ -60,6 +62,13 @@ fn nodes(cluster: Cluster<'_>, objects: &Objects, found: &mut Vec<Symptom>) {
         if let Some(why) = &object.not_ready {
             let known = Cause::in_log(why).map(|cause| symptom(cause, Medium, why));
             found.push(known.unwrap_or_else(|| symptom(Cause::NodeNotReady, Low, why)));
+        }
+        let is_back = object.not_ready.is_none() && cluster.observed.facts(&node.name).is_some();
+        if is_back && object.taints.iter().any(|key| key == OUT_OF_SERVICE) {
+            let evidence = format!("it is Ready, and has the taint {OUT_OF_SERVICE}");
+            found.push(
+                Symptom::new(Cause::NodeReleased, Part::PodNetwork, High, evidence).on(&node.name),
+            );
         }
         for pressure in &object.pressures {
             let symptom = symptom(Cause::NodeUnderPressure, Medium, "its condition is true");

@@ -68,11 +68,7 @@ pub const FIELDS: &[Field] = &[
     ),
     field("spec.loadBalancer.nodeLocal", Procedure, "kubelets reach the cluster by it"),
     field("spec.nodes", Free, "new nodes join; `quorate node remove` removes nodes"),
-    field(
-        "spec.nodes[].address",
-        Procedure,
-        "certificates, etcd and kubelets contain it: remove the node and join it again",
-    ),
+    field("spec.nodes[].address", Procedure, "certificates, etcd and kubelets contain it"),
     field(
         "spec.nodes[].roles",
         Procedure,

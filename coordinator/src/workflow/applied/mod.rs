@@ -35,7 +35,8 @@ pub struct Applied {
     joined: Option<Joined>,
 }
 
-/// The workers that `quorate serve --join` has joined since, and a file that describes them.
+/// The nodes that `quorate serve --join` or `node rejoin` has joined since, and a file that
+/// describes them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Joined {
     workers: BTreeSet<NodeName>,
@@ -77,6 +78,24 @@ impl Applied {
             nodes.append(&mut new);
         }
         Ok(loaded)
+    }
+
+    /// Returns whether this is the specification of a file, and of the files that it refers to.
+    pub(super) fn is_of(&self, loaded: &Loaded) -> bool {
+        self.removed.is_empty()
+            && self.joined.is_none()
+            && Source::of(loaded).is_ok_and(|source| source.as_ref() == Some(&self.source))
+    }
+
+    /// Stores that a node has joined again as an edited file describes it.
+    pub(super) fn follow(
+        state: &Path,
+        file: &Loaded,
+        node: &NodeName,
+    ) -> Result<(), WorkflowError> {
+        let Some(source) = Source::of(file)? else { return Ok(()) };
+        let joined = Joined { workers: [node.clone()].into(), source };
+        Ok(Change(Effect::Joined(joined)).complete(state, &file.spec.name)?)
     }
 
     fn write(&self, state: &Path, cluster: &str) -> Result<(), SiteError> {

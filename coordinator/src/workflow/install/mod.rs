@@ -99,27 +99,41 @@ impl Installation {
 
     /// Takes the lock of the state folder, and does the work; `false` after an interruption.
     pub async fn run(self, session: &Session, caller: Caller<'_>) -> Result<bool, WorkflowError> {
-        self.run_in(&Flow::new(session, caller).await?).await
+        let flow = Flow::<()>::new(session, caller).await?;
+        self.run_locked(&flow).await
     }
 
-    pub(super) async fn run_in(self, flow: &Flow<'_, ()>) -> Result<bool, WorkflowError> {
+    pub(super) async fn run_locked(self, flow: &Flow<'_, ()>) -> Result<bool, WorkflowError> {
+        let has_ended = self.run_in(flow.session, &flow.caller).await?;
+        if !has_ended {
+            flow.interrupted();
+        }
+        Ok(has_ended)
+    }
+
+    /// Does the work for a caller that holds the lock.
+    pub(super) async fn run_in(
+        self,
+        session: &Session,
+        caller: &Caller<'_>,
+    ) -> Result<bool, WorkflowError> {
         let (all, ended) = (self.tasks.len(), AtomicUsize::new(0));
         if all == 0 {
             return Ok(true);
         }
-        flow.notify(Notice::Note(&format!("bringing the agent to {}", plural(all, "node"))));
+        caller
+            .observer
+            .notify(Notice::Note(&format!("bringing the agent to {}", plural(all, "node"))));
         let work = self.tasks.iter().map(async |task| {
-            let result = task.run(flow.session).await;
+            let result = task.run(session).await;
             let number = ended.fetch_add(1, Ordering::Relaxed) + 1;
             let word = if result.is_ok() { "done" } else { "FAILED" };
-            flow.notify(Notice::Note(&format!("[{number}/{all}] {}: {word}", task.summary())));
+            let line = format!("[{number}/{all}] {}: {word}", task.summary());
+            caller.observer.notify(Notice::Note(&line));
             result.map_err(|why| (task.node.name.clone(), why))
         });
         let work = self.access.bounded(Vec::from_iter(work));
-        let Some(results) = flow.caller.unless_interrupted(work).await else {
-            flow.interrupted();
-            return Ok(false);
-        };
+        let Some(results) = caller.unless_interrupted(work).await else { return Ok(false) };
         require_all(results, "the agent is missing on").map(|()| true)
     }
 }

@@ -1,0 +1,74 @@
+//! Kubernetes' out-of-service taint, with which the pods and volumes of a machine that is off move
+//! to other nodes.
+
+use k8s_openapi::api::core::v1::{Node, Pod, Taint};
+use quorate_proto::{Drift, NodeName};
+use serde_json::json;
+
+use crate::host::{Host, HostError, Result};
+use crate::kubernetes::{all, full_name, list, nodes, pods};
+
+const KEY: &str = "node.kubernetes.io/out-of-service";
+/// Distinguishes the taint from that of a person or an operator.
+const VALUE: &str = "quorate";
+
+fn taints(node: &Node) -> impl Iterator<Item = &Taint> {
+    node.spec.iter().flat_map(|spec| spec.taints.iter().flatten())
+}
+
+/// Returns the difference if a node lacks the taint.
+///
+/// # Errors
+/// If its kubelet reports: two pods would then write to one volume.
+pub(super) async fn to_add(host: &dyn Host, name: &NodeName) -> Result<Option<Drift>> {
+    let Some(node) = nodes::get(host, name).await? else { return Ok(None) };
+    if taints(&node).any(|it| it.key == KEY) {
+        return Ok(None);
+    }
+    if nodes::readiness(&node).is_some_and(|it| it.status != "Unknown") {
+        return Err(HostError::Refused(format!(
+            "the kubelet of {name} still reports, so its machine may be running: if it has just \
+             been switched off, run the same command again in a minute"
+        )));
+    }
+    Ok(Some(Drift::new(format!("taint {KEY} of node {name}"), "missing", "present")))
+}
+
+/// Returns the difference if a node has quorate's taint.
+///
+/// # Errors
+/// If it is not Ready, or one of its previous pods has not ended.
+pub(super) async fn to_remove(host: &dyn Host, name: &NodeName) -> Result<Option<Drift>> {
+    let node = nodes::get(host, name).await?.unwrap_or_default();
+    if !taints(&node).any(|it| it.key == KEY && it.value.as_deref() == Some(VALUE)) {
+        return Ok(None);
+    }
+    let ending = |pod: Pod| pods::is_terminating(&pod).then(|| full_name(&pod));
+    let left = list(all(host).await?, pods::of_node(name), ending).await?;
+    let why = match left.first() {
+        Some(pod) => format!("its pod {pod} has not ended"),
+        None if !nodes::is_ready(&node) => "it is not Ready".to_owned(),
+        None => {
+            return Ok(Some(Drift::new(
+                format!("taint {KEY} of node {name}"),
+                "present",
+                "removed",
+            )));
+        }
+    };
+    Err(HostError::Refused(format!(
+        "{name} stays out of service, because {why}: run the same command again in a minute"
+    )))
+}
+
+/// Adds or removes the taint. The API server rejects that if the Node has changed meanwhile.
+pub(super) async fn set(host: &dyn Host, name: &NodeName, is_out: bool) -> Result<()> {
+    let node = nodes::get(host, name).await?.unwrap_or_default();
+    let others = taints(&node).filter(|it| it.key != KEY).map(|it| json!(it));
+    let own = is_out.then(|| json!({"key": KEY, "value": VALUE, "effect": "NoExecute"}));
+    let patch = json!({
+        "metadata": {"resourceVersion": node.metadata.resource_version},
+        "spec": {"taints": Vec::from_iter(others.chain(own))},
+    });
+    nodes::patch(host, name, patch).await
+}

@@ -1,0 +1,302 @@
+//! The runs of `quorate repair` and `quorate node rejoin`. Each changes only the nodes that it names.
+
+use std::collections::BTreeSet;
+
+use quorate_proto::goal::{
+    Action, Entry, EtcdGoal, Evictions, HostGoal, Kind, KubeNode, MemberRemoval, Mending, Vacated,
+    Vacating,
+};
+use quorate_proto::{
+    Diagnostic, EtcdMember, Goal, NodeFacts, NodeName, Occasion, Role as OperatorRole,
+};
+
+use super::steps::ClusterSteps;
+use super::{Removal, Steps, Then, Title, back_up, repair_scope};
+use crate::plan::wrong_data::WrongData;
+use crate::plan::{
+    Blocked, ClusterState, ConcurrencyGroup, DesiredSteps, Observed, StepsBuilder, check_apart,
+};
+use crate::spec::{ClusterSpec, NodeSpec, Role};
+
+/// One run of a repair.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Repair {
+    /// The command that continues it.
+    pub command: String,
+    pub work: RepairWork,
+}
+
+/// What a run of a repair does.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RepairWork {
+    /// An action on these nodes or, without any, on a control plane that serves.
+    Mend {
+        id: String,
+        nodes: BTreeSet<NodeName>,
+        action: Action,
+    },
+    /// The steps of `quorate apply` for these nodes or, without any, for the objects of the cluster.
+    /// With `joins` it also waits until they are Ready, and labels them.
+    Settings {
+        nodes: BTreeSet<NodeName>,
+        joins: bool,
+    },
+    /// The checks with which `quorate apply` ends.
+    Verify,
+    /// Removes the learner with this ID from etcd.
+    RemoveLearner(u64),
+    /// Removes the member of a node from etcd. `drain` is for a node that is reset afterwards.
+    Leave {
+        node: NodeName,
+        drain: Option<Evictions>,
+        backup: bool,
+    },
+    Vacate {
+        node: NodeName,
+        part: Vacated,
+    },
+}
+
+impl Repair {
+    pub fn new(command: impl Into<String>, work: RepairWork) -> Self {
+        Self { command: command.into(), work }
+    }
+
+    /// Returns whether it takes the only member with wrong data out of a quorum of right ones.
+    pub(super) fn isolates(&self, wrong: &WrongData) -> bool {
+        let is_only =
+            |node: &NodeName| wrong.has_quorum && wrong.defects.iter().all(|it| it.node == *node);
+        matches!(&self.work, RepairWork::Leave { node, .. } | RepairWork::Vacate { node, .. } if is_only(node))
+    }
+}
+
+impl Steps for Repair {
+    fn title(&self, cluster: &str) -> Title {
+        let listed = |nodes: &BTreeSet<NodeName>| match nodes.first() {
+            None => format!("cluster {cluster}"),
+            Some(only) if nodes.len() == 1 => only.to_string(),
+            Some(_) => format!("{} nodes", nodes.len()),
+        };
+        let (purpose, done) = match &self.work {
+            RepairWork::Mend { action: Action::Release(node), .. } => (
+                format!("to release the pods of {node}"),
+                format!("{node} is out of service: its pods and volumes can move"),
+            ),
+            RepairWork::Mend { nodes, .. } => (
+                format!("to repair {}", listed(nodes)),
+                format!("remedy applied to {}", listed(nodes)),
+            ),
+            RepairWork::Settings { nodes, joins: true } => {
+                (format!("to join {}", listed(nodes)), format!("{} joined", listed(nodes)))
+            }
+            RepairWork::Settings { nodes, .. } => (
+                format!("to repair {}", listed(nodes)),
+                format!("settings of {} written again", listed(nodes)),
+            ),
+            RepairWork::Verify => {
+                ("to verify the cluster".to_owned(), format!("cluster {cluster} serves"))
+            }
+            RepairWork::RemoveLearner(id) => {
+                ("to remove a learner".to_owned(), format!("learner {id:x} removed from etcd"))
+            }
+            RepairWork::Leave { node, .. } => {
+                (format!("to take {node} out of service"), format!("{node} is out of service"))
+            }
+            RepairWork::Vacate { node, part } => {
+                (format!("to clear {node}"), format!("{node} is free of {}", part.row()))
+            }
+        };
+        let (command, purpose) = (self.command.clone(), Some(purpose));
+        Title { command, purpose, idle: done.clone(), done, ..Title::default() }
+    }
+
+    fn least_role(&self) -> OperatorRole {
+        match self.work {
+            RepairWork::Mend { .. } | RepairWork::Settings { .. } | RepairWork::Verify => {
+                OperatorRole::Operator
+            }
+            RepairWork::RemoveLearner(_) | RepairWork::Leave { .. } | RepairWork::Vacate { .. } => {
+                OperatorRole::Admin
+            }
+        }
+    }
+
+    fn steps(&self, spec: &ClusterSpec, observed: &Observed) -> Result<DesiredSteps, Blocked> {
+        match &self.work {
+            RepairWork::Mend { id, nodes, action } => mend(id, nodes, action, spec, observed),
+            RepairWork::Settings { nodes, joins } => {
+                repair_scope::settings(nodes, *joins, spec, observed)
+            }
+            RepairWork::Verify => repair_scope::checks(spec, observed),
+            RepairWork::RemoveLearner(id) => remove_learner(*id, spec, observed),
+            RepairWork::Leave { node, drain, backup } => {
+                leave(specified(spec, node)?, *drain, *backup, spec, observed)
+            }
+            RepairWork::Vacate { node, part } => {
+                let (others, seen) = without(node, spec, observed);
+                let state = ClusterState::of_existing(&others, &seen)?;
+                let on = kube(&StepsBuilder::new(spec, &state), &state, specified(spec, node)?);
+                let goal = HostGoal::Vacated(Box::new(Vacating::new(on, *part)));
+                Ok(DesiredSteps::single(node, Goal::Host(goal)))
+            }
+        }
+    }
+}
+
+fn refused(node: &NodeName, why: String, hint: impl Into<String>) -> Blocked {
+    Blocked::Withheld(vec![Diagnostic::new("repair-refused", why).on(node).hint(hint.into())])
+}
+
+fn specified<'a>(spec: &'a ClusterSpec, node: &NodeName) -> Result<&'a NodeSpec, Blocked> {
+    let unknown = || format!("cluster {} has no node {node}", spec.name);
+    spec.node(node).ok_or_else(|| refused(node, unknown(), "`quorate status` lists the nodes"))
+}
+
+/// Returns the cluster as it is without a node.
+fn without(node: &NodeName, spec: &ClusterSpec, observed: &Observed) -> (ClusterSpec, Observed) {
+    let (mut spec, mut observed) = (spec.clone(), observed.clone());
+    spec.nodes.retain(|it| it.name != *node);
+    observed.nodes.remove(node);
+    (spec, observed)
+}
+
+fn kube(builder: &StepsBuilder, state: &ClusterState, node: &NodeSpec) -> KubeNode {
+    let entry = match node.main_role() {
+        Role::ControlPlane => state.entry(&node.name),
+        Role::Etcd => Entry::Member,
+        Role::Worker => Entry::Worker,
+        Role::LoadBalancer => Entry::LoadBalancer,
+    };
+    builder.kube(node, entry)
+}
+
+fn mend(
+    id: &str,
+    nodes: &BTreeSet<NodeName>,
+    action: &Action,
+    spec: &ClusterSpec,
+    observed: &Observed,
+) -> Result<DesiredSteps, Blocked> {
+    if let Action::Release(node) = action
+        && observed.facts(&specified(spec, node)?.name).is_some()
+    {
+        let why = format!("the agent of {node} answers, so its machine is running");
+        return Err(refused(
+            node,
+            why,
+            format!("switch it off, or run `quorate node drain {node}`"),
+        ));
+    }
+    // The problem of a worker may be the one to repair.
+    let (state, _) = check_apart(spec, observed, |it| ClusterState::of_existing(spec, it))?;
+    let mut builder = StepsBuilder::new(spec, &state);
+    let mut on = Vec::from_iter(nodes.iter().filter_map(|node| spec.node(node)));
+    if nodes.is_empty() {
+        on.push(state.primary(spec)?);
+    }
+    for node in on {
+        let goal = Mending::new(id.to_owned(), kube(&builder, &state, node), action.clone());
+        builder.add(&node.name, Goal::Host(HostGoal::Mended(Box::new(goal))), &[]);
+    }
+    let mut desired = builder.finish();
+    for step in &mut desired.steps {
+        step.restarts = action.component().map(|component| format!("restarts {component}"));
+    }
+    Ok(desired)
+}
+
+fn remove_learner(
+    id: u64,
+    spec: &ClusterSpec,
+    observed: &Observed,
+) -> Result<DesiredSteps, Blocked> {
+    let state = ClusterState::of_existing(spec, observed)?;
+    let (primary, mut builder) = (state.primary(spec)?, StepsBuilder::new(spec, &state));
+    let (_, etcd) = observed.etcd().ok_or(Blocked::EtcdUnreachable)?;
+    let learner = etcd.members.iter().find(|member| member.id == id && member.is_joining());
+    if let Some((learner, node)) = learner.zip(format!("learner-{id:x}").parse().ok()) {
+        let removal = MemberRemoval {
+            on: kube(&builder, &state, primary),
+            node,
+            id,
+            peer_url: learner.peer_urls.first().cloned().unwrap_or_default(),
+            alive: false,
+        };
+        let goal = Goal::Etcd(EtcdGoal::EtcdMemberRemoved(removal));
+        builder.add_in_group(ConcurrencyGroup::Membership, &primary.name, goal, &[]);
+    }
+    Ok(builder.finish())
+}
+
+/// Returns the steps of a removal that keeps the Node object.
+fn leave(
+    node: &NodeSpec,
+    drain: Option<Evictions>,
+    backup: bool,
+    spec: &ClusterSpec,
+    observed: &Observed,
+) -> Result<DesiredSteps, Blocked> {
+    let name = &node.name;
+    let Some(facts) = observed.facts(name) else {
+        let why = observed.why_unreachable(name).unwrap_or_default();
+        let hint = "start its machine and its agent, then run the same command again";
+        return Err(refused(name, format!("{name} is unreachable ({why})"), hint));
+    };
+    let (others, seen) = without(name, spec, observed);
+    if drain.is_some() && node.roles.contains(&Role::ControlPlane) {
+        require_other_planes(name, facts.nodes.is_some(), &others, &seen)?;
+        Removal::keep_static_pods(facts, &others, &seen)?;
+    }
+    // What would block the join has to be known while the node is still there.
+    ClusterSteps::checked(&others, &seen, &[])?;
+    let is_member = |it: &EtcdMember| it.healthy && it.is_of(name, node.address);
+    let removal = Removal {
+        node: name.clone(),
+        addresses: node.addresses().collect(),
+        alive: drain.is_some() || seen.etcd().is_some_and(|it| it.1.members.iter().any(is_member)),
+        evictions: drain.unwrap_or_default(),
+        backup: false,
+        then: Then::Nothing,
+    };
+    let mut desired = removal.steps(&others, &seen)?;
+    if backup && spec.has_member(name) {
+        // By the nodes that make backups anyway. Without this node, another one would begin to.
+        let mut builder = StepsBuilder::new(spec, &ClusterState::of_existing(&others, &seen)?);
+        let backups = back_up::before(Occasion::Removal, &mut builder, spec, &seen, &[]);
+        desired.steps.iter_mut().for_each(|step| step.after.extend(backups.iter().cloned()));
+        desired.steps.splice(..0, builder.finish().steps);
+    }
+    Ok(repair_scope::retain(desired, |step| {
+        let kind = step.goal.kind();
+        ![Kind::NodeRemoved, Kind::SpecCopied].contains(&kind)
+            && (kind != Kind::NodeDrained || drain.is_some())
+    }))
+}
+
+/// Requires that another control plane has the authorities and serves. All have to, if this one does.
+fn require_other_planes(
+    node: &NodeName,
+    serves: bool,
+    others: &ClusterSpec,
+    observed: &Observed,
+) -> Result<(), Blocked> {
+    let nodes = observed.node_list();
+    let can_take_over = |it: &&NodeSpec| {
+        let object = nodes.as_ref().ok().and_then(|all| all.get(&it.name));
+        observed.facts(&it.name).is_some_and(|it| it.nodes.is_some() && it.kubernetes.ca_key)
+            && !object.is_some_and(NodeFacts::in_maintenance)
+    };
+    let (working, down): (Vec<_>, Vec<_>) =
+        others.with_role(Role::ControlPlane).partition(can_take_over);
+    if working.is_empty() {
+        let why =
+            format!("no other control plane serves, and {node} may have the only authorities");
+        return Err(refused(node, why, "repair or add another control plane first"));
+    }
+    match down.first().filter(|_| serves) {
+        Some(it) => Err(Blocked::Disruption { node: node.clone(), missing: it.name.to_string() }),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,105 @@
+//! Selects those steps of `quorate apply` that a repair needs.
+
+use std::collections::{BTreeSet, HashMap};
+
+use quorate_proto::goal::{BalancerGoal, ClusterGoal, EtcdGoal, Kind};
+use quorate_proto::{Goal, NodeName, StepId};
+
+use super::Steps as _;
+use super::bring_up::BringUp;
+use crate::plan::{Blocked, ClusterState, DesiredSteps, Observed, Step};
+use crate::spec::ClusterSpec;
+
+/// The objects of the cluster that belong to no add-on of cluster.yaml.
+const OF_CLUSTER: [Kind; 5] =
+    [Kind::ClusterConfig, Kind::JoinAccess, Kind::Addons, Kind::Network, Kind::NodeLabels];
+
+/// Returns the steps of these nodes, and those that other nodes execute for them.
+pub(super) fn settings(
+    nodes: &BTreeSet<NodeName>,
+    joins: bool,
+    spec: &ClusterSpec,
+    observed: &Observed,
+) -> Result<DesiredSteps, Blocked> {
+    let mut desired = BringUp::DEFAULT.steps(spec, observed)?;
+    // Also with all its disks empty, a cluster is never initialised by a repair.
+    let (state, _) = crate::plan::check_apart(spec, observed, |it| ClusterState::of(spec, it))?;
+    if !state.initialised {
+        return Err(Blocked::NoCluster);
+    }
+    desired.warnings.retain(|it| it.withheld().is_some_and(|(node, _)| nodes.contains(node)));
+    for step in desired.steps.iter_mut().filter(|_| joins) {
+        if let Goal::Cluster(ClusterGoal::NodesReady(ready)) = &mut step.goal {
+            ready.retain(|node| nodes.contains(node));
+        } else if let Goal::Cluster(ClusterGoal::NodeLabels(labels)) = &mut step.goal {
+            labels.retain(|node, _| nodes.contains(node));
+        }
+    }
+    Ok(retain(desired, |step| is_needed(step, nodes, joins, observed)))
+}
+
+fn is_needed(step: &Step, nodes: &BTreeSet<NodeName>, joins: bool, observed: &Observed) -> bool {
+    let (kind, facts) = (step.goal.kind(), observed.facts(&step.id.node));
+    if let Goal::Balancer(BalancerGoal::BackendDrained(node) | BalancerGoal::BackendUp(node)) =
+        &step.goal
+    {
+        // A stopped load balancer sends no connections, and an unreachable one may.
+        let runs = facts.map_or(step.transient, |it| it.kubernetes.stopped.is_empty());
+        return nodes.contains(node) && runs;
+    }
+    if let Goal::Etcd(EtcdGoal::EtcdCertificateIssued(signing)) = &step.goal {
+        return nodes.contains(&signing.subject.node);
+    }
+    if let Goal::Cluster(goal) = &step.goal {
+        let subject = if let ClusterGoal::NodeReturned(node) = goal {
+            Some(node)
+        } else if let ClusterGoal::KubeletServing(kubelet) = goal {
+            Some(&kubelet.node)
+        } else {
+            step.drained_node()
+        };
+        return subject.is_some_and(|node| nodes.contains(node))
+            || [Kind::BootstrapToken, Kind::BootstrapTokenDeleted].contains(&kind)
+            || (joins && [Kind::NodesReady, Kind::NodeLabels].contains(&kind))
+            || (nodes.is_empty() && OF_CLUSTER.contains(&kind));
+    }
+    // The guards read from these whether the other control planes serve.
+    let shows_health = kind == Kind::ApiServerReady && facts.is_some_and(|it| it.nodes.is_some());
+    let admits = joins && kind == Kind::Firewall && facts.is_some();
+    // The applied specification has no credentials of registries.
+    let is_own = nodes.contains(&step.id.node)
+        && ![Kind::EtcdHealthy, Kind::SpecCopied].contains(&kind)
+        && (joins || kind != Kind::Registries);
+    is_own || shows_health || admits
+}
+
+/// Returns the waits of `quorate apply`, and the step that spreads CoreDNS.
+pub(super) fn checks(spec: &ClusterSpec, observed: &Observed) -> Result<DesiredSteps, Blocked> {
+    let desired = BringUp::DEFAULT.steps(spec, observed)?;
+    Ok(retain(desired, |step| {
+        let kind = step.goal.kind();
+        (step.goal.is_awaited() && kind != Kind::AddonReady) || kind == Kind::DnsSpread
+    }))
+}
+
+/// Removes steps. One that waited for them waits for what they waited for, except tokens and drains.
+pub(super) fn retain(mut desired: DesiredSteps, is_kept: impl Fn(&Step) -> bool) -> DesiredSteps {
+    let (mut dropped, mut transient) = (HashMap::<StepId, Vec<StepId>>::new(), BTreeSet::new());
+    desired.steps.retain_mut(|step| {
+        let mut after = BTreeSet::new();
+        for id in std::mem::take(&mut step.after) {
+            match dropped.get(&id) {
+                Some(inherited) => after.extend(inherited.iter().cloned()),
+                None => drop(after.insert(id)),
+            }
+        }
+        if !is_kept(step) {
+            dropped.insert(step.id.clone(), Vec::from_iter(&after - &transient));
+            return false;
+        }
+        transient.extend(step.transient.then(|| step.id.clone()));
+        step.after = Vec::from_iter(after);
+        true
+    });
+    desired
+}

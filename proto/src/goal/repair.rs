@@ -1,0 +1,121 @@
+//! The goals of `quorate repair` and `quorate node rejoin`.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Interruption, KubeNode};
+use crate::id::NodeName;
+use crate::table::table;
+
+table! {
+    /// A service or static pod that quorate runs on a node. Its row is what its restart interrupts.
+    #[non_exhaustive]
+    Component: Interruption;
+
+    Containerd "containerd" => Interruption::Containerd;
+    Kubelet "kubelet" => Interruption::Kubelet;
+    Etcd "etcd" => Interruption::Etcd;
+    ApiServer "kube-apiserver" => Interruption::ControlPlane;
+    ControllerManager "kube-controller-manager" => Interruption::Controllers;
+    Scheduler "kube-scheduler" => Interruption::Controllers;
+    Haproxy "haproxy" => Interruption::Balancer;
+    Nginx "nginx" => Interruption::Balancer;
+    Keepalived "keepalived" => Interruption::Balancer;
+}
+
+/// A remedy that a node carries out once, and that deletes nothing.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Action {
+    Restart(Component),
+    /// The component gets the files that it had at the end of the last complete run.
+    PutBack(Component),
+    /// The same for the certificate authority of a worker.
+    PutBackAuthority,
+    /// Network configurations that have appeared since that run are moved aside.
+    PutBackNetwork,
+    /// CoreDNS gets the Corefile and the image of that run, and its replicas if it has none.
+    PutBackDns,
+    RestartNetworkPlugin,
+    RestartKubeProxy,
+    /// A pod of the system, as `NAMESPACE/NAME`.
+    RestartPod(String),
+    RestartDns,
+    /// Ends etcd's alarm CORRUPT, if the members that answer have the same data.
+    EndAlarm,
+    /// Gives a machine that is off Kubernetes' out-of-service taint.
+    Release(NodeName),
+    /// Removes that taint from a node that runs again.
+    Readmit(NodeName),
+}
+
+impl Action {
+    /// Returns what it acts on. A run has one action for each subject of a node.
+    pub fn subject(&self) -> &str {
+        match self {
+            Self::Restart(component) | Self::PutBack(component) => component.id(),
+            Self::PutBackAuthority => "ca.crt",
+            Self::PutBackNetwork | Self::RestartNetworkPlugin => "network-plugin",
+            Self::PutBackDns | Self::RestartDns => "coredns",
+            Self::RestartKubeProxy => "kube-proxy",
+            Self::RestartPod(_) => "pod",
+            Self::EndAlarm => "etcd-alarm",
+            Self::Release(node) | Self::Readmit(node) => node.as_str(),
+        }
+    }
+
+    /// Returns the component that it restarts.
+    pub fn component(&self) -> Option<Component> {
+        if let Self::Restart(component) | Self::PutBack(component) = self {
+            return Some(*component);
+        }
+        (*self == Self::PutBackAuthority).then_some(Component::Kubelet)
+    }
+
+    /// Returns what it interrupts.
+    pub fn interrupts(&self) -> Option<Interruption> {
+        self.component().map(Component::row)
+    }
+}
+
+/// A node has carried out an action, or no longer needs it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Mending {
+    /// Distinguishes the request from earlier ones.
+    pub id: String,
+    pub on: KubeNode,
+    pub action: Action,
+}
+
+impl Mending {
+    pub fn new(id: String, on: KubeNode, action: Action) -> Self {
+        Self { id, on, action }
+    }
+}
+
+/// A node has given up a part of the cluster, so that it can join again.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Vacating {
+    pub on: KubeNode,
+    pub part: Vacated,
+}
+
+impl Vacating {
+    pub fn new(on: KubeNode, part: Vacated) -> Self {
+        Self { on, part }
+    }
+}
+
+table! {
+    /// What a node gives up. Its row is the name in messages.
+    #[non_exhaustive]
+    Vacated: &'static str;
+
+    Process "process" => "the running etcd member";
+    Member "member" => "the data of the previous etcd member";
+    Node "node" => "Kubernetes and etcd";
+}
