@@ -20,7 +20,7 @@ IN_CHROMIUM := cargo test $(CARGO_FLAGS) --test all web::browser -- --ignored --
 # Removes the nodes also if the command fails. KEEP=1 leaves them.
 DOWN_AFTER = $(if $(KEEP),,trap '$(LAB_COMMAND) down' EXIT;)
 
-.PHONY: help build test check test-all fmt lint doc deny units unit schema cases lab lab-test crash-matrix topologies doctor-matrix cilium-test drill-matrix monitoring-test rules demo demo-down web-test web-shots bench-page bench-bringup bench-failover bench-etcd bench-overhead bench-upgrade upgrade-chain restore-matrix bench-backup bench-apply bench-agent bench-storm bench-storm-lab bench-enrol bench-fleet bench-rollout fleet measured bench-large bench-ansible sim fuzz packages packages-check release agent-deb vm-test
+.PHONY: help build test check test-all fmt lint doc deny units unit schema cases lab lab-test crash-matrix topologies doctor-matrix soak cilium-test drill-matrix monitoring-test rules demo demo-down web-test web-shots bench-page bench-bringup bench-failover bench-etcd bench-overhead bench-upgrade upgrade-chain restore-matrix bench-backup bench-apply bench-agent bench-storm bench-storm-lab bench-enrol bench-fleet bench-rollout fleet measured bench-large bench-ansible sim fuzz packages packages-check release agent-deb vm-test
 
 help:
 	@sed -n 's/^## /\n/p; s/^\([a-z-]*\):.*## /  \1\t/p' $(MAKEFILE_LIST) | tail -n +2 | expand -t 20
@@ -120,8 +120,11 @@ cases: agent-deb ## specifications and machines that people have met, from tests
 topologies: agent-deb ## clusters of different shapes and versions, each broken once; ONLY="v1.37.2 rpm::" for some (root, Debian, hours)
 	$(LAB_ENV) tests/lab/topologies $(ONLY)
 
-doctor-matrix: agent-deb ## `quorate doctor` has to name the causes of provoked failures; ONLY=kubelet,VRRP for some (root, Debian, half an hour)
+doctor-matrix: agent-deb ## `quorate doctor` has to name provoked failures, and `quorate repair` to end them; ONLY=kubelet,VRRP for some (root, Debian, over an hour)
 	$(LAB_ENV) tests/lab/matrix doctor::matrix
+
+soak: agent-deb ## pairs of faults on a cluster with tenants, and `quorate repair`; ROUNDS=30 from SEED=1 (root, Debian, hours)
+	SEED=$(or $(SEED),1) ROUNDS=$(or $(ROUNDS),30) $(LAB_ENV) tests/lab/play soak
 
 cilium-test: agent-deb ## Cilium, built from its Go module, replaces kube-proxy and enforces a NetworkPolicy (root, Debian, half an hour)
 	$(LAB_ENV) tests/lab/matrix cilium::

@@ -1,4 +1,5 @@
-//! `quorate doctor` names the cause of provoked failures first. `make doctor-matrix` tries all.
+//! `quorate doctor` names the cause of provoked failures first, and `quorate repair` ends them or
+//! says what a person has to do. `make doctor-matrix` tries all.
 
 use std::fs;
 use std::process::Command;
@@ -91,6 +92,26 @@ pub(crate) fn await_health(cluster: &Cluster) -> Option<Diagnosis> {
     until(HEALTHY_WITHIN, || Some(Diagnosis::of(cluster)).filter(Diagnosis::is_clean))
 }
 
+/// Runs `quorate repair`, and undoes by hand what is left. Returns whether it has done what the case
+/// expects, and its result.
+fn repair(cluster: &Cluster, case: &Case) -> (bool, String) {
+    let began = Instant::now();
+    let output = cluster.quorate(&["repair", "--yes"]);
+    let took = began.elapsed().as_secs();
+    if output.status.success() {
+        let is_verified = cluster.quorate(&["verify"]).status.success();
+        let result = if is_verified { format!("in {took} s") } else { "NOT VERIFIED".to_owned() };
+        if !case.needs_person {
+            return (is_verified, result);
+        }
+    }
+    let refers = output.status.code() == Some(1) && text(&output).contains("needs a person: ");
+    case.repair(cluster);
+    assert!(await_health(cluster).is_some(), "{}", text(&cluster.quorate(&["doctor"])));
+    let is_right = refers && case.needs_person;
+    (is_right, if is_right { "by a person" } else { "WRONG" }.to_owned())
+}
+
 /// Returns whether the case has passed, and its row of the table.
 fn play(cluster: &Cluster, case: &Case) -> (bool, String) {
     println!("== {}", case.name);
@@ -109,19 +130,18 @@ fn play(cluster: &Cluster, case: &Case) -> (bool, String) {
         (found.is_empty() || Diagnosis::of(cluster).names(case)).then_some(found)
     });
     let contradictions = contradictions.map_or_else(|| "unknown".to_owned(), |it| it.join(", "));
-    // For the reader of the log.
-    cluster.quorate(&["doctor"]);
-    case.repair(cluster);
-    assert!(await_health(cluster).is_some(), "{}", text(&cluster.quorate(&["doctor"])));
-    let has_passed = named.is_some() && longest < LIMITS[1] && contradictions.is_empty();
+    let (is_right, repaired) = repair(cluster, case);
+    let has_passed =
+        named.is_some() && longest < LIMITS[1] && contradictions.is_empty() && is_right;
     let named = named.map_or_else(
         || "no | ".to_owned(),
         |(after, count)| format!("{} s | {count}", after.as_secs()),
     );
     let before = first.filter(|first| first != case.cause.id()).unwrap_or_default();
     let (name, cause, longest) = (case.name, case.cause, longest.as_secs_f64());
-    let row =
-        format!("| {name} | `{cause}` | {named} | {before} | {longest:.1} s | {contradictions} |");
+    let row = format!(
+        "| {name} | `{cause}` | {named} | {before} | {longest:.1} s | {contradictions} | {repaired} |"
+    );
     println!("{row}, healthy after {} s", began.elapsed().as_secs());
     (has_passed, row)
 }
@@ -133,7 +153,7 @@ fn play_all(cluster: &Cluster, cases: &[Case]) -> Vec<(bool, String)> {
     let longest = healthy.iter().map(|it| it.took).max().unwrap();
     let has_passed = healthy.iter().all(Diagnosis::is_clean) && longest < LIMITS[0];
     let found: usize = healthy.iter().map(|it| it.causes().len()).sum();
-    let row = format!("| none | | | {found} | | {:.1} s | |", longest.as_secs_f64());
+    let row = format!("| none | | | {found} | | {:.1} s | | |", longest.as_secs_f64());
     let cases = cases.iter().filter(|case| is_selected(case.name));
     std::iter::once((has_passed, row)).chain(cases.map(|case| play(cluster, case))).collect()
 }
@@ -147,7 +167,7 @@ pub(crate) fn conclude(headings: &[&str], rows: &[(bool, String)]) {
     assert_eq!(failed, 0);
 }
 
-const HEADINGS: [&str; 7] = [
+const HEADINGS: [&str; 8] = [
     "failure",
     "cause",
     "named first after",
@@ -155,11 +175,12 @@ const HEADINGS: [&str; 7] = [
     "named before",
     "longest run",
     "contradicted by",
+    "repaired",
 ];
 
 #[test]
 #[ignore = "needs the lab"]
-fn causes_of_five_failures_are_named() {
+fn five_failures_are_named_and_repaired() {
     let cluster = Cluster::ready();
     await_health(&cluster).unwrap();
     for case in STACKED.iter().take(5) {
@@ -188,7 +209,7 @@ fn bundle_has_no_secrets() {
 }
 
 #[test]
-#[ignore = "half an hour: make doctor-matrix"]
+#[ignore = "an hour: make doctor-matrix"]
 fn matrix_of_stacked_etcd() {
     let cluster = Cluster::redundant_stacked();
     conclude(&HEADINGS, &play_all(&cluster, STACKED));

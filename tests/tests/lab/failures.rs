@@ -49,6 +49,8 @@ pub(crate) struct Case {
     repair: &'static str,
     /// The scripts are those of tests/lab, and get the node as `$NODE`.
     is_outside: bool,
+    /// Whether `quorate repair` has to leave it to a person.
+    pub(crate) needs_person: bool,
 }
 
 pub(crate) const fn case(
@@ -58,11 +60,15 @@ pub(crate) const fn case(
     provoke: &'static str,
     repair: &'static str,
 ) -> Case {
-    Case { name, cause, nodes, provoke, repair, is_outside: false }
+    Case { name, cause, nodes, provoke, repair, is_outside: false, needs_person: false }
 }
 
-const fn from_outside(case: Case) -> Case {
-    Case { is_outside: true, ..case }
+pub(crate) const fn from_outside(case: Case) -> Case {
+    Case { is_outside: true, ..manual(case) }
+}
+
+const fn manual(case: Case) -> Case {
+    Case { needs_person: true, ..case }
 }
 
 impl Case {
@@ -105,9 +111,9 @@ pub(crate) const STACKED: &[Case] = &[
         "echo KUBELET_EXTRA_ARGS=--no-such-flag >/etc/default/kubelet; systemctl restart \
          kubelet",
         "rm /etc/default/kubelet; systemctl restart kubelet"),
-    case("the port of the kubelet is blocked", Cause::PortBlocked, "worker-1",
+    manual(case("the port of the kubelet is blocked", Cause::PortBlocked, "worker-1",
         "block tcp dport 10250",
-        "unblock"),
+        "unblock")),
     case("a copy of a manifest is left in its folder", Cause::ManifestRepeated, "cp-3",
         "cp /etc/kubernetes/manifests/kube-scheduler.yaml \
          /etc/kubernetes/manifests/kube-scheduler.yaml.bak",
@@ -122,26 +128,27 @@ pub(crate) const STACKED: &[Case] = &[
         "lab kill $NODE", "lab boot $NODE")),
     from_outside(case("the cable of a worker is pulled", Cause::MachineDown, "worker-1",
         "lab cut $NODE", "lab mend $NODE")),
-    case("the agent is stopped", Cause::AgentDown, "worker-1",
+    // The site of the lab has no login to these nodes.
+    manual(case("the agent is stopped", Cause::AgentDown, "worker-1",
         "systemctl stop quorate-agent",
-        "systemctl start quorate-agent"),
-    case("the executor is stopped", Cause::AgentDown, "lb-2",
+        "systemctl start quorate-agent")),
+    manual(case("the executor is stopped", Cause::AgentDown, "lb-2",
         "systemctl stop quorate-executor.socket quorate-executor",
-        "systemctl start quorate-executor.socket"),
+        "systemctl start quorate-executor.socket")),
     from_outside(case("a clock is a minute ahead", Cause::ClockWrong, "worker-1",
         "step-clock $NODE +1m", "step-clock $NODE back")),
-    case("two machines are clones", Cause::SameMachineId, "lb-2 worker-1",
+    manual(case("two machines are clones", Cause::SameMachineId, "lb-2 worker-1",
         "keep /etc/machine-id; echo 0123456789abcdef0123456789abcdef >/etc/machine-id",
-        "put_back /etc/machine-id"),
-    case("a disk is full", Cause::DiskFull, "lb-2",
+        "put_back /etc/machine-id")),
+    manual(case("a disk is full", Cause::DiskFull, "lb-2",
         "mount -t tmpfs -o size=4m tmpfs /var/log; cat /dev/zero >/var/log/large || true",
-        "umount --lazy /var/log"),
-    case("a disk has no inodes left", Cause::DiskFull, "lb-2",
+        "umount --lazy /var/log")),
+    manual(case("a disk has no inodes left", Cause::DiskFull, "lb-2",
         "mount -t tmpfs -o nr_inodes=50 tmpfs /var/log; touch /var/log/{1..60} || true",
-        "umount --lazy /var/log"),
+        "umount --lazy /var/log")),
     case("containerd is stopped, and the journal is gone", Cause::ServiceStopped, "worker-1",
-        "systemctl stop containerd; rm -r /run/log/journal/*",
-        "systemctl restart systemd-journald containerd"),
+        "systemctl stop containerd; rm -r /run/log/journal/*; systemctl restart systemd-journald",
+        "systemctl restart containerd"),
     case("HAProxy is stopped everywhere", Cause::ServiceStopped, "lb-1 lb-2",
         "systemctl stop haproxy",
         "systemctl start haproxy"),
@@ -171,10 +178,10 @@ pub(crate) const STACKED: &[Case] = &[
          reset-failed; systemctl restart --no-block haproxy",
         "put_back /etc/haproxy/haproxy.cfg; systemctl reset-failed; systemctl restart \
          --no-block haproxy"),
-    case("another program has the port of the kubelet", Cause::PortInUse, "worker-1",
+    manual(case("another program has the port of the kubelet", Cause::PortInUse, "worker-1",
         "systemctl stop kubelet; systemd-run --unit=other socat \
          TCP-LISTEN:10250,fork,reuseaddr /dev/null; systemctl start kubelet",
-        "systemctl stop other; systemctl restart kubelet"),
+        "systemctl stop other; systemctl restart kubelet")),
     case("the manifest of an API server is deleted", Cause::ManifestMissing, "cp-2",
         "keep /etc/kubernetes/manifests/kube-apiserver.yaml; rm \
          /etc/kubernetes/manifests/kube-apiserver.yaml",
@@ -194,42 +201,42 @@ pub(crate) const STACKED: &[Case] = &[
     case("an API server hangs", Cause::ApiServerNotReady, "cp-1",
         "pkill -STOP kube-apiserver",
         "pkill -CONT kube-apiserver"),
-    case("the port of an API server is blocked", Cause::PortBlocked, "cp-2",
+    manual(case("the port of an API server is blocked", Cause::PortBlocked, "cp-2",
         "block tcp dport 6443",
-        "unblock"),
-    case("the port between members of etcd is blocked", Cause::PortBlocked, "cp-3",
+        "unblock")),
+    manual(case("the port between members of etcd is blocked", Cause::PortBlocked, "cp-3",
         "block tcp dport 2380",
-        "unblock"),
+        "unblock")),
     case("etcd has the alarm CORRUPT", Cause::EtcdCorrupt, "cp-1",
         "alarm 1 2",
         "alarm 2 2"),
     case("a join has left a learner", Cause::LearnerLeft, "cp-1",
         "etcdctl member add left --learner --peer-urls=https://10.77.0.99:2380",
         "etcdctl member remove $(etcdctl member list | awk -F, '/0.99:/ {print $1}')"),
-    case("the disk of etcd is slow", Cause::EtcdDiskSlow, "cp-3",
+    manual(case("the disk of etcd is slow", Cause::EtcdDiskSlow, "cp-3",
         "fault inject disk-slow 0",
-        "fault undo disk-slow"),
+        "fault undo disk-slow")),
     case("the database of a member is damaged", Cause::EtcdDamaged, "cp-3",
         "pkill -STOP -x etcd; keep $db; truncate --size=10000 $db; pkill -KILL -x etcd",
         "put_back $db"),
     case("a backend is disabled", Cause::BackendDisabled, "lb-1",
         "backend maint",
         "backend ready"),
-    case("VRRP is blocked", Cause::VirtualIpSplit, "lb-1 lb-2",
+    manual(case("VRRP is blocked", Cause::VirtualIpSplit, "lb-1 lb-2",
         "block meta l4proto 112",
-        "unblock"),
-    case("VXLAN is blocked", Cause::PodNetworkBlocked, "worker-1",
+        "unblock")),
+    manual(case("VXLAN is blocked", Cause::PodNetworkBlocked, "worker-1",
         "block udp dport 8472",
-        "unblock"),
+        "unblock")),
     case("forwarding is off", Cause::SettingsDiffer, "worker-1",
         "sysctl net.ipv4.ip_forward=0",
         "sysctl net.ipv4.ip_forward=1"),
-    case("the MTU of a node is smaller", Cause::MtuDiffers, "worker-1",
+    manual(case("the MTU of a node is smaller", Cause::MtuDiffers, "worker-1",
         "ip link set host0 mtu 1400",
-        "ip link set host0 mtu 1500"),
-    case("a switch drops large packets", Cause::PathMtu, "cp-3",
+        "ip link set host0 mtu 1500")),
+    manual(case("a switch drops large packets", Cause::PathMtu, "cp-3",
         "block ip saddr != 10.77.0.1 meta length gt 1400",
-        "unblock"),
+        "unblock")),
     case("the rules of kube-proxy are gone", Cause::ServicesUnreachable, "worker-1",
         "pkill -STOP kube-proxy; nft delete table ip kube-proxy",
         "pkill -KILL kube-proxy"),
@@ -251,9 +258,9 @@ pub(crate) const STACKED: &[Case] = &[
     case("CoreDNS forwards to itself", Cause::DnsLoop, "cp-1",
         "corefile 's, /etc/resolv.conf, 127.0.0.1,'",
         "corefile 's, 127.0.0.1, /etc/resolv.conf,'"),
-    case("a node is cordoned", Cause::NodeCordoned, "cp-1",
+    manual(case("a node is cordoned", Cause::NodeCordoned, "cp-1",
         "kubectl cordon cp-1",
-        "kubectl uncordon cp-1"),
+        "kubectl uncordon cp-1")),
     case("a certificate has expired", Cause::CertificateExpired, "cp-2",
         "renew_for 1s",
         "renew_for 8760h"),
@@ -265,10 +272,10 @@ pub(crate) const STACKED: &[Case] = &[
         "keep /etc/kubernetes/pki/apiserver.key; rm /etc/kubernetes/pki/apiserver.key; pkill \
          -KILL kube-apiserver",
         "put_back /etc/kubernetes/pki/apiserver.key"),
-    case("a backup fails", Cause::BackupFails, "cp-2",
+    manual(case("a backup fails", Cause::BackupFails, "cp-2",
         "mv /var/backups/quorate /var/backups/kept; touch /var/backups/quorate; back_up || \
          true",
-        "rm /var/backups/quorate; mv /var/backups/kept /var/backups/quorate; back_up"),
+        "rm /var/backups/quorate; mv /var/backups/kept /var/backups/quorate; back_up")),
 ];
 
 /// The failures of [`Cluster::redundant_external`].
@@ -279,9 +286,9 @@ pub(crate) const EXTERNAL: &[Case] = &[
         "systemctl start etcd"),
     from_outside(case("a member is off", Cause::MachineDown, "etcd-3",
         "lab kill $NODE", "lab boot $NODE")),
-    case("the port of a member for clients is blocked", Cause::PortBlocked, "etcd-1",
+    manual(case("the port of a member for clients is blocked", Cause::PortBlocked, "etcd-1",
         "block tcp dport 2379",
-        "unblock"),
+        "unblock")),
     case("nginx is stopped", Cause::ServiceStopped, "lb-1",
         "systemctl stop nginx",
         "systemctl start nginx"),

@@ -46,17 +46,7 @@ pub(crate) fn observe(cluster: &Cluster, command: impl FnOnce() -> Output) -> Ou
     cluster.await_tenants();
     let (fields_before, processes_before) = (fields(cluster), processes(cluster));
     assert_eq!(replicas(), 2);
-    let (output, fewest) = thread::scope(|scope| {
-        let (running, ended) = mpsc::channel::<()>();
-        let counter = scope.spawn(move || {
-            let runs =
-                || ended.recv_timeout(Duration::from_millis(400)) == Err(RecvTimeoutError::Timeout);
-            std::iter::from_fn(|| runs().then(replicas)).min()
-        });
-        let output = command();
-        drop(running);
-        (output, counter.join().unwrap())
-    });
+    let (output, fewest) = fewest_replicas(command);
     assert_ne!(fewest, Some(0), "the budget was violated: no replica was running");
 
     let fields = fields(cluster);
@@ -76,6 +66,21 @@ pub(crate) fn observe(cluster: &Cluster, command: impl FnOnce() -> Output) -> Ou
     });
     assert_eq!(Vec::from_iter(unplanned.map(names)), [""; 0], "planned were {planned:?}");
     output
+}
+
+/// Returns the result of a command, and how few replicas of the StatefulSet ran meanwhile.
+pub(crate) fn fewest_replicas<T>(command: impl FnOnce() -> T) -> (T, Option<usize>) {
+    thread::scope(|scope| {
+        let (running, ended) = mpsc::channel::<()>();
+        let counter = scope.spawn(move || {
+            let runs =
+                || ended.recv_timeout(Duration::from_millis(400)) == Err(RecvTimeoutError::Timeout);
+            std::iter::from_fn(|| runs().then(replicas)).min()
+        });
+        let output = command();
+        drop(running);
+        (output, counter.join().unwrap())
+    })
 }
 
 /// Counts the processes of the StatefulSet. The API would not show a machine that reboots.

@@ -100,14 +100,7 @@ fn etcd_is_damaged(cluster: &Cluster) {
     cluster.in_node("cp-3", damage);
     cluster.in_node("cp-1", ALARM);
     page.be_sure(cluster);
-    page.run(cluster, "Stop the member");
-    let all = r#""cp-[1-3]", address: "10.77.0.[11-13]""#;
-    let others = r#""cp-[1-2]", address: "10.77.0.[11-12]""#;
-    cluster.edit(&[(all, others)]);
-    page.run(cluster, "Remove the member");
-    cluster.edit(&[(others, all)]);
-    page.run(cluster, "Let it join again");
-    page.run(cluster, "Check");
+    page.repair(cluster);
 }
 
 /// First a copy of the state folder is left, then only one of the root keys.

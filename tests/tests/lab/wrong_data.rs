@@ -138,11 +138,7 @@ fn empty_founder_boots_first(cluster: &Cluster, disk: Disk) {
         Disk::Late => mount(cluster, "cp-1"),
         Disk::Lost => {
             assert!(text(&cluster.quorate(&["status"])).contains("have the data and a quorum"));
-            let whole = fs::read(cluster.spec()).unwrap();
-            fs::write(cluster.spec(), without(cluster, "cp-1")).unwrap();
             page.run(cluster, "A member is empty");
-            fs::write(cluster.spec(), whole).unwrap();
-            cluster.must(&["apply"]);
             cluster.in_node("cp-1", &format!("rm -r {DISK}"));
         }
     }
@@ -288,10 +284,10 @@ fn reverted_majority_is_found(cluster: &Cluster) {
 }
 
 /// Creates objects through the load balancer.
-struct Client(Watcher, Instant);
+pub(crate) struct Client(Watcher, Instant);
 
 impl Client {
-    fn start(cluster: &Cluster) -> Self {
+    pub(crate) fn start(cluster: &Cluster) -> Self {
         let began = Instant::now();
         let watcher = Watcher::start(&cluster.lab, "objects");
         watcher.expect(20, "to the recording client");
@@ -299,7 +295,7 @@ impl Client {
     }
 
     /// Returns the names of the objects whose creation was acknowledged.
-    fn end(self) -> BTreeSet<String> {
+    pub(crate) fn end(self) -> BTreeSet<String> {
         self.0.seen_between(self.1, Instant::now()).into_iter().collect()
     }
 }
@@ -325,7 +321,7 @@ fn stored(cluster: &Cluster, node: &str) -> Option<BTreeSet<String>> {
 }
 
 /// Checks that the first answer of each API server has all writes.
-fn have_all(cluster: &Cluster, nodes: &[&str], writes: &BTreeSet<String>) {
+pub(crate) fn have_all(cluster: &Cluster, nodes: &[&str], writes: &BTreeSet<String>) {
     for node in nodes {
         let stored = until(START, || stored(cluster, node));
         assert!(stored.is_some(), "{node} does not answer");
