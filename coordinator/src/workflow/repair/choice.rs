@@ -151,15 +151,19 @@ impl Situation<'_> {
     }
 
     /// Returns whether a rebuild can be the cure. An uncertain cause may be an effect of a fault that
-    /// needs a person, or of something that all its nodes have in common.
+    /// needs a person, or of something that all its nodes have in common. If no milder remedy has had
+    /// anything to do, the component may only be slow.
     fn may_rebuild(&self, case: &Case) -> bool {
         let needs_person = |it: &Case| {
             it.finding.severity >= Severity::Error
                 && it.finding.confidence == Confidence::High
                 && it.remedies().next().is_none()
         };
+        let nodes = BTreeSet::from_iter(case.finding.nodes.iter().cloned());
+        let mut milder = case.remedies().flat_map(|remedy| keys(case, remedy, &nodes));
+        let has_resisted = milder.any(|key| self.tried.contains(&key));
         case.finding.confidence == Confidence::High
-            || (case.finding.nodes.len() == 1 && !self.cases.iter().any(needs_person))
+            || (nodes.len() == 1 && has_resisted && !self.cases.iter().any(needs_person))
     }
 }
 
@@ -167,6 +171,8 @@ impl Situation<'_> {
 mod tests {
     use super::*;
     use crate::doctor::Finding;
+
+    const RESTARTED: &[&str] = &["w-1/kubelet/restart"];
 
     fn case(cause: Cause, confidence: Confidence, subject: &str, nodes: &[&str]) -> Case {
         let finding = Finding {
@@ -198,7 +204,8 @@ mod tests {
     #[test]
     fn remedy_is_not_repeated_under_another_cause() {
         let fails = [case(Cause::ComponentFails, Confidence::Medium, "kubelet", &["w-1"])];
-        assert_eq!(remedies(&fails, &[], true), [Remedy::Settings, Remedy::Rejoin]);
+        assert_eq!(remedies(&fails, &[], true), [Remedy::Settings]);
+        assert_eq!(remedies(&fails, RESTARTED, true), [Remedy::Settings, Remedy::Rejoin]);
         let not_ready = [case(Cause::NodeNotReady, Confidence::Low, "kubelet", &["w-1"])];
         assert_eq!(remedies(&not_ready, &["w-1/kubelet/apply-settings"], true), [Remedy::Rejoin]);
     }
@@ -206,9 +213,9 @@ mod tests {
     #[test]
     fn node_is_not_rebuilt_for_what_may_be_an_effect() {
         let not_ready = |nodes| case(Cause::NodeNotReady, Confidence::Low, "kubelet", nodes);
-        assert_eq!(remedies(&[not_ready(&["w-1", "w-2"])], &[], true), [Remedy::Settings]);
+        assert_eq!(remedies(&[not_ready(&["w-1", "w-2"])], RESTARTED, true), [Remedy::Settings]);
         let blocked = case(Cause::PortBlocked, Confidence::High, "6443", &["cp-1"]);
-        assert_eq!(remedies(&[not_ready(&["w-1"]), blocked], &[], true), [Remedy::Settings]);
+        assert_eq!(remedies(&[not_ready(&["w-1"]), blocked], RESTARTED, true), [Remedy::Settings]);
     }
 
     #[test]
