@@ -10,6 +10,7 @@ use quorate_proto::Version;
 use quorate_proto::goal::Arguments;
 use serde_json::{Map, Value};
 
+pub(in crate::spec) use self::control_plane::unmounted;
 pub(in crate::spec) use self::kubelet::is_quantity;
 use super::kubeadm::{EXTRA_ARGS, KUBE_PROXY_PATH, KUBELET_PATH, Kubeadm};
 use crate::spec::model::reference::{boolean, seconds};
@@ -142,7 +143,7 @@ impl<'a> Settings<'a> {
     }
 
     /// Returns the items of a setting. Those of a repeated flag add up.
-    fn list(&self, name: &str) -> Vec<String> {
+    pub(in crate::spec) fn list(&self, name: &str) -> Vec<String> {
         let repeated = self.flags.iter().filter(|_| self.own.is_none());
         let repeated = repeated.flat_map(|(_, flags)| flags.values(name));
         let text = Vec::from_iter(repeated).join(",");

@@ -1,13 +1,14 @@
 //! `hardening: cis`: adds the settings of the CIS Kubernetes Benchmark 1.11 that kubeadm lacks,
 //! where cluster.yaml has no others. docs/CIS.md lists all controls.
 
+mod departures;
+
 use quorate_proto::Version;
 use quorate_proto::goal::{ApiServerFiles, Arguments, ConfigFile};
 use serde_json::{Value, json};
 
 use super::components::Settings;
 use super::kubeadm::{EXTRA_ARGS, ExtraArgs, KUBELET_PATH};
-use crate::spec::model::reference::boolean;
 use crate::spec::parser::file;
 use crate::spec::parser::report::Report;
 
@@ -41,22 +42,12 @@ const FLAGS: [(&str, &str, (&str, &str)); 13] = [
     ("1.4.1", "scheduler", ("profiling", "false")),
     ("3.2.1", "apiServer", POLICY),
 ];
-/// Flags for which kubeadm's default meets a control, with that default; empty if it sets none.
-const DEFAULTS: [(&str, &str, (&str, &str)); 6] = [
-    ("1.2.2", "apiServer", ("token-auth-file", "")),
-    ("1.2.21", "apiServer", ("service-account-lookup", "true")),
-    ("1.3.7", "controllerManager", ("bind-address", "127.0.0.1")),
-    ("1.4.2", "scheduler", ("bind-address", "127.0.0.1")),
-    ("2.3", "etcd", ("auto-tls", "false")),
-    ("2.6", "etcd", ("peer-auto-tls", "false")),
-];
 
 fn flags<'a>(arguments: &'a mut ExtraArgs, section: &str) -> &'a mut Arguments {
     match section {
         "apiServer" => &mut arguments.api_server,
         "controllerManager" => &mut arguments.controller_manager,
-        "scheduler" => &mut arguments.scheduler,
-        _ => &mut arguments.etcd,
+        _ => &mut arguments.scheduler,
     }
 }
 
@@ -82,9 +73,6 @@ pub(in crate::spec) fn expand(spec: &mut file::Spec, report: &mut Report) {
         let path = format!("{EXTRA_ARGS}.{section}.{flag}");
         let flags = flags(&mut spec.kubeadm.extra_args, section);
         match flags.get(flag) {
-            Some(given) if value == "false" && boolean(given) == Some(true) => {
-                depart(&path, control, report);
-            }
             Some(_) => {}
             None if setting == ANONYMOUS && !limits_anonymous => {
                 let message =
@@ -105,11 +93,7 @@ pub(in crate::spec) fn expand(spec: &mut file::Spec, report: &mut Report) {
             .map(|value| (control.to_owned(), format!("{section} --{flag}={value}")));
         spec.custom.hardening.extend(setting);
     }
-    for (control, section, (flag, default)) in DEFAULTS {
-        if flags(&mut spec.kubeadm.extra_args, section).get(flag).is_some_and(|it| it != default) {
-            depart(&format!("{EXTRA_ARGS}.{section}.{flag}"), control, report);
-        }
-    }
+    departures::check(spec, report);
     if spec.kubeadm.extra_args.api_server.get("encryption-provider-config").is_none() {
         spec.encryption.get_or_insert(file::Encryption { _provider: None, key: None });
         spec.custom.hardening.insert("1.2.27".to_owned(), "Secrets are encrypted".to_owned());

@@ -67,18 +67,12 @@ const ETCD: [(&str, Rule); 4] = [
 
 pub(super) fn check(spec: &file::Spec, version: Version, report: &mut Report) {
     let arguments = &spec.kubeadm.extra_args;
-    let of_api_server = [&[ApiServerFiles::MOUNT][..], &CERTIFICATES].concat();
-    let of_manager = [&of_api_server[..], &["/etc/kubernetes/controller-manager.conf"]].concat();
-    for (component, arguments, volumes) in [
-        ("apiServer", &arguments.api_server, &of_api_server[..]),
-        ("controllerManager", &arguments.controller_manager, &of_manager),
-        (
-            "scheduler",
-            &arguments.scheduler,
-            &[ApiServerFiles::MOUNT, "/etc/kubernetes/scheduler.conf"],
-        ),
+    for (component, arguments) in [
+        ("apiServer", &arguments.api_server),
+        ("controllerManager", &arguments.controller_manager),
+        ("scheduler", &arguments.scheduler),
     ] {
-        mounted(spec, component, arguments, volumes, report);
+        mounted(spec, component, arguments, report);
         let settings = Settings::of_flags(component, arguments);
         settings.follow(&TLS, report);
         for flag in LISTS.into_iter().filter(|flag| settings.text(flag).contains(' ')) {
@@ -92,13 +86,7 @@ pub(super) fn check(spec: &file::Spec, version: Version, report: &mut Report) {
     api_server(&Settings::of_flags("apiServer", &arguments.api_server), version, report);
     etcd(&Settings::of_flags("etcd", &arguments.etcd), report);
     if etcd::settings(spec).is_none() {
-        mounted(
-            spec,
-            "etcd",
-            &arguments.etcd,
-            &["/etc/kubernetes/pki/etcd", "/var/lib/etcd"],
-            report,
-        );
+        mounted(spec, "etcd", &arguments.etcd, report);
     }
 }
 
@@ -152,41 +140,49 @@ fn is_log(path: &str) -> bool {
     path == "-" || (folder.starts_with('/') && !name.is_empty() && !is_taken)
 }
 
-/// Reports files that the pod of a component does not have.
-fn mounted(
-    spec: &file::Spec,
-    component: &str,
-    arguments: &Arguments,
-    volumes: &[&str],
-    report: &mut Report,
-) {
-    let further = custom::mounts(spec, component);
-    let all = Vec::from_iter(volumes.iter().copied().chain(further.iter().map(String::as_str)));
+/// Returns the paths that the pod of a component has without further settings.
+fn volumes(component: &str) -> Vec<&'static str> {
+    let of_api_server = [&[ApiServerFiles::MOUNT][..], &CERTIFICATES].concat();
+    match component {
+        "apiServer" => of_api_server,
+        "controllerManager" => {
+            [&of_api_server[..], &["/etc/kubernetes/controller-manager.conf"]].concat()
+        }
+        "scheduler" => vec![ApiServerFiles::MOUNT, "/etc/kubernetes/scheduler.conf"],
+        _ => vec!["/etc/kubernetes/pki/etcd", "/var/lib/etcd"],
+    }
+}
+
+/// Returns a hint if the pod of a component does not have a file.
+pub(in crate::spec) fn unmounted(spec: &file::Spec, component: &str, file: &str) -> Option<String> {
+    let (volumes, further) = (volumes(component), custom::mounts(spec, component));
+    let mut all = volumes.iter().copied().chain(further.iter().map(String::as_str));
+    let is_inside = all.any(|volume| file == volume || file.starts_with(&format!("{volume}/")));
+    if file.is_empty() || (is_inside && !file.contains("/../")) {
+        return None;
+    }
+    let add =
+        format!("add the file to spec.kubeadm.files and write {}/NAME", ApiServerFiles::MOUNT);
+    Some(match volumes[..] {
+        [ApiServerFiles::MOUNT, _] => add,
+        [ApiServerFiles::MOUNT, secrets, ..] => {
+            format!("{add}; copy a file with secrets to {secrets} on each control plane")
+        }
+        _ => format!("its pod has only {}", volumes.join(", ")),
+    })
+}
+
+/// Reports flags with files that the pod of a component does not have.
+fn mounted(spec: &file::Spec, component: &str, arguments: &Arguments, report: &mut Report) {
     let names_file = |name: &str| {
         let ends = ["file", "config", "certificate", "authority", "-key", "-manifest"];
         (ends.iter().any(|end| name.ends_with(end)) || name.contains("filepath"))
             && name != "runtime-config"
     };
-    let is_mounted = |file: &str| {
-        let inside = |volume: &&str| file == *volume || file.starts_with(&format!("{volume}/"));
-        file.is_empty() || (all.iter().any(inside) && !file.contains("/../"))
-    };
-    for (name, file) in arguments.iter().filter(|(name, it)| names_file(name) && !is_mounted(it)) {
-        let hint = match volumes {
-            [ApiServerFiles::MOUNT, _] => {
-                format!(
-                    "add the file to spec.kubeadm.files and write {}/NAME",
-                    ApiServerFiles::MOUNT
-                )
-            }
-            [ApiServerFiles::MOUNT, secrets, ..] => format!(
-                "add the file to spec.kubeadm.files and write {}/NAME; copy a file with secrets to \
-                 {secrets} on each control plane",
-                ApiServerFiles::MOUNT
-            ),
-            _ => format!("its pod has only {}", volumes.join(", ")),
-        };
-        let message = format!("{file} is not mounted into the pod, which would not start");
-        report.error(&format!("{EXTRA_ARGS}.{component}.{name}"), message, hint);
+    for (name, file) in arguments.iter().filter(|(name, _)| names_file(name)) {
+        if let Some(hint) = unmounted(spec, component, file) {
+            let message = format!("{file} is not mounted into the pod, which would not start");
+            report.error(&format!("{EXTRA_ARGS}.{component}.{name}"), message, hint);
+        }
     }
 }
