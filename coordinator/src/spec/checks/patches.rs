@@ -4,6 +4,7 @@
 //! `kubeletConfiguration` becomes a part of that.
 
 mod containers;
+mod fields;
 
 use std::fs;
 use std::path::Path;
@@ -97,6 +98,7 @@ pub(in crate::spec) fn read_all(spec: &mut file::Spec, folder: &Path, report: &m
                 continue;
             }
         };
+        fields::check(&path, &name, &patch, &documents, report);
         containers::check(&path, &name, &patch, &documents, report);
         if patch.target == Patch::KUBELET && patch.kind != PatchKind::Json {
             for fields in documents.iter().filter_map(Value::as_object) {
