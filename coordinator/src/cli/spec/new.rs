@@ -17,7 +17,8 @@ use crate::ui::{self, Output};
 ///
 /// MACHINES is a list of addresses, ranges, host names and aliases of ssh, with commas or spaces:
 /// 192.0.2.11-13,cp4,admin@cp5. A node is named after its host, or cp-1, worker-1, lb-1 and so on, or
-/// as in gpu-1=192.0.2.31. Control planes run pods if there are no workers.
+/// as in gpu-1=192.0.2.31. Control planes run pods if there are no workers. For dual-stack, write
+/// 192.0.2.11-13+2001:db8::11-13.
 #[derive(Debug, Args)]
 #[command(
     after_help = "Example:\n  quorate spec new --control-planes 192.0.2.11-13 --workers 192.0.2.21-22 \
@@ -30,7 +31,7 @@ pub(in crate::cli) struct NewArgs {
         value_name = "MACHINES",
         num_args = 1..,
         required = true,
-        alias = "control-plane"
+        aliases = ["control-plane", "masters", "master"]
     )]
     control_planes: Vec<Hosts>,
     /// Use these machines as workers
@@ -41,7 +42,7 @@ pub(in crate::cli) struct NewArgs {
     load_balancers: Vec<Hosts>,
     /// Move this free address between the load balancers, which are the control planes unless
     /// --load-balancers is given
-    #[arg(long, value_name = "ADDRESS")]
+    #[arg(long, value_name = "ADDRESS", alias = "vip")]
     virtual_ip: Option<IpAddr>,
     /// Reach the cluster at this DNS name, or at a load balancer of your own
     #[arg(long, value_name = "HOST[:PORT]")]
@@ -54,7 +55,7 @@ pub(in crate::cli) struct NewArgs {
     name: String,
     /// Install this version of Kubernetes, instead of the newest tested one that the network plugin
     /// supports
-    #[arg(long, value_name = "VERSION")]
+    #[arg(long, value_name = "VERSION", alias = "version")]
     kubernetes_version: Option<Version>,
     /// Install this network plugin, which cannot change later; flannel enforces no NetworkPolicy
     #[arg(
@@ -87,6 +88,13 @@ impl NewArgs {
         let (text, warnings) = checked(&template, jiff::Timestamp::now().as_second())?;
         if let Some(choice) = template.choice_of_version() {
             ui::print_error(&format!("{choice}; --kubernetes-version selects another\n"));
+        }
+        let lists = [&self.control_planes, &self.load_balancers, &self.workers];
+        for (first, last, count) in lists.into_iter().flatten().flat_map(Hosts::hexadecimal_ranges)
+        {
+            let message = format!("{first} to {last} are {count} machines, counted in hexadecimal");
+            let hint = "a range in brackets, as in 2001:db8::[21-30], counts in decimal";
+            ui::print_error(&ui::hints::warning(&Diagnostic::new("doubtful", message).hint(hint)));
         }
         for Problem { message, hint, .. } in warnings {
             ui::print_error(&ui::hints::warning(&Diagnostic::new("doubtful", message).hint(hint)));
@@ -237,6 +245,24 @@ mod tests {
         let found = [network.pod_subnet, network.service_subnet].map(|it| it.to_string());
         assert_eq!(found, ["172.20.0.0/16", "172.21.0.0/16"]);
         new("--control-planes 10.0.0.1 --workers 10.1.0.1-10.1.3.255").unwrap();
+    }
+
+    #[test]
+    fn plus_gives_a_dual_stack_cluster() {
+        let spec = cluster(
+            "--masters 10.0.0.1-3+fd00::1-3 --workers 10.0.0.4+fd00::4,10.0.0.5+fd00::9 --vip 10.0.0.9",
+        );
+        let second = spec.nodes.iter().map(|it| it.second_address.unwrap().to_string());
+        assert_eq!(Vec::from_iter(second), ["fd00::1", "fd00::2", "fd00::3", "fd00::4", "fd00::9"]);
+        assert_eq!(spec.network.pod_subnet.to_string(), "10.244.0.0/16,fd00:244::/56");
+        assert!("10.0.0.1-3+fd00::1".parse::<Hosts>().is_err());
+    }
+
+    #[test]
+    fn range_that_looks_decimal_is_noticed() {
+        let counts = ["fd00::21-30", "fd00::[21-30]", "fd00::1-9", "fd00::9-b", "10.0.0.9-30"]
+            .map(|it| it.parse::<Hosts>().unwrap().hexadecimal_ranges().next().map(|it| it.2));
+        assert_eq!(counts, [Some(16), None, None, None, None]);
     }
 
     #[test]

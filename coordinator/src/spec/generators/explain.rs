@@ -9,6 +9,26 @@ use crate::spec::model::reference;
 use crate::spec::parser::schema;
 use crate::spec::parser::shape::{advice, forms, properties, required, values, wanted};
 
+/// Names that kubeadm and other tools use, and the fields that have their meaning.
+const SYNONYMS: [(&str, &str); 16] = [
+    ("advertiseAddress", "spec.nodes.address"),
+    ("bindPort", "spec.apiPort"),
+    ("clusterCIDR", "spec.network.podSubnet"),
+    ("clusterDomain", "spec.network.dnsDomain"),
+    ("clusterName", "metadata.name"),
+    ("cni", "spec.network.plugin"),
+    ("controlPlaneEndpoint", "spec.endpoint"),
+    ("controlPlanes", "spec.nodes.roles"),
+    ("kubernetesVersion", "spec.kubernetes.version"),
+    ("localAPIEndpoint", "spec.apiPort"),
+    ("networking", "spec.network"),
+    ("nodeRegistration", "spec.nodes"),
+    ("podNetworkCIDR", "spec.network.podSubnet"),
+    ("serviceCIDR", "spec.network.serviceSubnet"),
+    ("vip", "spec.loadBalancer.virtualIP"),
+    ("workers", "spec.nodes.roles"),
+];
+
 /// A field of cluster.yaml, or the whole file.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct Explanation {
@@ -70,7 +90,7 @@ pub(crate) fn explain(path: &str) -> Result<Explanation, UnknownField> {
 
 impl Explanation {
     fn field(&self, name: &str) -> Option<&Self> {
-        self.fields.iter().find(|field| field.name.eq_ignore_ascii_case(name))
+        self.fields.iter().find(|field| is_same(&field.name, name))
     }
 
     fn paths_of<'a>(&'a self, name: &str, found: &mut Vec<&'a str>) {
@@ -87,10 +107,18 @@ impl Explanation {
     }
 }
 
+/// Whether two names differ only as `virtualIP` and `virtual-ip` do.
+fn is_same(one: &str, other: &str) -> bool {
+    one.replace(['-', '_'], "").eq_ignore_ascii_case(&other.replace(['-', '_'], ""))
+}
+
 fn unknown(root: &Explanation, parent: &Explanation, name: &str) -> UnknownField {
     let known = Vec::from_iter(parent.fields.iter().map(|field| field.name.as_str()));
-    let mut elsewhere = Vec::new();
-    root.paths_of(name, &mut elsewhere);
+    let synonyms = SYNONYMS.iter().filter(|(other, _)| is_same(other, name));
+    let mut elsewhere = Vec::from_iter(synonyms.map(|(_, path)| *path));
+    if elsewhere.is_empty() {
+        root.paths_of(name, &mut elsewhere);
+    }
     let hint = match (&elsewhere[..], &known[..]) {
         ([], []) => format!("run `quorate spec explain {}`", parent.path.replace("[]", "")),
         ([], known) => advice(name, known),
@@ -216,9 +244,14 @@ mod tests {
 
     #[test]
     fn unknown_field_has_a_suggestion() {
-        for (path, wanted) in
-            [("nodes.adress", "`address`"), ("podSubnet", "`spec.network.podSubnet`")]
-        {
+        assert!(SYNONYMS.iter().all(|(_, path)| explain(path).is_ok()));
+        for (path, wanted) in [
+            ("nodes.adress", "`address`"),
+            ("podSubnet", "`spec.network.podSubnet`"),
+            ("controlPlaneEndpoint", "`spec.endpoint`"),
+            ("kubernetes-version", "`spec.kubernetes.version`"),
+            ("virtual-ip", "`spec.loadBalancer.virtualIP`"),
+        ] {
             let hint = explain(path).unwrap_err().hint;
             assert!(hint.contains(wanted), "{hint}");
         }

@@ -86,6 +86,8 @@ struct Entry {
     /// The number of the first node; `None` if the name is whole.
     number: Option<usize>,
     addresses: Vec<IpAddr>,
+    /// The address of the other family of the first node.
+    second: Option<IpAddr>,
     roles: Vec<Role>,
     is_untainted: bool,
     /// Its own `ssh.host` and `ssh.user`.
@@ -194,7 +196,12 @@ impl Template {
         let is_ipv4 = used.first().is_none_or(IpAddr::is_ipv4);
         used.extend(self.balancers().into_iter().chain(self.virtual_ip));
         used.extend(self.endpoint.iter().flat_map(|it| endpoint(it, 0).host.parse::<IpAddr>()));
-        let free = |candidates: &[&str], least_bits: u32| {
+        let machines = self.control_planes.iter().chain(&self.workers);
+        let second = Vec::from_iter(machines.filter_map(|machine| machine.second));
+        let families =
+            Vec::from_iter([is_ipv4].into_iter().chain(second.first().map(IpAddr::is_ipv4)));
+        used.extend(second);
+        let free = |candidates: &[&str], is_ipv4: bool, least_bits: u32| {
             let all = candidates.iter().filter_map(|text| text.parse::<IpNet>().ok());
             let mut all = all.filter(|net| net.addr().is_ipv4() == is_ipv4).peekable();
             let first = all.peek().copied();
@@ -202,11 +209,13 @@ impl Template {
                 u32::from(net.max_prefix_len() - net.prefix_len()) >= least_bits
                     && !used.iter().any(|address| net.contains(address))
             };
-            scalar(&all.find(fits).or(first).map(|net| net.to_string()).unwrap_or_default())
+            all.find(fits).or(first).map(|net| net.to_string()).unwrap_or_default()
         };
-        let of_node = if is_ipv4 { 8 } else { 64 };
-        let pods = free(&PODS, of_node + kubelets.next_power_of_two().trailing_zeros());
-        let (plugin, services) = (self.plugin.field(), free(&SERVICES, 0));
+        let of_nodes = kubelets.next_power_of_two().trailing_zeros();
+        let pods = families.iter().map(|it| free(&PODS, *it, of_nodes + if *it { 8 } else { 64 }));
+        let services = families.iter().map(|it| free(&SERVICES, *it, 0));
+        let pods = scalar(&Vec::from_iter(pods).join(","));
+        let (plugin, services) = (self.plugin.field(), scalar(&Vec::from_iter(services).join(",")));
         format!("{{plugin: {plugin}, podSubnet: {pods}, serviceSubnet: {services}}}")
     }
 
@@ -237,13 +246,14 @@ impl Template {
         ] {
             let is_plane = role == Role::ControlPlane;
             let all = list.iter().filter(|it| is_plane || !planes.contains(&it.address));
-            for (number, Machine { name, address, user, host }) in (1..).zip(all) {
+            for (number, Machine { name, address, second, user, host }) in (1..).zip(all) {
                 let address = *address;
                 let balances = is_plane && balancers.contains(&address);
                 let entry = Entry {
                     name: name.as_ref().map_or_else(|| prefix.to_owned(), ToString::to_string),
                     number: name.is_none().then_some(number),
                     addresses: vec![address],
+                    second: *second,
                     roles: [role]
                         .into_iter()
                         .chain(balances.then_some(Role::LoadBalancer))
@@ -268,11 +278,12 @@ impl Entry {
             && next.number.is_some()
             && (&self.roles, self.is_untainted) == (&next.roles, next.is_untainted)
             && self.login == next.login
+            && self.second.and_then(|it| ranges::later(it, self.addresses.len())) == next.second
             && address.as_ref() == next.addresses.first()
     }
 
     fn line(&self) -> String {
-        let Self { name, number, addresses, roles, is_untainted, login } = self;
+        let Self { name, number, addresses, second, roles, is_untainted, login } = self;
         let name = match (number, addresses.len() - 1) {
             (None, _) => name.clone(),
             (Some(number), 0) => format!("{name}{number}"),
@@ -287,6 +298,7 @@ impl Entry {
             }
             _ => addresses.first().map(ToString::to_string).unwrap_or_default(),
         };
+        let address = second.map_or_else(|| address.clone(), |it| format!("{address},{it}"));
         let login = ["host", "user"].into_iter().zip(login);
         let login =
             login.filter_map(|(field, it)| Some(format!("{field}: {}", scalar(it.as_ref()?))));

@@ -14,12 +14,14 @@ use crate::spec::parser::ranges;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Hosts(Vec<Item>);
 
-/// `[NAME=][USER@]PLACE`
+/// `[NAME=][USER@]PLACE[+ADDRESSES]`
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Item {
     name: Option<NodeName>,
     user: Option<String>,
     place: Place,
+    /// After `+`: the addresses of the other family, one for each machine.
+    second: Vec<IpAddr>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,6 +35,8 @@ enum Place {
 pub(crate) struct Machine {
     pub(super) name: Option<NodeName>,
     pub(super) address: IpAddr,
+    /// Of the other family, in a dual-stack cluster.
+    pub(super) second: Option<IpAddr>,
     pub(super) user: Option<String>,
     pub(super) host: Option<String>,
 }
@@ -60,6 +64,8 @@ fn items(text: &str) -> Result<Vec<Item>, String> {
     if let Some(user) = user.filter(|user| !ssh::is_user(user)) {
         return Err(format!("{user:?} is not a user name"));
     }
+    let (place, second) = place.split_once('+').map_or((place, None), |(it, and)| (it, Some(and)));
+    let second = second.map(str::parse::<Machines>).transpose()?.map(|it| it.addresses);
     // A mistyped address is not looked up as a name.
     let is_address =
         place.contains(':') || place.chars().all(|it| it.is_ascii_digit() || ".-[]".contains(it));
@@ -76,7 +82,14 @@ fn items(text: &str) -> Result<Vec<Item>, String> {
     if name.is_some() && (places.len() > 1 || places.iter().any(is_several)) {
         return Err(format!("{text:?} gives one name to several machines"));
     }
-    let item = |place| Item { name: name.clone(), user: user.map(str::to_owned), place };
+    let second = second.unwrap_or_default();
+    let are_pairs = matches!(&places[..], [Place::Addresses(first)] if first.len() == second.len());
+    if !second.is_empty() && !are_pairs {
+        return Err(format!("{text:?} needs the same number of addresses on both sides of `+`"));
+    }
+    let user = user.map(str::to_owned);
+    let item =
+        |place| Item { name: name.clone(), user: user.clone(), place, second: second.clone() };
     Ok(places.into_iter().map(item).collect())
 }
 
@@ -89,6 +102,27 @@ impl Hosts {
         })
     }
 
+    /// Returns the ends and the length of each range that has letters between two numbers, such as
+    /// `2001:db8::21-30`.
+    pub(crate) fn hexadecimal_ranges(&self) -> impl Iterator<Item = (IpAddr, IpAddr, usize)> {
+        let has_letter = |address: &IpAddr| {
+            address
+                .to_string()
+                .rsplit(':')
+                .next()
+                .is_some_and(|it| it.contains(char::is_alphabetic))
+        };
+        self.0.iter().filter_map(move |item| {
+            let Place::Addresses(all) = &item.place else { return None };
+            let (first, last) = (all.first()?, all.last()?);
+            (!has_letter(first) && !has_letter(last) && all.iter().any(has_letter)).then_some((
+                *first,
+                *last,
+                all.len(),
+            ))
+        })
+    }
+
     /// Returns the machines, or why a host has no usable address. That of the preferred family is
     /// taken if a host has both.
     pub(crate) fn machines(
@@ -96,8 +130,15 @@ impl Hosts {
         resolve: Resolver<'_>,
         prefers_ipv6: bool,
     ) -> Vec<Result<Machine, String>> {
-        let of_item = |Item { name, user, place }: &Item| {
-            let machine = |name, address, host| Machine { name, address, user: user.clone(), host };
+        let of_item = |Item { name, user, place, second }: &Item| {
+            let mut second = second.iter().copied();
+            let mut machine = |name, address, host| Machine {
+                name,
+                address,
+                second: second.next(),
+                user: user.clone(),
+                host,
+            };
             match place {
                 Place::Addresses(all) => {
                     all.iter().map(|it| Ok(machine(name.clone(), *it, None))).collect()
