@@ -17,7 +17,6 @@ pub use checks::kubeadm::{ExtraArgs, Kubeadm};
 pub use checks::maintenance::RebootWindow;
 pub use checks::pool::Pool;
 pub use checks::ssh::SshSpec;
-pub(crate) use checks::version::SUGGESTED_VERSION;
 use checks::{
     addons, agents, api_server_files, backup, bundle, custom, doctor, endpoint, etcd, hardening,
     images, kubeadm, maintenance, network, nodes, packages, patches, plugin, ports, proxy,
@@ -42,6 +41,7 @@ use parser::companion::ReadError;
 pub use parser::file::kubeadm::{
     Dns, ExtraEnv, ExtraEnvs, ExtraVolume, ExtraVolumes, InlinePatch, Patches, Resources, StaticPod,
 };
+use parser::foreign::Foreign;
 pub use parser::problem::{Problem, Problems, Severity};
 pub(crate) use parser::problem::{first_few, plural};
 use parser::report::Report;
@@ -84,7 +84,7 @@ pub(crate) enum Variant {
 pub(crate) fn load_as(path: &Path, variant: Variant) -> Result<Loaded, Problems> {
     let name = path.display().to_string();
     let mut unread = Report::new(&name, "");
-    let text = companion::read_specification(path);
+    let text = companion::read_commented(path);
     let hint = match &text {
         Err(ReadError::Large { .. }) => "write similar nodes as a range, such as worker-[1-50]",
         Err(ReadError::Encoding { .. }) => "save the file as UTF-8",
@@ -108,6 +108,11 @@ pub(crate) fn parse_as(
     variant: Variant,
 ) -> Result<Loaded, Problems> {
     let mut report = Report::new(source_name, text);
+    if let Some(other) = (!text.contains("quorate.dev/")).then(|| Foreign::of_text(text)).flatten()
+    {
+        report.error("", format!("this is {}, not a cluster.yaml", other.title()), other.hint());
+        return report.finish(None);
+    }
     let hint = "correct the YAML here or just before it; indent with spaces";
     let mut file: Option<file::File> = report.read(&schema::whole(), hint);
     let mut is_stop = false;
@@ -190,7 +195,7 @@ fn cluster(
         ports::check(serving, &file.kubeadm, &nodes, report);
     }
     let kubeadm = kubeadm::kubeadm(file, version, report);
-    let files = api_server_files::files(&file.kubeadm, hardening::files(file), folder, report);
+    let files = api_server_files::files(file, hardening::files(file), folder, report);
     let custom = custom::custom(file, version, folder, report);
     let encryption = kubeadm::encryption(file, report);
     let containerd = kubeadm::containerd(&file.containerd, &file.kubeadm, version, report);

@@ -7,7 +7,7 @@ use quorate_proto::{Diagnostic, Version};
 
 use crate::cli::args::OutputArgs;
 use crate::cli::{CliError, Exit};
-use crate::spec::{Import, Imported, Machines, Problem, Role};
+use crate::spec::{Import, Imported, Machines, Problem, Role, Severity};
 use crate::ui;
 
 /// Print a cluster.yaml for a configuration of kubeadm, or an inventory of Kubespray
@@ -17,7 +17,8 @@ use crate::ui;
 /// 192.0.2.11-13,gpu-1=192.0.2.31.
 #[derive(Debug, Args)]
 pub(in crate::cli) struct ImportArgs {
-    /// Files for `kubeadm --config`, or an inventory in INI or YAML, or its folder
+    /// Files for `kubeadm --config`, or an inventory in INI or YAML, or its directory; - for standard
+    /// input
     #[arg(value_name = "FILE", required = true)]
     files: Vec<PathBuf>,
     /// Add these machines as control planes
@@ -70,11 +71,14 @@ fn remarks(imported: &Imported) -> String {
     let problem = |Problem { path, message, hint, .. }: &Problem| {
         ui::hints::entry(&Diagnostic::new("invalid", format!("{path}: {message}")).hint(hint), 4)
     };
-    let problems = Vec::from_iter(imported.problems.iter().map(problem));
+    let [errors, warnings] = [Severity::Error, Severity::Warning].map(|severity| {
+        Vec::from_iter(imported.problems.iter().filter(|it| it.severity == severity).map(problem))
+    });
     let lists = [
         ("not carried over", &imported.not_carried_over),
         ("assumed", &imported.assumed),
-        (if imported.valid { "warnings" } else { "to correct in the file" }, &problems),
+        ("warnings", &warnings),
+        ("to correct in the file", &errors),
     ];
     let lists = lists.into_iter().filter(|(_, items)| !items.is_empty());
     lists.map(|(title, items)| format!("{title}:\n  - {}\n", items.join("\n  - "))).collect()

@@ -1,16 +1,18 @@
 //! Reads the files of API servers, controller managers and schedulers.
 
+mod references;
+
 use std::path::Path;
 
 use quorate_proto::goal::{ApiServerFiles, ConfigFile};
 use quorate_proto::redact::{masked, names_secret};
 use serde_json::Value;
 
-use super::kubeadm::{EXTRA_ARGS, Kubeadm};
+use super::kubeadm::EXTRA_ARGS;
 use crate::spec::model::reference::boolean;
 use crate::spec::parser::companion::read;
 use crate::spec::parser::report::Report;
-use crate::spec::parser::yaml;
+use crate::spec::parser::{file, yaml};
 
 /// The largest file. A check has all files of a node in one message.
 pub(in crate::spec) const LARGEST: usize = 128 * 1024;
@@ -20,11 +22,12 @@ const SECRET: [&str; 5] =
 
 /// Adds the files of cluster.yaml to those of quorate, and reports arguments that name others.
 pub(in crate::spec) fn files(
-    file: &Kubeadm,
+    spec: &file::Spec,
     mut files: Vec<ConfigFile>,
     folder: &Path,
     report: &mut Report,
 ) -> ApiServerFiles {
+    let file = &spec.kubeadm;
     for (index, path) in file.files.iter().enumerate() {
         let place = format!("spec.kubeadm.files[{index}]");
         let hint = "write the path of a text file, relative to this file";
@@ -65,6 +68,7 @@ pub(in crate::spec) fn files(
                 report.error(&path, message, format!("add the path of {name} there"));
                 continue;
             };
+            references::check(spec, (component, &path), file, &files, report);
             match (component, argument) {
                 ("apiServer", "authentication-config") => authentication(file, &path, report),
                 ("scheduler", "config") => scheduler(file, &path, report),

@@ -60,7 +60,12 @@ pub(in crate::spec) fn serving(
     let load_balancer = program.map(|program| LoadBalancer { program, virtual_ip, node_local });
     if address.is_none() && !is_host_name(&endpoint.host) {
         let message = format!("{:?} is neither an address nor a DNS name", endpoint.host);
-        report.error(HOST, message, "write only the address; the port belongs in endpoint.port");
+        let hint = if endpoint.host.contains([':', '/']) {
+            "write only the address; the port belongs in endpoint.port"
+        } else {
+            "write the DNS name or the IP address of your load balancer"
+        };
+        report.error(HOST, message, hint);
     }
     let is_localhost = endpoint.host.rsplit('.').next() == Some("localhost");
     if is_localhost || address.is_some_and(|address| !is_host(address)) {

@@ -142,7 +142,7 @@ pub(in crate::spec) const KUBELET: [Owned; 4] = [
 ];
 pub(in crate::spec) const KUBE_PROXY: [Owned; 2] = [
     ("clusterCIDR", "set spec.network.podSubnet"),
-    ("clientConnection", "remove it: kubeadm sets the credentials of kube-proxy"),
+    ("clientConnection.kubeconfig", "remove it: kubeadm sets the credentials of kube-proxy"),
 ];
 pub(in crate::spec) const API_SERVER: [Owned; 5] = [
     ("advertise-address", "set the node's address"),
@@ -331,8 +331,9 @@ fn fields(
 ) {
     let mut others = map.clone();
     for (field, hint) in owned.iter().chain(&KIND) {
-        if others.get(*field).is_some_and(|value| !is_as_of_kubeadm(field, value)) {
-            others.remove(*field);
+        let mut rest = others.clone();
+        if remove_field(&mut rest, field).is_some_and(|value| !is_as_of_kubeadm(field, &value)) {
+            others = rest;
             report.error(&format!("{path}.{field}"), format!("{field} cannot be set here"), *hint);
         }
     }
@@ -344,11 +345,20 @@ fn fields(
     }
 }
 
+/// Removes a field such as `clientConnection.kubeconfig`, and returns it.
+pub(in crate::spec) fn remove_field(fields: &mut Map<String, Value>, name: &str) -> Option<Value> {
+    match name.split_once('.') {
+        Some((first, rest)) => remove_field(fields.get_mut(first)?.as_object_mut()?, rest),
+        None => fields.remove(name),
+    }
+}
+
 /// Whether a setting that cannot be changed has the value that it has anyway. Benchmarks for
 /// security ask for these.
 fn is_as_of_kubeadm(name: &str, value: &Value) -> bool {
     let wanted = match name {
         "anonymous-auth" | "client-cert-auth" | "peer-client-cert-auth" => json!("true"),
+        "clientConnection.kubeconfig" => json!("/var/lib/kube-proxy/kubeconfig.conf"),
         "cert-dir" => {
             return value.as_str().map(Path::new) == Some(Path::new("/var/lib/kubelet/pki"));
         }

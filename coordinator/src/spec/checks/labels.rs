@@ -11,6 +11,10 @@ use crate::spec::parser::report::Report;
 
 pub(in crate::spec) const ZONE: &str = "topology.kubernetes.io/zone";
 const REGION: &str = "topology.kubernetes.io/region";
+/// The taint that kubeadm gives to a control plane, and its removal as for `kubectl taint`.
+pub(in crate::spec) const OWN_TAINT: &str = "node-role.kubernetes.io/control-plane:NoSchedule";
+pub(in crate::spec) const WITHOUT_OWN_TAINT: &str =
+    "node-role.kubernetes.io/control-plane:NoSchedule-";
 /// The limit of Kubernetes for all annotations of an object.
 const ANNOTATIONS_KIB: usize = 256;
 const NAME_RULE: &str = "use up to 63 letters, digits, '-', '_' and '.', with an optional prefix such as \
@@ -44,8 +48,16 @@ pub(in crate::spec) fn labels(entry: &file::Node, path: &str, report: &mut Repor
         report.error(&format!("{path}.annotations"), message, "shorten them");
     }
     let mut taints: Vec<Taint> = Vec::new();
+    let mut untainted = entry.taints.as_ref().is_some_and(Vec::is_empty);
     for (index, text) in entry.taints.iter().flatten().enumerate() {
         let path = format!("{path}.taints[{index}]");
+        if text == WITHOUT_OWN_TAINT {
+            untainted = true;
+            if entry.taints.iter().flatten().any(|other| other == OWN_TAINT) {
+                report.error(&path, "this taint is both set and removed", "remove one of them");
+            }
+            continue;
+        }
         let example = "write for example gpu=true:NoSchedule";
         let Some(taint) = report.parsed(&path, text.parse::<Taint>(), example) else { continue };
         if !is_taint(&taint) {
@@ -66,8 +78,7 @@ pub(in crate::spec) fn labels(entry: &file::Node, path: &str, report: &mut Repor
             "only control planes and workers are nodes of Kubernetes with labels and taints";
         report.error(&format!("{path}.roles"), message, "remove them");
     }
-    let untainted =
-        entry.has(Role::ControlPlane) && entry.taints.as_ref().is_some_and(Vec::is_empty);
+    untainted &= entry.has(Role::ControlPlane);
     NodeLabels { labels, annotations: entry.annotations.clone(), taints, untainted }
 }
 

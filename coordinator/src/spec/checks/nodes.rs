@@ -13,6 +13,9 @@ use crate::spec::model::cluster::{NodeSpec, Role};
 use crate::spec::parser::report::Report;
 use crate::spec::parser::{file, ranges};
 
+/// The limit for the settings of all nodes, of which each node of a range has its own copy.
+const EXPANDED_MIB: usize = 64;
+
 /// Expands ranges, and returns the nodes with the paths of their entries. Invalid entries are
 /// reported and skipped.
 pub(in crate::spec) fn nodes(
@@ -31,16 +34,28 @@ pub(in crate::spec) fn nodes(
     if file.iter().all(|entry| entry.agent_port.is_none()) {
         report.default("spec.nodes[*].agentPort", &AGENT_PORT.to_string());
     }
+    // A short file can have ranges of millions of nodes, so they are counted first.
+    let count = |entry: &file::Node| entry.name.as_deref().map_or(1, ranges::count);
+    if file.iter().map(count).sum::<usize>() > NODES {
+        let message = format!("there are more nodes than the limit of {NODES}");
+        let hint = "Kubernetes does not support larger clusters: create several clusters";
+        report.error("spec.nodes", message, hint);
+        return nodes;
+    }
+    let mut bytes = 0;
     for (index, entry) in file.iter().enumerate() {
-        // A short file can have ranges of millions of nodes.
-        if nodes.len() > 4 * NODES {
-            break;
-        }
         let path = format!("spec.nodes[{index}]");
         let roles = roles(entry, &path, report);
         let labels = labels::labels(entry, &path, report);
         let ssh = ssh::ssh(&entry.ssh, ssh, &format!("{path}.ssh"), folder, report);
         let pool = pool::pool(entry, &path, report);
+        bytes += count(entry) * format!("{labels:?}{ssh:?}{pool:?}").len();
+        if bytes > EXPANDED_MIB << 20 {
+            let message =
+                format!("the settings of all nodes exceed the limit of {EXPANDED_MIB} MiB");
+            report.error(&path, message, "shorten the values that many nodes share");
+            return Vec::new();
+        }
         let expanded = expand(entry, &path, report).unwrap_or_default();
         let mut agents =
             agent_addresses(entry, expanded.len(), &path, report).into_iter().flatten();
@@ -63,11 +78,6 @@ pub(in crate::spec) fn nodes(
             };
             nodes.push((node, path.clone()));
         }
-    }
-    if nodes.len() > NODES {
-        let message = format!("there are more nodes than the limit of {NODES}");
-        let hint = "Kubernetes does not support larger clusters: create several clusters";
-        report.error("spec.nodes", message, hint);
     }
     unique(&nodes, report);
     if file.iter().all(|entry| entry.roles.is_some())

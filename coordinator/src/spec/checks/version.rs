@@ -6,8 +6,6 @@ use crate::spec::parser::file::{File, Kubernetes};
 use crate::spec::parser::report::Report;
 
 pub(in crate::spec) const API_VERSION: &str = "quorate.dev/v1alpha1";
-/// The version of Kubernetes of an import that names none. Each network plugin supports it.
-pub(crate) const SUGGESTED_VERSION: &str = "v1.35.4";
 
 /// Checks the head of the file, and returns the name of the cluster.
 pub(in crate::spec) fn name(file: &File, report: &mut Report) -> Option<String> {

@@ -14,17 +14,19 @@ use crate::spec::Role;
 use crate::spec::checks::api_server_files::has_secret_variable;
 use crate::spec::checks::custom::PODS;
 use crate::spec::checks::kubeadm::{
-    API_SERVER, CONTROLLER_MANAGER, ETCD, KIND, KUBE_PROXY, KUBELET, Owned,
+    API_SERVER, CONTROLLER_MANAGER, ETCD, KIND, KUBE_PROXY, KUBELET, Owned, remove_field,
 };
-use crate::spec::checks::network::SERVICES;
+use crate::spec::checks::network::{DOMAIN, SERVICES};
 use crate::spec::checks::version::API_VERSION;
 use crate::spec::parser::yaml::{self, FlowMap};
 
 /// What kubeadm stores for a cluster without further settings.
 const DEFAULTS: &str = include_str!("kubeadm-defaults.yaml");
 
-/// Settings that kubeadm derives from others, and quorate sets to the same.
-const DERIVED: [&str; 3] = ["apiVersion", "clusterCIDR", "clusterDomain"];
+/// Fields of the kubelet whose empty value is not their default.
+const MAY_BE_EMPTY: [&str; 3] = ["enforceNodeAllocatable", "evictionHard", "resolvConf"];
+/// The only field below the kubelet's `authentication` that is not kubeadm's.
+const TOKEN_CACHE: &str = "/authentication/webhook/cacheTTL";
 
 const ETCD_FILES: [&str; 3] = ["caFile", "certFile", "keyFile"];
 
@@ -135,9 +137,9 @@ pub(in crate::spec) fn document(existing: &Existing) -> (Value, Vec<String>) {
     (json!(file), inexpressible)
 }
 
-fn file(existing: &Existing, stored: &Value, mut edits: Edits) -> (File, Vec<String>) {
+fn file(existing: &Existing, whole: &Value, mut edits: Edits) -> (File, Vec<String>) {
     let Existing { settings, endpoint, api_port, nodes } = existing;
-    let mut stored = differing(stored, &default_of("ClusterConfiguration"));
+    let mut stored = differing(whole, &default_of("ClusterConfiguration"));
     let mut take = |path: &str| stored.pointer_mut(path).map(Value::take).unwrap_or_default();
     let (name, version) = (take("/clusterName"), take("/kubernetesVersion"));
     let (networking, repository) = (take("/networking"), take("/imageRepository"));
@@ -147,20 +149,17 @@ fn file(existing: &Existing, stored: &Value, mut edits: Edits) -> (File, Vec<Str
     let further_names = further_names(&take("/apiServer/certSANs"), host, nodes);
 
     let mut inexpressible = Vec::new();
-    let (etcd, mut further) = (etcd(&mut take), further_settings(&mut take, &mut inexpressible));
+    let etcd = etcd(&mut take, &mut inexpressible);
+    let mut further = further_settings(&mut take, &mut inexpressible);
     let mut arguments = |component: &str, path: &str, owned: &[Owned]| {
-        let given = take(path);
-        let mut found = by_name(&given);
+        take(path);
+        // An empty value overrides that of kubeadm, so the flags come from the whole document.
+        let mut flags = flags_of(whole.pointer(path).unwrap_or(&Value::Null));
         // quorate has added this seal itself.
-        found.retain(|name, value| name != "initial-cluster-state" || *value != "existing");
-        let of_others = owned.iter().filter(|(name, _)| found.remove(*name).is_some());
-        let of_others = of_others.map(|(name, _)| format!("{component}.extraArgs.{name}"));
-        inexpressible.extend(of_others);
-        if repeated(&given).is_empty() {
-            return Value::Object(found);
-        }
-        let is_kept = |it: &&Value| it["name"].as_str().is_some_and(|it| found.contains_key(it));
-        given.as_array().into_iter().flatten().filter(is_kept).cloned().collect()
+        flags.retain(|(name, value)| name != "initial-cluster-state" || *value != "existing");
+        let of_others = flags.extract_if(.., |(name, _)| owned.iter().any(|it| it.0 == name));
+        inexpressible.extend(of_others.map(|(name, _)| format!("{component}.extraArgs.{name}")));
+        written(flags)
     };
     let mut extra_args = json!({
         "apiServer": arguments("apiServer", "/apiServer/extraArgs", &API_SERVER),
@@ -170,35 +169,31 @@ fn file(existing: &Existing, stored: &Value, mut edits: Edits) -> (File, Vec<Str
         "etcd": arguments("etcd", "/etcd/local/extraArgs", &ETCD),
     });
     paths("", &differing(&stored, &Value::Null), &mut inexpressible);
-    let encryption = extra_args.pointer_mut("/apiServer/encryption-provider-config");
-    let encryption = encryption.and_then(|path| {
-        let keys = encryption_keys(path.as_str()?)?;
-        *path = Value::Null;
+    let of_api_server = extra_args.get_mut("apiServer").and_then(Value::as_object_mut);
+    let encryption = of_api_server.and_then(|flags| {
+        let keys = encryption_keys(flags.get("encryption-provider-config")?.as_str()?)?;
+        flags.remove("encryption-provider-config");
         Some(json!({"key": keys.first()?}))
     });
-
-    let mut kubelet = settings.kubelet.clone();
-    if let Some(dns) = kubelet.get_mut("clusterDNS").filter(|dns| **dns == default_dns(&networking))
-    {
-        *dns = Value::Null;
-    }
-    let mut component = |kind: &str, found: &Value, owned: &[Owned]| {
-        let (found, others) = component(kind, found, owned);
-        inexpressible.extend(others);
-        found
-    };
     let kubeadm = json!({
         "patches": {"inline": edits.patches},
         "staticPods": edits.static_pods,
         "imageRepository": repository,
         "certSANs": further_names,
-        "extraArgs": extra_args,
         "kubeProxy": settings.kube_proxy.is_null().then_some(false),
-        "kubeletConfiguration": component("KubeletConfiguration", &kubelet, &KUBELET),
-        "kubeProxyConfiguration":
-            component("KubeProxyConfiguration", &settings.kube_proxy, &KUBE_PROXY),
     });
     further.extend(kubeadm.as_object().cloned().unwrap_or_default());
+    let mut kubeadm =
+        differing(&further.into(), &Value::Null).as_object().cloned().unwrap_or_default();
+    let pods = ("clusterCIDR", networking.get("podSubnet").cloned().unwrap_or_default());
+    let kube_proxy = ("KubeProxyConfiguration", &settings.kube_proxy, &KUBE_PROXY[..]);
+    let parts = [
+        ("kubeProxyConfiguration", component(kube_proxy, &pods, &mut inexpressible)),
+        ("kubeletConfiguration", kubelet(&settings.kubelet, &networking, &mut inexpressible)),
+        ("extraArgs", filled(extra_args.as_object().cloned().unwrap_or_default())),
+    ];
+    kubeadm.extend(parts.map(|(name, fields)| (name.to_owned(), fields.into())));
+    let kubeadm = filled(kubeadm);
     let driver = settings.kubelet.get("cgroupDriver").and_then(Value::as_str);
     let containerd = match driver {
         Some("cgroupfs") => json!({"systemdCgroup": false}),
@@ -222,7 +217,7 @@ fn file(existing: &Existing, stored: &Value, mut edits: Edits) -> (File, Vec<Str
     let file = File {
         api_version: API_VERSION,
         kind: "Cluster",
-        metadata: FlowMap(json!({"name": name.as_str().unwrap_or("kubernetes")})),
+        metadata: FlowMap(json!({"name": if name.is_null() { json!("kubernetes") } else { name }})),
         spec: Spec {
             kubernetes: FlowMap(json!({"version": version})),
             endpoint: FlowMap(json!({"host": host, "port": port})),
@@ -233,7 +228,7 @@ fn file(existing: &Existing, stored: &Value, mut edits: Edits) -> (File, Vec<Str
             // Whether there are other backups is unknown.
             backup: "none",
             containerd,
-            kubeadm: differing(&further.into(), &Value::Null),
+            kubeadm: Some(kubeadm).filter(|it| !it.is_empty()).into(),
             nodes: nodes.collect(),
         },
     };
@@ -241,7 +236,7 @@ fn file(existing: &Existing, stored: &Value, mut edits: Edits) -> (File, Vec<Str
 }
 
 /// Takes the place of etcd from a ClusterConfiguration, and returns `spec.etcd`.
-fn etcd(take: &mut impl FnMut(&str) -> Value) -> Value {
+fn etcd(take: &mut impl FnMut(&str) -> Value, inexpressible: &mut Vec<String>) -> Value {
     let endpoints = take("/etcd/external/endpoints");
     if endpoints.is_null() {
         return differing(
@@ -250,7 +245,10 @@ fn etcd(take: &mut impl FnMut(&str) -> Value) -> Value {
         );
     }
     // From v1.35 on kubeadm stores a copy for its own checks.
-    take("/etcd/external/httpEndpoints");
+    let of_checks = take("/etcd/external/httpEndpoints");
+    if !of_checks.is_null() && of_checks != endpoints {
+        inexpressible.push("etcd.external.httpEndpoints".to_owned());
+    }
     let [ca, certificate, key] = ETCD_FILES.map(|name| take(&format!("/etcd/external/{name}")));
     let external =
         json!({"endpoints": endpoints, "caFile": ca, "certFile": certificate, "keyFile": key});
@@ -284,17 +282,54 @@ fn further_settings(
     same.into_iter().chain(lists).map(|(name, value)| (name.to_owned(), value)).collect()
 }
 
-/// Returns the settings of a component that are no defaults, and those that quorate owns.
-fn component(kind: &str, found: &Value, owned: &[Owned]) -> (Value, Vec<String>) {
-    let mut found = differing(found, &default_of(kind));
-    let mut others = Vec::new();
+/// Returns the settings of a component that are no defaults, and lists those that quorate owns.
+/// `derived` is a field that follows from `networking`, with its value.
+fn component(
+    (kind, found, owned): (&str, &Value, &[Owned]),
+    derived: &(&str, Value),
+    inexpressible: &mut Vec<String>,
+) -> Map<String, Value> {
+    let mut fields = differing(found, &default_of(kind)).as_object().cloned().unwrap_or_default();
     for (name, _) in owned.iter().chain(&KIND) {
-        let field = found.as_object_mut().and_then(|fields| fields.remove(*name));
-        if !DERIVED.contains(name) {
-            paths(&format!("{kind}.{name}"), &field.unwrap_or_default(), &mut others);
+        let field = remove_field(&mut fields, name).unwrap_or_default();
+        if ![derived.0, "apiVersion"].contains(name) {
+            paths(&format!("{kind}.{name}"), &field, inexpressible);
         }
     }
-    (found, others)
+    if found.get(derived.0).is_some_and(|it| !it.is_null() && it != "" && *it != derived.1) {
+        inexpressible.push(format!("{kind}.{}", derived.0));
+    }
+    filled(fields)
+}
+
+fn kubelet(
+    found: &Value,
+    networking: &Value,
+    inexpressible: &mut Vec<String>,
+) -> Map<String, Value> {
+    let kind = "KubeletConfiguration";
+    let mut found = found.clone();
+    let cache = found.pointer_mut(TOKEN_CACHE).map(Value::take).unwrap_or_default();
+    let domain = networking.get("dnsDomain").cloned().unwrap_or_else(|| DOMAIN.into());
+    let mut fields = component((kind, &found, &KUBELET), &("clusterDomain", domain), inexpressible);
+    if !cache.is_null() && default_of(kind).pointer(TOKEN_CACHE) != Some(&cache) {
+        fields.insert("authentication".to_owned(), json!({"webhook": {"cacheTTL": cache}}));
+    }
+    for name in MAY_BE_EMPTY {
+        let is_empty = |it: &&Value| [json!(""), json!([]), json!({})].contains(it);
+        fields.extend(found.get(name).filter(is_empty).map(|it| (name.to_owned(), it.clone())));
+    }
+    // Its default depends on the subnet of Services.
+    let dns = differing(found.get("clusterDNS").unwrap_or(&Value::Null), &default_dns(networking));
+    fields.remove("clusterDNS");
+    fields.extend((!dns.is_null()).then(|| ("clusterDNS".to_owned(), dns)));
+    fields
+}
+
+/// Removes the fields that are null or an empty mapping.
+fn filled(mut fields: Map<String, Value>) -> Map<String, Value> {
+    fields.retain(|_, it| !it.is_null() && !it.as_object().is_some_and(Map::is_empty));
+    fields
 }
 
 /// Returns the `clusterDNS` that kubeadm derives from the subnet of services.
@@ -342,21 +377,25 @@ pub(in crate::spec) fn paths(prefix: &str, found: &Value, all: &mut Vec<String>)
     }
 }
 
-/// Returns arguments by name. v1beta4 of kubeadm stores a list, v1beta3 a map.
-pub(in crate::spec) fn by_name(arguments: &Value) -> Map<String, Value> {
-    let Value::Array(list) = arguments else {
-        return arguments.as_object().cloned().unwrap_or_default();
-    };
-    let pair = |it: &Value| Some((it["name"].as_str()?.to_owned(), it["value"].clone()));
-    list.iter().filter_map(pair).collect()
+/// Names and values, in which a name can be repeated.
+pub(in crate::spec) type Flags = Vec<(String, Value)>;
+
+/// Returns the flags of a list as in v1beta4 of kubeadm, or of a map as in v1beta3.
+pub(in crate::spec) fn flags_of(arguments: &Value) -> Flags {
+    let of_map = arguments.as_object().into_iter().flatten().map(|(name, it)| (name.as_str(), it));
+    let of_list = arguments.as_array().into_iter().flatten();
+    let of_list = of_list.filter_map(|it| Some((it["name"].as_str()?, &it["value"])));
+    let or_empty = |value: &Value| if value.is_null() { json!("") } else { value.clone() };
+    of_map.chain(of_list).map(|(name, value)| (name.to_owned(), or_empty(value))).collect()
 }
 
-/// Returns the arguments that a list has more than once.
-fn repeated(arguments: &Value) -> Vec<&str> {
-    let mut seen = BTreeSet::new();
-    let names = arguments.as_array().into_iter().flatten();
-    let names = names.filter_map(|it| it.get("name")?.as_str());
-    names.filter(|name| !seen.insert(*name)).collect()
+/// Returns flags as cluster.yaml has them: a map, a list if a name is repeated, or null for none.
+pub(in crate::spec) fn written(flags: Flags) -> Value {
+    match BTreeSet::from_iter(flags.iter().map(|(name, _)| name)).len() {
+        0 => Value::Null,
+        names if names == flags.len() => flags.into_iter().collect(),
+        _ => flags.into_iter().map(|(name, value)| json!({"name": name, "value": value})).collect(),
+    }
 }
 
 /// Returns the names in the certificates of API servers that quorate does not add itself.

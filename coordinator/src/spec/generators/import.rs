@@ -3,22 +3,30 @@
 mod inventory;
 mod kubeadm;
 mod kubespray;
+mod nodes;
+mod order;
+mod source;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use quorate_proto::goal::Endpoint;
 use quorate_proto::{ClusterSettings, Diagnose, Diagnostic, Version};
 use serde::{Serialize, Serializer};
 use serde_json::{Map, Value, json};
 
-use self::inventory::Inventory;
+use self::nodes::Nodes;
+use self::source::Source;
 use super::adopted::{self, Existing};
-use super::template;
-use crate::spec::parser::companion::{self, ReadError};
-use crate::spec::parser::yaml::{self, FlowMap};
-use crate::spec::{Machines, Problems, Role, SUGGESTED_VERSION};
+use super::template::{self, NetworkPlugin};
+use crate::spec::model::releases;
+use crate::spec::parser::companion::{LARGEST, ReadError};
+use crate::spec::parser::yaml::ansible::Size;
+use crate::spec::parser::yaml::{self, FlowMap, Malformed};
+use crate::spec::{Machines, Problem, Problems, Role, Severity};
 
 /// The order of fields in the text. Others follow by name.
 const ORDER: [&str; 15] = [
@@ -61,12 +69,13 @@ pub(crate) struct Import {
 pub(crate) struct Imported {
     /// The text of cluster.yaml, which may be incomplete.
     pub(crate) text: String,
-    /// The names of settings that the text does not have. Their values may be secret.
+    /// The names of settings that the text does not have, the most important first. Their values
+    /// may be secret.
     pub(crate) not_carried_over: Vec<String>,
     /// Choices that the files do not determine.
     pub(crate) assumed: Vec<String>,
     /// What `spec check` reports for the text.
-    pub(crate) problems: Vec<crate::spec::Problem>,
+    pub(crate) problems: Vec<Problem>,
     pub(crate) valid: bool,
 }
 
@@ -92,10 +101,22 @@ impl Diagnose for ImportError {
     }
 }
 
-impl ImportError {
-    fn invalid(path: &Path, line: Option<usize>, message: &str, hint: &'static str) -> Self {
+/// A fault of the input whose place is not known yet.
+#[derive(Debug)]
+struct Invalid {
+    message: String,
+    hint: &'static str,
+}
+
+impl Invalid {
+    fn new(message: impl Into<String>, hint: &'static str) -> Self {
+        Self { message: message.into(), hint }
+    }
+
+    fn at(self, path: &Path, line: Option<usize>) -> ImportError {
         let line = line.map(|line| format!(":{line}")).unwrap_or_default();
-        Self::Invalid { place: format!("{}{line}", path.display()), message: message.into(), hint }
+        let Self { message, hint } = self;
+        ImportError::Invalid { place: format!("{}{line}", path.display()), message, hint }
     }
 }
 
@@ -115,7 +136,7 @@ struct Draft {
     has_no_kube_proxy: bool,
     /// Merged over the `spec` that follows from the above.
     spec: Value,
-    nodes: Vec<Value>,
+    nodes: Nodes,
     not_carried_over: Vec<String>,
     assumed: Vec<String>,
 }
@@ -124,65 +145,95 @@ impl Import {
     /// Reads the files, and writes the specification.
     pub(crate) fn run(&self) -> Result<Imported, ImportError> {
         let mut draft = self.read()?;
-        for (role, list) in &self.machines {
-            let all = list.iter().flat_map(|it| it.addresses.iter().map(|ip| (&it.name, ip)));
-            for (name, address) in all {
-                draft.add_node(name.as_ref().map(|it| it.as_str()), &address.to_string(), *role);
-            }
-        }
+        self.add_machines(&mut draft);
         let document = self.document(&mut draft);
         let Draft { mut not_carried_over, assumed, .. } = draft;
-        not_carried_over.sort();
-        not_carried_over.dedup();
+        order::sort(&mut not_carried_over);
         // It serialises to plain YAML.
         let text = yaml::text(&Ordered(&document)).unwrap_or_default();
-        let (valid, problems) = match crate::spec::parse(&text, "cluster.yaml", Path::new("")) {
+        if let Some(path) = self.files.first().filter(|_| text.len() > LARGEST) {
+            return Err(too_large().at(path, None));
+        }
+        let (valid, mut problems) = match crate::spec::parse(&text, "cluster.yaml", Path::new("")) {
             Ok(loaded) => (true, loaded.warnings),
             Err(Problems(problems)) => (false, problems),
         };
+        problems.iter_mut().for_each(name_option);
         Ok(Imported { text, not_carried_over, assumed, problems, valid })
     }
 
     fn read(&self) -> Result<Draft, ImportError> {
-        let mut of_kubeadm = Vec::new();
+        let (mut of_kubeadm, mut spent) = (Vec::new(), Size::default());
         for path in &self.files {
-            let path = &inventory::file_in(path);
-            let text = companion::read(path, companion::LARGEST)?;
-            let inventory = if inventory::is_ini(&text) {
-                Inventory::of_ini(path, &text)?
-            } else {
-                let documents = documents(path, &text)?;
-                if documents.iter().any(kubeadm::is_configuration) {
-                    of_kubeadm.extend(documents);
-                    continue;
+            match source::read(path, &mut spent)? {
+                Source::Kubeadm(documents) => of_kubeadm.extend(documents),
+                Source::Inventory(found) if self.files.len() == 1 => {
+                    return kubespray::draft(found, &mut spent);
                 }
-                Inventory::of_yaml(&documents)
-            };
-            if self.files.len() > 1 {
-                let hint =
-                    "import an inventory alone: group_vars and host_vars beside it are read too";
-                return Err(ImportError::invalid(
-                    path,
-                    None,
-                    "not a configuration of kubeadm",
-                    hint,
-                ));
+                Source::Inventory(found) => {
+                    let hint = "import an inventory alone: group_vars and host_vars beside it are read too";
+                    let error = Invalid::new("not a configuration of kubeadm", hint);
+                    return Err(error.at(&found.path, None));
+                }
             }
-            return kubespray::draft(path, inventory);
         }
         Ok(kubeadm::draft(of_kubeadm, self.existing_etcd))
     }
 
-    fn document(&self, draft: &mut Draft) -> Value {
+    fn add_machines(&self, draft: &mut Draft) {
+        let all = self.machines.iter().flat_map(|(role, list)| list.iter().map(|it| (*role, it)));
+        let named =
+            Vec::from_iter(all.clone().filter_map(|(_, it)| Some(it.name.as_ref()?.as_str())));
+        draft.nodes.reserve(&named);
+        for (role, Machines { name, addresses }) in all {
+            for address in addresses.iter().map(ToString::to_string) {
+                let completed = name.is_none().then(|| draft.nodes.complete(&address, role));
+                match completed.flatten() {
+                    Some(name) => draft.assume(format!(
+                        "{name} is {address}; write {name}=ADDRESS to choose another machine"
+                    )),
+                    None => {
+                        draft.nodes.add_machine(name.as_ref().map(|it| it.as_str()), &address, role)
+                    }
+                }
+            }
+        }
+    }
+
+    /// Returns the release that the files name, or the nearest one.
+    fn version(&self, draft: &mut Draft) -> Version {
         let written = take(&mut draft.cluster, "/kubernetesVersion");
-        let version = self.version.or_else(|| written.as_str()?.parse().ok());
-        let version = version.map_or_else(
-            || {
-                draft.assume(format!("Kubernetes {SUGGESTED_VERSION}: the files name no release"));
-                SUGGESTED_VERSION.to_owned()
-            },
-            |version| version.to_string(),
-        );
+        let text = written.as_str().map(str::to_owned);
+        let text =
+            text.or_else(|| written.as_number().map(ToString::to_string)).unwrap_or_default();
+        if let Some(version) = self.version.or_else(|| text.parse().ok()) {
+            return version;
+        }
+        // Such as stable-1.33, v1.33 or v1.33.1+vendor.2.
+        let number =
+            text.split(|it: char| !it.is_ascii_digit() && it != '.').find(|it| !it.is_empty());
+        let number = number.unwrap_or_default();
+        let of_minor = || {
+            let first: Version = format!("{}.0", number.trim_end_matches('.')).parse().ok()?;
+            Some(if first.supported() { releases::newest_tested(first.minor) } else { first })
+        };
+        let version = number.parse().ok().or_else(of_minor).unwrap_or_else(|| {
+            match draft.spec.pointer("/network/plugin").and_then(Value::as_str) {
+                Some("calico") => NetworkPlugin::Calico.newest_kubernetes(),
+                Some("cilium") => NetworkPlugin::Cilium.newest_kubernetes(),
+                _ => NetworkPlugin::Flannel.newest_kubernetes(),
+            }
+        });
+        let said =
+            if text.is_empty() { "name no release".to_owned() } else { format!("say {text}") };
+        draft.assume(format!(
+            "Kubernetes {version}: the files {said}; --kubernetes-version selects another"
+        ));
+        version
+    }
+
+    fn document(&self, draft: &mut Draft) -> Value {
+        let version = self.version(draft);
         let endpoint = self.endpoint(draft);
         let kube_proxy = take(&mut draft.kube_proxy, "");
         let kube_proxy = if kube_proxy.is_null() { json!({}) } else { kube_proxy };
@@ -205,20 +256,20 @@ impl Import {
                 draft.set("/network/plugin", "flannel".into());
             }
         }
-        if draft.nodes.iter().any(|node| has_role(node, Role::Etcd)) {
+        if draft.nodes.with_role(Role::Etcd).next().is_some() {
             draft.assume(format!("etcd {ETCD}, which quorate installs with its own certificates"));
             let url = format!(
                 "https://github.com/etcd-io/etcd/releases/download/{ETCD}/etcd-{ETCD}-linux-amd64.tar.gz"
             );
             if !take(&mut document, "/spec/etcd/local").is_null() {
-                draft.not_carried_over.push("the folder of etcd".to_owned());
+                draft.not_carried_over.push("etcd.local.dataDir".to_owned());
             }
             draft.set("/etcd/external", json!({"version": ETCD, "archive": {"url": url}}));
         }
-        draft.set("/kubernetes/version", version.into());
+        draft.set("/kubernetes/version", version.to_string().into());
         draft.set("/packages/upstream", true.into());
-        let nodes = std::mem::take(&mut draft.nodes);
-        draft.set("/nodes", nodes.into());
+        let nodes = std::mem::take(&mut draft.nodes).finish(&mut draft.assumed);
+        draft.set("/nodes", nodes);
         // A new cluster has the default backups.
         take(&mut document, "/spec/backup");
         merge(&mut document, json!({"spec": draft.spec.take()}));
@@ -228,23 +279,27 @@ impl Import {
     /// Without an endpoint, kubeadm uses the API server of the first control plane.
     fn endpoint(&self, draft: &mut Draft) -> Endpoint {
         let written = take(&mut draft.cluster, "/controlPlaneEndpoint");
-        let port = draft.spec.get("apiPort").and_then(|it| u16::try_from(it.as_u64()?).ok());
-        let port = port.unwrap_or(6443);
+        let port = draft.api_port();
         let written = written.as_str().filter(|it| !it.is_empty());
         let written = written.map(|text| template::endpoint(text, port));
-        let address_of = |role| {
-            let node = draft.nodes.iter().find(|node| has_role(node, role))?;
-            Some(Endpoint { host: node["address"].as_str()?.split(',').next()?.to_owned(), port })
-        };
-        let balancer = address_of(Role::LoadBalancer);
+        let [balancer, plane] = [Role::LoadBalancer, Role::ControlPlane].map(|role| {
+            let node = draft.nodes.with_role(role).next().filter(|it| !it.address.is_empty())?;
+            Some(Endpoint { host: node.first_address().to_owned(), port })
+        });
         // The name of the load balancers on each node ends with them.
         let ends_local = (self.endpoint.is_some() || balancer.is_some())
             && !take(&mut draft.spec, "/loadBalancer").is_null();
         let written = written.filter(|_| !ends_local);
         let port = written.as_ref().map_or(port, |endpoint| endpoint.port);
         let given = self.endpoint.as_ref().map(|text| template::endpoint(text, port));
-        let found = given.or(written).or(balancer).or_else(|| address_of(Role::ControlPlane));
-        found.unwrap_or(Endpoint { host: String::new(), port })
+        let found = given.or(written).or(balancer).or(plane);
+        let found = found.unwrap_or(Endpoint { host: String::new(), port });
+        if draft.spec.get("loadBalancer").is_some() {
+            draft.assume(format!(
+                "a load balancer on each node, at {found}; --endpoint selects an external one"
+            ));
+        }
+        found
     }
 }
 
@@ -258,45 +313,47 @@ impl Draft {
         self.assumed.push(choice.into());
     }
 
-    /// Adds a node and returns it. A machine that is listed already gets the name and the role.
-    fn add_node(&mut self, name: Option<&str>, address: &str, role: Role) -> Option<&mut Value> {
-        let is_it = |node: &Value| {
-            (!address.is_empty() && node["address"] == address)
-                || name.is_some_and(|it| node["name"] == it)
-        };
-        let at = self.nodes.iter().position(is_it).unwrap_or_else(|| {
-            let prefix = match role {
-                Role::ControlPlane => "cp",
-                Role::LoadBalancer => "lb",
-                Role::Etcd | Role::Worker => role.as_str(),
-            };
-            let first = self.nodes.iter().filter(|node| has_role(node, role)).count() + 1;
-            let mut names = (first..usize::MAX).map(|number| format!("{prefix}-{number}"));
-            let free = names.find(|name| self.nodes.iter().all(|node| node["name"] != *name));
-            self.nodes.push(json!({"name": free, "roles": []}));
-            self.nodes.len() - 1
-        });
-        let node = self.nodes.get_mut(at)?;
-        put(node, "/name", name.into());
-        put(node, "/address", Some(address).filter(|it| !it.is_empty()).into());
-        if role == Role::Worker && has_role(node, Role::ControlPlane) {
-            put(node, "/taints", json!([]));
-        } else if !has_role(node, role) {
-            node.get_mut("roles")?.as_array_mut()?.push(role.as_str().into());
-        }
-        Some(node)
+    fn api_port(&self) -> u16 {
+        let port = self.spec.get("apiPort").and_then(|it| u16::try_from(it.as_u64()?).ok());
+        port.unwrap_or(6443)
     }
 }
 
-fn has_role(node: &Value, role: Role) -> bool {
-    node["roles"].as_array().into_iter().flatten().any(|it| it == role.as_str())
+/// Names the option of the import that corrects an error.
+fn name_option(problem: &mut Problem) {
+    let option = match problem.path.as_str() {
+        _ if problem.severity != Severity::Error => return,
+        "spec.endpoint.host" => "--endpoint HOST",
+        "spec.kubernetes.version" => "--kubernetes-version VERSION",
+        "spec.nodes" if problem.hint.contains("control-plane") => "--control-planes ADDRESSES",
+        path if path.ends_with("].address") && problem.message.ends_with("is missing") => {
+            "NAME=ADDRESS in --control-planes or --workers"
+        }
+        _ => return,
+    };
+    problem.hint = format!("import again with {option}, or {}", problem.hint);
 }
 
-fn documents(path: &Path, text: &str) -> Result<Vec<Value>, ImportError> {
-    yaml::documents(text).map_err(|yaml::Malformed { message, hint, span }| {
-        let line = text.get(..span.start).map(|before| before.matches('\n').count() + 1);
-        ImportError::invalid(path, line, &message, hint.unwrap_or("correct the YAML"))
-    })
+fn too_large() -> Invalid {
+    let message = format!("cluster.yaml would exceed its limit of {} MiB", LARGEST >> 20);
+    Invalid::new(message, "shorten the labels, taints and other values that many hosts share")
+}
+
+fn malformed(path: &Path, text: &str, error: Malformed) -> ImportError {
+    let Malformed { message, hint, span } = error;
+    let line = text.get(..span.start).map(|before| before.matches('\n').count() + 1);
+    Invalid::new(message, hint.unwrap_or("correct the YAML")).at(path, line)
+}
+
+/// Returns the entries of a directory, without hidden ones and the backups of editors.
+fn names_in(directory: &Path) -> Result<BTreeSet<String>, ReadError> {
+    let name =
+        |entry: io::Result<fs::DirEntry>| Ok(entry?.file_name().to_string_lossy().into_owned());
+    let names = fs::read_dir(directory).and_then(|entries| entries.map(name).collect());
+    let mut names: BTreeSet<String> =
+        names.map_err(|source| ReadError::Io { path: directory.display().to_string(), source })?;
+    names.retain(|name| !name.starts_with('.') && !name.ends_with('~'));
+    Ok(names)
 }
 
 /// Removes a field and returns it; null if it is missing.

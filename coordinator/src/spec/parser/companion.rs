@@ -1,7 +1,7 @@
 //! Reads the files that a specification refers to: keys, manifests, lists of archives.
 
 use std::fs;
-use std::io::{self, Read as _};
+use std::io::{self, Read};
 use std::path::Path;
 
 /// The largest specification; one for 5000 labelled nodes without ranges has up to 2 MiB.
@@ -27,24 +27,37 @@ fn size(bytes: usize) -> String {
 
 /// Returns the text of a file of at most so many bytes, in UTF-8 or UTF-16.
 pub(in crate::spec) fn read(path: &Path, limit: usize) -> Result<String, ReadError> {
-    read_with(path, limit, |_| false)
+    decoded(path, &read_bytes(path, limit)?, |_| false)
 }
 
-/// Returns the text of a specification, whose comments may be in any encoding, such as Latin-1.
-pub(in crate::spec) fn read_specification(path: &Path) -> Result<String, ReadError> {
-    read_with(path, LARGEST, |before| {
-        let code = before.split_once(" #").map(|(code, _)| code);
-        before.starts_with('#')
-            || code.is_some_and(|code| code.matches(['"', '\'']).count() % 2 == 0)
-    })
+/// Returns the text of a specification or a file to import, whose comments may be in any encoding,
+/// such as Latin-1.
+pub(in crate::spec) fn read_commented(path: &Path) -> Result<String, ReadError> {
+    decoded(path, &read_bytes(path, LARGEST)?, is_comment)
+}
+
+/// Returns the same from standard input.
+pub(in crate::spec) fn read_input() -> Result<String, ReadError> {
+    let name = Path::new("standard input");
+    decoded(name, &limited(name, Ok(io::stdin()), LARGEST)?, is_comment)
+}
+
+fn is_comment(before: &str) -> bool {
+    let code = before.split_once(" #").map(|(code, _)| code);
+    before.starts_with(['#', ';'])
+        || code.is_some_and(|code| code.matches(['"', '\'']).count() % 2 == 0)
 }
 
 /// Returns a file of at most so many bytes.
 pub(in crate::spec) fn read_bytes(path: &Path, limit: usize) -> Result<Vec<u8>, ReadError> {
+    limited(path, fs::File::open(path), limit)
+}
+
+fn limited(path: &Path, file: io::Result<impl Read>, limit: usize) -> Result<Vec<u8>, ReadError> {
     let shown = || path.display().to_string();
     let mut bytes = Vec::new();
     let most = u64::try_from(limit).unwrap_or(u64::MAX).saturating_add(1);
-    let read = fs::File::open(path).and_then(|file| file.take(most).read_to_end(&mut bytes));
+    let read = file.and_then(|file| file.take(most).read_to_end(&mut bytes));
     if read.map_err(|source| ReadError::Io { path: shown(), source })? > limit {
         return Err(ReadError::Large { path: shown(), limit });
     }
@@ -52,14 +65,9 @@ pub(in crate::spec) fn read_bytes(path: &Path, limit: usize) -> Result<Vec<u8>, 
 }
 
 /// `is_harmless` gets the part of a line before a byte that is not UTF-8.
-fn read_with(
-    path: &Path,
-    limit: usize,
-    is_harmless: fn(&str) -> bool,
-) -> Result<String, ReadError> {
+fn decoded(path: &Path, bytes: &[u8], is_harmless: fn(&str) -> bool) -> Result<String, ReadError> {
     let shown = || path.display().to_string();
-    let bytes = read_bytes(path, limit)?;
-    if let Some(text) = utf_16(&bytes) {
+    if let Some(text) = utf_16(bytes) {
         return Ok(text);
     }
     let is_invalid = |line: &[u8]| {
@@ -69,7 +77,7 @@ fn read_with(
     };
     match bytes.split(|byte| *byte == b'\n').position(is_invalid) {
         Some(at) => Err(ReadError::Encoding { path: shown(), line: at + 1 }),
-        None => Ok(String::from_utf8_lossy(&bytes).into_owned()),
+        None => Ok(String::from_utf8_lossy(bytes).into_owned()),
     }
 }
 

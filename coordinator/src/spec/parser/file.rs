@@ -364,7 +364,7 @@ pub(in crate::spec) struct Node {
     #[serde(default)]
     pub(in crate::spec) annotations: BTreeMap<String, String>,
     /// Taints of the Node object, as KEY=VALUE:EFFECT. A control plane also has that of kubeadm,
-    /// unless the list is empty.
+    /// unless the list is empty or has node-role.kubernetes.io/control-plane:NoSchedule-.
     pub(in crate::spec) taints: Option<Vec<String>>,
     /// The availability zone: the label topology.kubernetes.io/zone.
     pub(in crate::spec) zone: Option<String>,

@@ -2,6 +2,7 @@
 
 pub(super) mod companion;
 pub(super) mod file;
+pub(super) mod foreign;
 pub(super) mod normal;
 pub(super) mod problem;
 pub(super) mod ranges;

@@ -9,7 +9,7 @@ use crate::spec::checks::network;
 use crate::spec::generators::adopted::default_of;
 use crate::spec::model::reference;
 
-const SOCKETS: [&str; 2] =
+pub(in crate::spec) const SOCKETS: [&str; 2] =
     ["unix:///run/containerd/containerd.sock", "unix:///var/run/containerd/containerd.sock"];
 
 /// Converts DNS names to lower case and values to the types of their settings, and removes derived

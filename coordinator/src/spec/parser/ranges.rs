@@ -1,11 +1,15 @@
 //! Expands ranges: `worker-[1-50]` is fifty names, `10.0.1.[1-50]` fifty addresses.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::ops::RangeInclusive;
 
 use quorate_proto::goal::NODES;
 
 /// The address of a node, and the one of the other family.
 pub(in crate::spec) type Addresses = (IpAddr, Option<IpAddr>);
+
+/// More than any name in DNS with a range.
+const LONGEST: usize = 512;
 
 /// Why a range cannot be expanded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -16,6 +20,8 @@ pub(in crate::spec) enum RangeError {
     Backwards(String),
     #[error("the range in {text:?} has {count} elements, the limit is {NODES}")]
     Long { text: String, count: u64 },
+    #[error("a name or an address with a range has more than {LONGEST} bytes")]
+    Large,
     #[error("{0:?} is not an IP address")]
     Address(String),
     #[error("{names} names, but {addresses} addresses")]
@@ -28,9 +34,31 @@ pub(in crate::spec) enum RangeError {
 
 /// Returns the names of a text with or without a range, in order.
 pub(in crate::spec) fn names(text: &str) -> Result<Vec<String>, RangeError> {
-    let Some((before, rest)) = text.split_once('[') else {
-        return if text.contains(']') { Err(brackets(text)) } else { Ok(vec![text.to_owned()]) };
+    let Some(Range { before, numbers, width, after }) = range(text)? else {
+        return Ok(vec![text.to_owned()]);
     };
+    Ok(numbers.map(|number| format!("{before}{number:0width$}{after}")).collect())
+}
+
+/// Returns how many names a text has, without expanding it. An invalid range counts as one.
+pub(in crate::spec) fn count(text: &str) -> usize {
+    range(text).ok().flatten().map_or(1, |range| range.numbers.size_hint().0)
+}
+
+struct Range<'a> {
+    before: &'a str,
+    numbers: RangeInclusive<u64>,
+    width: usize,
+    after: &'a str,
+}
+
+fn range(text: &str) -> Result<Option<Range<'_>>, RangeError> {
+    let Some((before, rest)) = text.split_once('[') else {
+        return if text.contains(']') { Err(brackets(text)) } else { Ok(None) };
+    };
+    if text.len() > LONGEST {
+        return Err(RangeError::Large);
+    }
     let (bounds, after) = rest.split_once(']').ok_or_else(|| brackets(text))?;
     let (from, to) = bounds.split_once('-').ok_or_else(|| brackets(text))?;
     if after.contains(['[', ']']) {
@@ -45,7 +73,7 @@ pub(in crate::spec) fn names(text: &str) -> Result<Vec<String>, RangeError> {
         return Err(RangeError::Long { text: text.to_owned(), count });
     }
     let width = if from.starts_with('0') { from.len() } else { 0 };
-    Ok((first..=last).map(|number| format!("{before}{number:0width$}{after}")).collect())
+    Ok(Some(Range { before, numbers: first..=last, width, after }))
 }
 
 /// Returns the address of each of `count` nodes and, if the text has two, separated by a comma, the

@@ -1,5 +1,7 @@
 //! Reads and writes YAML. The only module that uses the YAML library.
 
+pub(in crate::spec) mod ansible;
+
 use std::fmt;
 use std::ops::Range;
 
@@ -33,6 +35,7 @@ pub(in crate::spec) struct Malformed {
 
 /// Reads one document, and skips empty ones around it.
 pub(in crate::spec) fn read(text: &str) -> Result<Tree, Malformed> {
+    ansible::check_aliases(text)?;
     let all: Vec<Tree> = serde_saphyr::from_multiple_with_options(text, options())
         .map_err(|error| malformed(text, &error))?;
     let mut all = all.into_iter();

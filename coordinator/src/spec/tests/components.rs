@@ -117,10 +117,13 @@ fn addresses_have_one_spelling() {
 }
 
 #[test]
-fn only_an_empty_list_removes_the_taint() {
-    for (taints, untainted) in
-        [("", false), (", taints: []", true), (", taints: ['a:NoExecute']", false)]
-    {
+fn empty_list_or_its_removal_ends_the_taint() {
+    for (taints, untainted) in [
+        ("", false),
+        (", taints: []", true),
+        (", taints: ['a:NoExecute']", false),
+        (", taints: ['a:NoExecute', 'node-role.kubernetes.io/control-plane:NoSchedule-']", true),
+    ] {
         let text = swapped("[control-plane]", &format!("[control-plane]{taints}"));
         assert_eq!(parsed(&text).unwrap().spec.nodes[1].labels.untainted, untainted, "{taints}");
     }

@@ -52,3 +52,18 @@ fn manifest_may_be_as_large_as_its_limit() {
         assert_eq!(parse(&text, "cluster.yaml", folder.path()).is_ok(), is_valid);
     }
 }
+
+#[test]
+fn ranges_are_measured_before_they_are_expanded() {
+    let entry = |name: &str, more: &str| {
+        format!("  - {{name: '{name}[1-4000]', address: 10.1.0.1, roles: [worker]{more}}}\n")
+    };
+    let long = "x".repeat(100_000);
+    for (nodes, path) in [
+        (entry("w", "").repeat(50), "spec.nodes"),
+        (entry(&long, ""), "spec.nodes[3].name"),
+        (entry("w", &format!(", annotations: {{a: {long}}}")), "spec.nodes[3]"),
+    ] {
+        assert_eq!(only_problem(&with(&nodes)).path, path);
+    }
+}

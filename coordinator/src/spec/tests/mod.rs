@@ -8,6 +8,7 @@ mod downloads;
 mod forms;
 mod good;
 mod limits;
+mod references;
 mod sources;
 mod ssh;
 

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_proto::{NodeName, NodeSettings};
 use serde_json::{Map, Value, json};
 
-use super::{Existing, by_name, differing};
+use super::{Existing, differing, flags_of};
 use crate::spec::checks::api_server_files::{has_secret, has_secret_variable};
 use crate::spec::checks::custom::PODS;
 use crate::spec::checks::kubeadm::{KIND, KUBELET, KUBELET_ARGS};
@@ -133,7 +133,7 @@ fn add_flags(stored: &mut Value, section: &str, flags: &Flags) {
     let Some(settings) = settings.filter(|_| !flags.is_empty()) else { return };
     let item = |name: &String, value: Value| json!({"name": name, "value": value});
     let given = settings.remove("extraArgs").unwrap_or_default();
-    let of_map = || by_name(&given).into_iter().map(|(name, value)| item(&name, value)).collect();
+    let of_map = || flags_of(&given).into_iter().map(|(name, value)| item(&name, value)).collect();
     let mut all: Vec<Value> = given.as_array().cloned().unwrap_or_else(of_map);
     all.retain(|it| !it["name"].as_str().is_some_and(|name| flags.contains_key(name)));
     for (name, values) in flags {

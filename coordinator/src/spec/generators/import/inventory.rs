@@ -1,223 +1,273 @@
-//! Reads an inventory of Ansible, in INI or YAML, with its folders `group_vars` and `host_vars`.
+//! An inventory of Ansible: hosts, groups, and the variables that each host gets.
+//!
+//! `tests/ansible` compares it with `ansible-inventory`.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
-use std::path::{Path, PathBuf};
+mod ini;
+mod literal;
+mod patterns;
+mod variable_files;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::rc::Rc;
 
 use quorate_proto::goal::NODES;
 use serde_json::{Map, Value};
 
-use super::{ImportError, documents};
-use crate::spec::parser::{companion, ranges, yaml};
+use super::Invalid;
+use crate::spec::parser::yaml::ansible::Node;
 
-/// The names of inventories in the samples and the guides of Kubespray.
-const FILES: [&str; 6] =
-    ["hosts.yaml", "hosts.yml", "hosts.ini", "inventory.yaml", "inventory.yml", "inventory.ini"];
 const ALL: &str = "all";
+const UNGROUPED: &str = "ungrouped";
+/// An inventory may also have hosts that are no nodes.
+const HOSTS: usize = 2 * NODES;
+const GROUPS: usize = 10_000;
+const LEVELS: usize = 32;
+/// Most pairs of a group and a member, as written and as inherited.
+const MEMBERSHIPS: usize = 150_000;
+/// The longest name in DNS.
+const NAME_BYTES: usize = 253;
 
 pub(super) type Variables = Map<String, Value>;
 
 #[derive(Debug, Default)]
 pub(super) struct Inventory {
-    /// The own variables of each host.
-    hosts: BTreeMap<String, Variables>,
-    groups: BTreeMap<String, Group>,
+    hosts: BTreeMap<Rc<str>, Host>,
+    groups: BTreeMap<Rc<str>, Group>,
+    memberships: usize,
+}
+
+#[derive(Debug, Default)]
+struct Host {
+    groups: BTreeSet<Rc<str>>,
+    /// Those of each entry that names it. The hosts of a range share them.
+    inline: Vec<Rc<Variables>>,
+    of_files: Variables,
 }
 
 #[derive(Debug, Default)]
 struct Group {
-    hosts: BTreeSet<String>,
-    parents: BTreeSet<String>,
-    variables: Variables,
+    hosts: Vec<Rc<str>>,
+    children: Vec<Rc<str>>,
+    parents: BTreeSet<Rc<str>>,
+    /// `ansible_group_priority`
+    priority: Option<i64>,
+    inline: Variables,
+    of_files: Variables,
 }
 
-/// Returns the inventory in a folder, or else the path itself.
-pub(super) fn file_in(path: &Path) -> PathBuf {
-    FILES.iter().map(|name| path.join(name)).find(|it| it.is_file()).unwrap_or_else(|| path.into())
+/// A host with its variables.
+#[derive(Debug)]
+pub(super) struct Scope<'a> {
+    pub(super) name: &'a str,
+    /// Also those that contain its own.
+    pub(super) groups: BTreeSet<&'a str>,
+    /// The first that has a variable wins.
+    pub(super) layers: Vec<&'a Variables>,
 }
 
-/// Whether a line of the text is the head of a section.
-pub(super) fn is_ini(text: &str) -> bool {
-    text.lines().any(|line| line.starts_with('[') && section(line).is_some())
+impl<'a> Scope<'a> {
+    pub(super) fn get(&self, name: &str) -> Option<&'a Value> {
+        self.layers.iter().find_map(|layer| layer.get(name))
+    }
 }
 
-fn section(line: &str) -> Option<(&str, &str)> {
-    let name = line.split('#').next()?.trim().strip_prefix('[')?.strip_suffix(']')?;
-    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "_-.:".contains(letter);
-    name.chars().all(is_plain).then(|| name.split_once(':').unwrap_or((name, "")))
+fn beyond(limit: usize, noun: &str) -> Invalid {
+    let hint = "import a copy with only the hosts and groups of this cluster";
+    Invalid::new(format!("the inventory exceeds the limit of {limit} {noun}"), hint)
 }
 
 impl Inventory {
-    pub(super) fn of_ini(path: &Path, text: &str) -> Result<Self, ImportError> {
+    pub(super) fn of_yaml(documents: &[Rc<Node>]) -> Result<Self, Invalid> {
         let mut inventory = Self::default();
-        let (mut group, mut part) = (ALL, "");
-        for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').lines().map(str::trim))
-        {
-            let invalid = |message| {
-                let hint = "write [GROUP], HOST NAME=VALUE, or NAME=VALUE below [GROUP:vars]";
-                ImportError::invalid(path, Some(number), message, hint)
-            };
-            let variable = |word: &str| {
-                let (name, text) =
-                    word.split_once('=').ok_or_else(|| invalid("a variable has no `=`"))?;
-                Ok::<_, ImportError>((name.trim().to_owned(), literal(text.trim())))
-            };
-            if line.is_empty() || line.starts_with(['#', ';']) {
-                continue;
-            }
-            if let Some(head) = section(line) {
-                (group, part) = head;
-            } else if part == "vars" {
-                inventory.group(group).variables.extend([variable(line)?]);
-            } else {
-                let words = shlex::split(line).ok_or_else(|| invalid("a quote is not closed"))?;
-                let Some((name, rest)) = words.split_first() else { continue };
-                if part == "children" {
-                    inventory.group(name).parents.insert(group.to_owned());
-                } else {
-                    let variables = rest.iter().map(|word| variable(word));
-                    inventory.add(group, name, variables.collect::<Result<_, _>>()?);
-                }
-            }
+        for (name, group) in documents.iter().flat_map(|document| document.entries()) {
+            inventory.read_group(name, group)?;
         }
         Ok(inventory)
     }
 
-    pub(super) fn of_yaml(documents: &[Value]) -> Self {
-        let mut inventory = Self::default();
-        for (name, group) in documents.iter().filter_map(Value::as_object).flatten() {
-            inventory.add_group(name, group);
-        }
-        inventory
-    }
-
-    fn add_group(&mut self, name: &str, group: &Value) {
-        let fields = |part| group.get(part).and_then(Value::as_object).cloned().unwrap_or_default();
-        self.group(name).variables.extend(fields("vars"));
-        for (host, variables) in fields("hosts") {
-            self.add(name, &host, variables.as_object().cloned().unwrap_or_default());
-        }
-        for (child, group) in fields("children") {
-            self.group(&child).parents.insert(name.to_owned());
-            self.add_group(&child, &group);
-        }
-    }
-
-    fn group(&mut self, name: &str) -> &mut Group {
-        self.groups.entry(name.to_owned()).or_default()
-    }
-
-    /// Adds `NAME`, `NAME:PORT` or a range such as `node[01:20]`.
-    fn add(&mut self, group: &str, pattern: &str, mut variables: Variables) {
-        let with_port =
-            pattern.split_once(':').and_then(|(it, port)| Some((it, port.parse::<u16>().ok()?)));
-        variables.extend(with_port.map(|(_, port)| ("ansible_port".to_owned(), port.into())));
-        let pattern = with_port.map_or(pattern, |(name, _)| name);
-        let range = pattern.contains('[').then(|| ranges::names(&pattern.replace(':', "-")).ok());
-        // Any other pattern stays a name, which `spec check` reports.
-        for name in range.flatten().unwrap_or_else(|| vec![pattern.to_owned()]) {
-            if self.hosts.len() <= 2 * NODES {
-                self.hosts.entry(name.clone()).or_default().extend(variables.clone());
-                self.group(group).hosts.insert(name);
+    fn read_group(&mut self, name: &str, group: &Node) -> Result<(), Invalid> {
+        let invalid = |message| {
+            let hint =
+                "write hosts, children and vars as mappings: `hosts: {node1: {ip: 10.0.0.1}}`";
+            Invalid::new(message, hint)
+        };
+        let name = self.add_group(name)?;
+        let empty = Rc::new(Node::Scalar(Value::Null));
+        let parts = group.entries().iter();
+        for (part, content) in parts.filter(|it| ["children", "hosts", "vars"].contains(&&*it.0)) {
+            // A single name may stand for a mapping with that key.
+            let single = content.as_str().map(|key| (key.to_owned(), Rc::clone(&empty)));
+            if !matches!(**content, Node::Map(_)) && !content.is_null() && single.is_none() {
+                return Err(invalid(format!("{part} of the group {name} is not a mapping")));
             }
-        }
-    }
-
-    /// Adds the variables in the folders beside an inventory, and returns the encrypted files.
-    pub(super) fn read_beside(&mut self, path: &Path) -> Result<Vec<PathBuf>, ImportError> {
-        self.group(ALL);
-        let groups =
-            self.groups.iter_mut().map(|(name, it)| ("group_vars", name, &mut it.variables));
-        let hosts = self.hosts.iter_mut().map(|(name, variables)| ("host_vars", name, variables));
-        let mut encrypted = Vec::new();
-        for (folder, name, variables) in groups.chain(hosts).filter(|it| !it.1.contains('/')) {
-            for file in variable_files(&path.with_file_name(folder), name) {
-                let text = companion::read(&file, companion::LARGEST)?;
-                if text.starts_with("$ANSIBLE_VAULT") {
-                    encrypted.push(file);
-                } else {
-                    let all = documents(&file, &text)?;
-                    variables
-                        .extend(all.iter().filter_map(Value::as_object).flat_map(Clone::clone));
+            for (key, value) in content.entries().iter().chain(&single) {
+                match (part.as_str(), &**value) {
+                    ("vars", _) => self.set(&name, key, value.to_value()),
+                    ("children", _) => {
+                        self.read_group(key, value)?;
+                        self.nest(&name, key)?;
+                    }
+                    (_, Node::Map(_) | Node::Scalar(Value::Null)) => {
+                        let all = value.entries().iter();
+                        let all = all.map(|(name, it)| (name.clone(), it.to_value()));
+                        self.add_hosts(&name, key, all.collect())?;
+                    }
+                    _ => return Err(invalid(format!("the variables of {key} are not a mapping"))),
                 }
             }
         }
-        Ok(encrypted)
+        Ok(())
     }
 
-    /// Makes a group the parent of others.
-    pub(super) fn nest(&mut self, parent: &str, children: &[&str]) {
-        self.group(parent);
-        for child in children {
-            self.group(child).parents.insert(parent.to_owned());
+    fn add_group(&mut self, name: &str) -> Result<Rc<str>, Invalid> {
+        if name.len() > NAME_BYTES {
+            return Err(beyond(NAME_BYTES, "bytes in a name"));
+        }
+        if self.groups.len() >= GROUPS && !self.groups.contains_key(name) {
+            return Err(beyond(GROUPS, "groups"));
+        }
+        let name = Rc::<str>::from(name);
+        self.groups.entry(Rc::clone(&name)).or_default();
+        Ok(name)
+    }
+
+    fn set(&mut self, group: &Rc<str>, name: &str, value: Value) {
+        let group = self.groups.entry(Rc::clone(group)).or_default();
+        if name == "ansible_group_priority" {
+            group.priority = value.as_i64().or_else(|| value.as_str()?.trim().parse().ok());
+        } else {
+            group.inline.insert(name.to_owned(), value);
+        }
+    }
+
+    fn count_membership(&mut self) -> Result<(), Invalid> {
+        self.memberships += 1;
+        if self.memberships > MEMBERSHIPS {
+            return Err(beyond(MEMBERSHIPS, "memberships in groups"));
+        }
+        Ok(())
+    }
+
+    fn nest(&mut self, parent: &Rc<str>, child: &str) -> Result<(), Invalid> {
+        self.count_membership()?;
+        let child = self.add_group(child)?;
+        if self.groups.entry(Rc::clone(&child)).or_default().parents.insert(Rc::clone(parent)) {
+            self.groups.entry(Rc::clone(parent)).or_default().children.push(child);
+        }
+        Ok(())
+    }
+
+    /// Adds `NAME`, `NAME:PORT` or a range such as `node[01:20]`.
+    fn add_hosts(
+        &mut self,
+        group: &Rc<str>,
+        pattern: &str,
+        variables: Variables,
+    ) -> Result<(), Invalid> {
+        let (names, port) = patterns::expand(pattern)?;
+        let port = port.map(|it| Variables::from_iter([("ansible_port".to_owned(), it.into())]));
+        let (port, variables) = (port.map(Rc::new), Rc::new(variables));
+        for name in names {
+            self.count_membership()?;
+            let name = Rc::<str>::from(name);
+            // Only the first entry of a host can give it a port in this way.
+            let new = || Host { inline: Vec::from_iter(port.clone()), ..Host::default() };
+            let host = self.hosts.entry(Rc::clone(&name)).or_insert_with(new);
+            host.inline.push(Rc::clone(&variables));
+            if host.groups.insert(Rc::clone(group)) {
+                self.groups.entry(Rc::clone(group)).or_default().hosts.push(name);
+            }
+            if self.hosts.len() > HOSTS {
+                return Err(beyond(HOSTS, "hosts"));
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn has_hosts(&self) -> bool {
+        !self.hosts.is_empty()
+    }
+
+    /// Returns the hosts of a group in Ansible's order: its own, and then those of its children.
+    pub(super) fn members(&self, group: &str) -> Vec<Rc<str>> {
+        let (mut groups, mut hosts) = (BTreeSet::from([group]), BTreeSet::new());
+        let (mut queue, mut members) = (VecDeque::from([group]), Vec::new());
+        while let Some(group) = queue.pop_front().and_then(|name| self.groups.get(name)) {
+            members.extend(group.hosts.iter().filter(|host| hosts.insert(*host)).cloned());
+            queue.extend(group.children.iter().map(|it| &**it).filter(|it| groups.insert(*it)));
+        }
+        members
+    }
+
+    /// Adds the hosts of a group to another one, as `group_by` does: no group gets deeper.
+    pub(super) fn group_by(&mut self, from: &str, to: &str) {
+        let to = Rc::<str>::from(to);
+        for name in self.members(from) {
+            if self.hosts.get_mut(&name).is_some_and(|host| host.groups.insert(Rc::clone(&to))) {
+                self.groups.entry(Rc::clone(&to)).or_default().hosts.push(name);
+            }
         }
     }
 
     /// Returns the hosts, with node2 before node10.
-    pub(super) fn hosts(&self) -> Vec<&str> {
-        let mut names = Vec::from_iter(self.hosts.keys().map(String::as_str));
-        names.sort_by_key(|name| {
-            (name.trim_end_matches(|it: char| it.is_ascii_digit()), name.len())
-        });
-        names
-    }
-
-    /// Returns the groups of a host, each after those that contain it.
-    pub(super) fn groups_of(&self, host: &str) -> Vec<&str> {
-        let mut ordered = Vec::new();
-        let mut seen = BTreeSet::new();
-        let own = self.groups.iter().filter(|(_, group)| group.hosts.contains(host));
-        for name in [ALL].into_iter().chain(own.map(|(name, _)| name.as_str())) {
-            self.visit(name, &mut seen, &mut ordered);
+    pub(super) fn scopes(&self) -> Result<Vec<Scope<'_>>, Invalid> {
+        let mut depths = BTreeMap::from([(ALL, 0)]);
+        for name in self.groups.keys() {
+            self.depth(name, 0, &mut depths)?;
         }
-        ordered
+        let (mut scopes, mut memberships) = (Vec::new(), 0);
+        for (name, host) in &self.hosts {
+            let own =
+                host.groups.iter().map(|it| &**it).filter(|it| ![ALL, UNGROUPED].contains(it));
+            let mut queue = Vec::from_iter(own);
+            queue.extend(queue.is_empty().then_some(UNGROUPED));
+            let mut groups = BTreeSet::from([ALL]);
+            while let Some(name) = queue.pop() {
+                memberships += 1;
+                if let Some(group) = groups.insert(name).then(|| self.groups.get(name)).flatten() {
+                    queue.extend(group.parents.iter().map(|it| &**it));
+                }
+            }
+            if memberships > MEMBERSHIPS {
+                return Err(beyond(MEMBERSHIPS, "memberships in groups"));
+            }
+            let ordered = groups.iter().filter_map(|name| Some((*name, self.groups.get(*name)?)));
+            let mut ordered = Vec::from_iter(ordered);
+            ordered.sort_by_key(|(name, it)| (depths.get(name), it.priority.unwrap_or(1), *name));
+            // A file wins over the inventory, even that of `all` over the variables of a deep group.
+            let layers = ordered.iter().map(|(_, group)| &group.inline);
+            let layers = layers.chain(ordered.iter().map(|(_, group)| &group.of_files));
+            let layers = layers.chain(host.inline.iter().map(|it| &**it)).chain([&host.of_files]);
+            let layers = layers.rev().filter(|layer| !layer.is_empty()).collect();
+            scopes.push(Scope { name, groups, layers });
+        }
+        scopes.sort_by_cached_key(|scope| {
+            (scope.name.trim_end_matches(|it: char| it.is_ascii_digit()), scope.name.len())
+        });
+        Ok(scopes)
     }
 
-    fn visit<'a>(
+    /// Returns the longest way from `all` to a group that is `level` parents above another one.
+    fn depth<'a>(
         &'a self,
         name: &'a str,
-        seen: &mut BTreeSet<&'a str>,
-        ordered: &mut Vec<&'a str>,
-    ) {
-        if seen.insert(name) {
-            for parent in self.groups.get(name).iter().flat_map(|group| &group.parents) {
-                self.visit(parent, seen, ordered);
-            }
-            ordered.push(name);
+        level: usize,
+        known: &mut BTreeMap<&'a str, usize>,
+    ) -> Result<usize, Invalid> {
+        if let Some(depth) = known.get(name) {
+            return Ok(*depth);
         }
+        // This ends a cycle of groups.
+        known.insert(name, 0);
+        let mut depth = 1;
+        let parents = self.groups.get(name).filter(|_| level <= LEVELS);
+        for parent in parents.into_iter().flat_map(|group| &group.parents) {
+            depth = depth.max(self.depth(parent, level + 1, known)? + 1);
+        }
+        if depth > LEVELS {
+            return Err(beyond(LEVELS, "levels of groups"));
+        }
+        known.insert(name, depth);
+        Ok(depth)
     }
-
-    /// Returns the variables of a host: its own win over those of a group, and these over those of
-    /// its parents.
-    pub(super) fn variables(&self, host: &str) -> Variables {
-        let groups = self.groups_of(host).into_iter().filter_map(|name| self.groups.get(name));
-        groups
-            .map(|group| &group.variables)
-            .chain(self.hosts.get(host))
-            .flat_map(Clone::clone)
-            .collect()
-    }
-}
-
-fn variable_files(folder: &Path, name: &str) -> Vec<PathBuf> {
-    let inside = fs::read_dir(folder.join(name)).into_iter().flatten().flatten();
-    let mut files = Vec::from_iter(inside.map(|entry| entry.path()));
-    files.sort();
-    let is_yaml = |file: &PathBuf| {
-        file.extension().is_none_or(|it| ["yml", "yaml", "json"].iter().any(|end| it == *end))
-            && !file.file_name().is_some_and(|it| it.as_encoded_bytes().starts_with(b"."))
-    };
-    files.retain(is_yaml);
-    files.extend(["", ".yml", ".yaml", ".json"].map(|end| folder.join(format!("{name}{end}"))));
-    files.retain(|file| file.is_file());
-    files
-}
-
-/// Returns a value of INI, which Ansible reads as a literal of Python if it is one.
-fn literal(text: &str) -> Value {
-    let is_literal = text.starts_with(['[', '{', '"', '\''])
-        || text.parse::<u32>().is_ok()
-        || text.to_lowercase().parse::<bool>().is_ok();
-    let value = if is_literal && !text.starts_with("{{") { yaml::value(text) } else { Value::Null };
-    if value.is_null() { text.into() } else { value }
 }

@@ -3,52 +3,88 @@
 use quorate_proto::goal::{Endpoint, Taint};
 use serde_json::{Value, json};
 
+use super::nodes::Node;
 use super::{Draft, merge, put, take};
 use crate::spec::Role;
-use crate::spec::generators::adopted::{by_name, differing, paths};
+use crate::spec::checks::kubeadm::KUBELET_ARGS;
+use crate::spec::checks::labels::OWN_TAINT;
+use crate::spec::checks::pool::COMMON_FLAGS;
+use crate::spec::generators::adopted::{Flags, default_of, differing, flags_of, paths, written};
+use crate::spec::parser::foreign::STORED;
+use crate::spec::parser::normal::SOCKETS;
 use crate::spec::parser::yaml;
 
-const KINDS: [&str; 5] = [
-    "ClusterConfiguration",
-    "InitConfiguration",
-    "JoinConfiguration",
-    "KubeletConfiguration",
-    "KubeProxyConfiguration",
-];
 /// The addresses that stand for none: any, and that of `kubeadm config print`.
-const NO_ADDRESS: [&str; 3] = ["0.0.0.0", "::", "1.2.3.4"];
+const NO_ADDRESS: [&str; 4] = ["", "0.0.0.0", "::", "1.2.3.4"];
 
-/// Whether a document is one of kubeadm, or the ConfigMap in which a cluster stores it.
-pub(super) fn is_configuration(document: &Value) -> bool {
-    KINDS.iter().any(|kind| document["kind"] == *kind) || stored(document).is_some()
-}
-
-fn stored(document: &Value) -> Option<&str> {
-    let keys = ["ClusterConfiguration", "kubelet", "config.conf"];
-    keys.iter().find_map(|key| document.get("data")?.get(key)?.as_str())
+/// Returns a document, or those in the ConfigMaps that `kubectl get -o yaml` prints.
+fn unpacked(mut document: Value) -> Vec<Value> {
+    if document.get("kind").is_some_and(|kind| kind == "List") {
+        let items = take(&mut document, "/items").as_array().cloned().unwrap_or_default();
+        return items.into_iter().flat_map(unpacked).collect();
+    }
+    let text = STORED.iter().find_map(|key| document.get("data")?.get(key)?.as_str());
+    let stored = text.and_then(|text| yaml::documents(text).ok());
+    stored.unwrap_or_else(|| vec![document])
 }
 
 pub(super) fn draft(documents: Vec<Value>, existing_etcd: bool) -> Draft {
-    let mut draft = Draft::default();
-    for document in documents {
-        let mut document = stored(&document).map(yaml::value).unwrap_or(document);
+    let mut reader = Reader::default();
+    for mut document in documents.into_iter().flat_map(unpacked) {
         take(&mut document, "/apiVersion");
-        match take(&mut document, "/kind").as_str().unwrap_or("a document without a kind") {
-            "ClusterConfiguration" => merge(&mut draft.cluster, document),
-            "KubeletConfiguration" => merge(&mut draft.kubelet, document),
-            "KubeProxyConfiguration" => merge(&mut draft.kube_proxy, document),
-            kind @ "InitConfiguration" => node(&mut draft, kind, document, Some("")),
-            kind @ "JoinConfiguration" => {
-                let plane = document.get("controlPlane").map(|_| "/controlPlane");
-                node(&mut draft, kind, document, plane);
+        let kind = take(&mut document, "/kind");
+        let kind = kind.as_str().unwrap_or("a document without a kind");
+        let Draft { cluster, kubelet, kube_proxy, not_carried_over, .. } = &mut reader.draft;
+        match kind {
+            "ClusterConfiguration" => add(kind, cluster, document, not_carried_over),
+            "KubeletConfiguration" => add(kind, kubelet, document, not_carried_over),
+            "KubeProxyConfiguration" => add(kind, kube_proxy, document, not_carried_over),
+            "InitConfiguration" => reader.node(kind, document, Some("")),
+            "JoinConfiguration" => {
+                let plane = document.get("controlPlane").filter(|it| !it.is_null());
+                let plane = plane.map(|_| "/controlPlane");
+                reader.node(kind, document, plane);
             }
-            other => draft.not_carried_over.push(other.to_owned()),
+            other => not_carried_over.push(other.to_owned()),
         }
     }
-    draft.has_no_kube_proxy |= take(&mut draft.cluster, "/proxy/disabled") == true;
-    if existing_etcd {
-        return draft;
+    let Reader { mut draft, common, api_port } = reader;
+    if common.iter().any(|(name, value)| name == "cgroup-driver" && value == "cgroupfs") {
+        draft.set("/containerd/systemdCgroup", false.into());
     }
+    draft.set("/kubeadm/extraArgs/kubelet", written(common));
+    draft.set("/apiPort", api_port.filter(|port| *port != 6443).into());
+    draft.has_no_kube_proxy |= take(&mut draft.cluster, "/proxy/disabled") == true;
+    if draft.has_no_kube_proxy {
+        let unused = differing(&draft.kube_proxy, &default_of("KubeProxyConfiguration"));
+        paths("KubeProxyConfiguration", &unused, &mut draft.not_carried_over);
+    }
+    if !existing_etcd {
+        etcd_members(&mut draft);
+    }
+    draft
+}
+
+/// Merges a document over the earlier ones of its kind, and lists the values that it replaces.
+fn add(path: &str, earlier: &mut Value, document: Value, lost: &mut Vec<String>) {
+    match (earlier, document) {
+        (Value::Object(earlier), Value::Object(fields)) => {
+            for (name, value) in fields {
+                let path = format!("{path}.{name}");
+                add(&path, earlier.entry(name).or_insert(Value::Null), value, lost);
+            }
+        }
+        (_, Value::Null) => {}
+        (earlier, value) => {
+            if !earlier.is_null() && *earlier != value {
+                lost.push(format!("{path} of an earlier document"));
+            }
+            merge(earlier, value);
+        }
+    }
+}
+
+fn etcd_members(draft: &mut Draft) {
     let members = take(&mut draft.cluster, "/etcd/external/endpoints");
     if !members.is_null() {
         draft.assume("a new etcd on the machines of etcd.external; see --existing-etcd");
@@ -58,100 +94,192 @@ pub(super) fn draft(documents: Vec<Value>, existing_etcd: bool) -> Draft {
         let Endpoint { host, port } = Endpoint::parse(place)
             .unwrap_or_else(|| Endpoint { host: place.to_owned(), port: 2379 });
         if port != 2379 {
-            draft.not_carried_over.push("the ports in etcd.external.endpoints".to_owned());
+            draft.not_carried_over.push("etcd.external.endpoints (their ports)".to_owned());
         }
         match host.parse::<std::net::IpAddr>() {
-            Ok(_) => draft.add_node(None, &host, Role::Etcd),
-            Err(_) => draft.add_node(Some(&host), "", Role::Etcd),
-        };
+            Ok(_) => draft.nodes.add_machine(None, &host, Role::Etcd),
+            Err(_) => draft.nodes.add_machine(Some(&host), "", Role::Etcd),
+        }
     }
-    draft
 }
 
-/// Reads the document of one node. `plane` points to the settings of its API server.
-fn node(draft: &mut Draft, kind: &str, mut document: Value, plane: Option<&str>) {
-    let mut local = |name| {
-        plane
-            .map(|at| take(&mut document, &format!("{at}/localAPIEndpoint/{name}")))
-            .unwrap_or_default()
+/// Reads the documents of nodes, with the settings that cluster.yaml has only for all nodes.
+#[derive(Default)]
+struct Reader {
+    draft: Draft,
+    /// The flags of all kubelets.
+    common: Flags,
+    api_port: Option<Value>,
+}
+
+impl Reader {
+    fn lose(&mut self, kind: &str, path: &str) {
+        self.draft.not_carried_over.push(format!("{kind}.{path}"));
+    }
+
+    /// Reads the document of one node. `plane` points to the settings of its API server.
+    fn node(&mut self, kind: &str, mut document: Value, plane: Option<&str>) {
+        let local = format!("{}/localAPIEndpoint", plane.unwrap_or_default());
+        let advertised = take(&mut document, &format!("{local}/advertiseAddress"));
+        let port = take(&mut document, &format!("{local}/bindPort"));
+        let local = local.trim_start_matches('/').replace('/', ".");
+        if !port.is_null()
+            && port != 0
+            && *self.api_port.get_or_insert_with(|| port.clone()) != port
+        {
+            self.lose(kind, &format!("{local}.bindPort"));
+        }
+        self.of_cluster(kind, &mut document);
+        let mut registration = |name| take(&mut document, &format!("/nodeRegistration/{name}"));
+        let (name, taints) = (registration("name"), registration("taints"));
+        let mut flags = flags_of(&registration("kubeletExtraArgs"));
+        let [node_ip, host_name] = ["node-ip", "hostname-override"].map(|wanted| {
+            let values = flags.extract_if(.., |(name, _)| name == wanted);
+            values.last().map(|(_, value)| value).unwrap_or_default()
+        });
+        let [node_ip, advertised] = [&node_ip, &advertised]
+            .map(|address| address.as_str().filter(|it| !NO_ADDRESS.contains(it)));
+        if node_ip.zip(advertised).is_some_and(|(all, it)| all.split(',').next() != Some(it)) {
+            self.lose(kind, &format!("{local}.advertiseAddress"));
+        }
+        // `kubeadm config print` calls each machine so.
+        let [host_name, name] =
+            [&host_name, &name].map(|name| name.as_str().filter(|it| !["", "node"].contains(it)));
+        if host_name.zip(name).is_some_and(|(one, other)| one != other) {
+            self.lose(kind, "nodeRegistration.name");
+        }
+        let role = plane.map_or(Role::Worker, |_| Role::ControlPlane);
+        let address = node_ip.or(advertised).unwrap_or_default();
+        let mut node = Node::new(host_name.or(name), address, role);
+        read_taints(&taints, &mut node);
+        let is_known = node.name.is_some() || !address.is_empty();
+        let flags = self.own_flags(kind, flags, !is_known && plane == Some(""));
+        if is_known {
+            put(&mut node.fields, "/kubeletExtraArgs", written(flags));
+            self.register(kind, node);
+        } else {
+            for (name, _) in flags {
+                self.lose(kind, &format!("nodeRegistration.kubeletExtraArgs.{name}"));
+            }
+            if node.runs_pods || !node.taints.is_empty() {
+                self.lose(kind, "nodeRegistration.taints");
+            }
+        }
+        // quorate has its own timeouts, and creates tokens and keys for each join.
+        for own in ["timeouts", "bootstrapTokens", "certificateKey", "discovery"] {
+            if !differing(&take(&mut document, &format!("/{own}")), &Value::Null).is_null() {
+                self.lose(kind, own);
+            }
+        }
+        let default = json!({"nodeRegistration": {"imagePullPolicy": "IfNotPresent"}});
+        paths(kind, &differing(&document, &default), &mut self.draft.not_carried_over);
+    }
+
+    /// Adds a node, unless an earlier document describes it, as in the files that kind writes.
+    fn register(&mut self, kind: &str, node: Node) {
+        let is_it = |it: &&Node| (&it.name, &it.address) == (&node.name, &node.address);
+        match self.draft.nodes.all.iter().find(is_it).map(|earlier| *earlier == node) {
+            None => self.draft.nodes.push_registered(node),
+            Some(true) => {}
+            Some(false) => {
+                let name = node.name.unwrap_or(node.address);
+                self.draft
+                    .not_carried_over
+                    .push(format!("{kind} of {name}, which is described twice"));
+            }
+        }
+    }
+
+    /// Returns the flags that stay with a node. The others go to the cluster, or are listed.
+    fn own_flags(&mut self, kind: &str, mut flags: Flags, are_for_all: bool) -> Flags {
+        flags.retain(|(name, value)| name != "container-runtime-endpoint" || !is_containerd(value));
+        let (mut own, mut moved) = (Flags::new(), Flags::new());
+        for (name, value) in flags {
+            let earlier = self.common.iter().rfind(|(other, _)| *other == name);
+            let is_common = are_for_all || COMMON_FLAGS.contains(&name.as_str());
+            if KUBELET_ARGS.iter().any(|(owned, _)| *owned == name)
+                || (is_common && earlier.is_some_and(|(_, other)| *other != value))
+            {
+                self.lose(kind, &format!("nodeRegistration.kubeletExtraArgs.{name}"));
+            } else if !is_common {
+                own.push((name, value));
+            } else if earlier.is_none() {
+                moved.push((name, value));
+            }
+        }
+        if !moved.is_empty() {
+            let mut names = Vec::from_iter(moved.iter().map(|(name, _)| name.as_str()));
+            names.dedup();
+            let names = names.join(", ");
+            self.draft
+                .assume(format!("these kubeletExtraArgs of {kind} are for all nodes: {names}"));
+        }
+        self.common.extend(moved);
+        own
+    }
+
+    /// Takes the settings of a node's document that are those of the cluster in cluster.yaml.
+    fn of_cluster(&mut self, kind: &str, document: &mut Value) {
+        let socket = take(document, "/nodeRegistration/criSocket");
+        if !socket.is_null() && socket != "" && !is_containerd(&socket) {
+            self.lose(kind, "nodeRegistration.criSocket");
+        }
+        let draft = &mut self.draft;
+        let lists = [
+            take(&mut draft.spec, "/kubeadm/ignorePreflightErrors"),
+            take(document, "/nodeRegistration/ignorePreflightErrors"),
+        ];
+        let mut ignored = Vec::new();
+        for check in lists.iter().filter_map(Value::as_array).flatten() {
+            ignored.extend(Some(check.clone()).filter(|check| !ignored.contains(check)));
+        }
+        draft.set(
+            "/kubeadm/ignorePreflightErrors",
+            Some(ignored).filter(|it| !it.is_empty()).into(),
+        );
+        if let Some(phases) = document.get_mut("skipPhases").and_then(Value::as_array_mut) {
+            let skips = |name: &str| phases.iter().any(|phase| phase == name || phase == "addon");
+            draft.has_no_kube_proxy |= skips("addon/kube-proxy");
+            if skips("addon/coredns") {
+                draft.set("/kubeadm/dns/disabled", true.into());
+            }
+            phases.retain(|it| {
+                ["addon", "addon/kube-proxy", "addon/coredns"].iter().all(|of| it != of)
+            });
+        }
+        let given = take(document, "/patches/directory");
+        let Some(directory) = given.as_str().filter(|it| !it.is_empty()) else { return };
+        match draft.spec.pointer("/kubeadm/patches/directory").map(|known| *known == given) {
+            Some(true) => {}
+            Some(false) => self.lose(kind, "patches.directory"),
+            None => {
+                draft.assume(format!(
+                    "the patches in {directory} are for all nodes, and on this machine too"
+                ));
+                draft.set("/kubeadm/patches/directory", directory.into());
+            }
+        }
+    }
+}
+
+fn is_containerd(socket: &Value) -> bool {
+    let is_it = |text: &str| {
+        SOCKETS.iter().any(|it| [*it, it.trim_start_matches("unix://")].contains(&text))
     };
-    let (advertised, port) = (local("advertiseAddress"), local("bindPort"));
-    draft.set("/apiPort", if port == 6443 { Value::Null } else { port });
-    let mut registration = |name| take(&mut document, &format!("/nodeRegistration/{name}"));
-    let (name, taints) = (registration("name"), registration("taints"));
-    let mut arguments = by_name(&registration("kubeletExtraArgs"));
-    let (node_ip, host_name) = (arguments.remove("node-ip"), arguments.remove("hostname-override"));
-    let mut ignored = take(&mut draft.spec, "/kubeadm/ignorePreflightErrors");
-    for check in registration("ignorePreflightErrors").as_array().into_iter().flatten() {
-        let mut all = ignored.as_array().cloned().unwrap_or_default();
-        all.retain(|other| other != check);
-        ignored = all.into_iter().chain([check.clone()]).collect();
-    }
-    draft.set("/kubeadm/ignorePreflightErrors", ignored);
-    if registration("criSocket").as_str().is_some_and(|it| !it.ends_with("/containerd.sock")) {
-        draft.not_carried_over.push(format!("{kind}.nodeRegistration.criSocket"));
-    }
-    if let Some(phases) = document.get_mut("skipPhases").and_then(Value::as_array_mut) {
-        draft.has_no_kube_proxy |= phases.iter().any(|phase| phase == "addon/kube-proxy");
-        if phases.iter().any(|phase| phase == "addon/coredns") {
-            draft.set("/kubeadm/dns/disabled", true.into());
-        }
-        phases.retain(|phase| phase != "addon/kube-proxy" && phase != "addon/coredns");
-    }
-    let (given, known) = (
-        take(&mut document, "/patches/directory"),
-        draft.spec.pointer("/kubeadm/patches/directory"),
-    );
-    if let Some(folder) = given.as_str().filter(|_| known != Some(&given)) {
-        if known.is_some() {
-            draft.not_carried_over.push(format!("{kind}.patches.directory"));
-        } else {
-            draft.assume(format!(
-                "the patches in {folder} are for all nodes, and on this machine too"
-            ));
-            draft.set("/kubeadm/patches/directory", folder.into());
-        }
-    }
-    let address = node_ip.as_ref().unwrap_or(&advertised).as_str();
-    let address = address.filter(|it| !NO_ADDRESS.contains(it)).unwrap_or_default();
-    // `kubeadm config print` calls each machine so.
-    let name = host_name.as_ref().unwrap_or(&name).as_str().filter(|it| *it != "node");
-    let (role, taints) = (plane.map_or(Role::Worker, |_| Role::ControlPlane), written(&taints));
-    let arguments = differing(&arguments.into(), &Value::Null);
-    if name.is_some() || !address.is_empty() {
-        if let Some(node) = draft.add_node(name, address, role) {
-            put(node, "/kubeletExtraArgs", arguments);
-            put(node, "/taints", taints);
-        }
-    } else {
-        let mut rest = json!({"taints": taints.as_array().map(|_| true)});
-        if plane == Some("") && !arguments.is_null() {
-            draft.assume(format!("the kubeletExtraArgs of {kind} are for all nodes"));
-            draft.set("/kubeadm/extraArgs/kubelet", arguments);
-        } else {
-            put(&mut rest, "/kubeletExtraArgs", arguments);
-        }
-        put(&mut document, "/nodeRegistration", rest);
-    }
-    // quorate has its own timeouts, and creates tokens and keys for each join.
-    for own in ["timeouts", "bootstrapTokens", "certificateKey", "discovery"] {
-        if !differing(&take(&mut document, &format!("/{own}")), &Value::Null).is_null() {
-            draft.not_carried_over.push(format!("{kind}.{own}"));
-        }
-    }
-    let default = json!({"nodeRegistration": {"imagePullPolicy": "IfNotPresent"}});
-    paths(kind, &differing(&document, &default), &mut draft.not_carried_over);
+    socket.as_str().is_some_and(is_it)
 }
 
-/// Returns taints as cluster.yaml has them: without that of kubeadm, unless there is none at all.
-fn written(taints: &Value) -> Value {
-    let Some(all) = taints.as_array() else { return Value::Null };
-    let own = all.iter().filter(|it| it["key"] != "node-role.kubernetes.io/control-plane");
+/// Reads `nodeRegistration.taints`, a list that replaces kubeadm's taint of a control plane.
+fn read_taints(taints: &Value, node: &mut Node) {
+    let Some(all) = taints.as_array() else { return };
     // An invalid one stays as it is, and `spec check` reports it.
     let text = |it: &Value| {
         serde_json::from_value::<Taint>(differing(it, &Value::Null))
             .map_or_else(|_invalid| it.clone(), |taint| taint.to_string().into())
     };
-    let own = Vec::from_iter(own.map(text));
-    if own.is_empty() && !all.is_empty() { Value::Null } else { own.into() }
+    node.taints = all.iter().map(text).collect();
+    if node.roles.contains(&Role::ControlPlane) {
+        node.runs_pods = node.taints.iter().all(|taint| taint != OWN_TAINT);
+        node.taints.retain(|taint| taint != OWN_TAINT);
+    }
 }

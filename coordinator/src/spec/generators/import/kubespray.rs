@@ -1,259 +1,278 @@
 //! Translates the groups and variables of a Kubespray inventory.
 
+mod settings;
+mod variables;
+
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use std::path::Path;
+use std::ptr;
 
-use quorate_proto::goal::Endpoint;
-use quorate_proto::redact::masked;
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use super::inventory::{Inventory, Variables};
-use super::{Draft, ImportError, has_role, put};
-use crate::spec::Role;
+use self::variables::{Taken, Type, is_untouched};
+use super::inventory::{Inventory, Scope};
+use super::nodes::Node;
+use super::source::Found;
+use super::{Draft, ImportError, Invalid, put, take, too_large};
+use crate::spec::parser::companion::LARGEST;
+use crate::spec::parser::yaml::ansible::Size;
+use crate::spec::{Role, first_few, plural};
 
-/// The names of groups, and their former names.
-const PLANES: [&str; 2] = ["kube_control_plane", "kube-master"];
-const WORKERS: [&str; 2] = ["kube_node", "kube-node"];
+const PLANES: &str = "kube_control_plane";
+const WORKERS: &str = "kube_node";
+const ETCD: &str = "etcd";
 const BASTION: &str = "bastion";
-/// Variables, and the fields of a ClusterConfiguration that they become.
-const CLUSTER: [(&str, &str); 22] = [
-    ("kube_version", "/kubernetesVersion"),
-    ("cluster_name", "/clusterName"),
-    ("dns_domain", "/networking/dnsDomain"),
-    ("kube_pods_subnet", "/networking/podSubnet"),
-    ("kube_service_addresses", "/networking/serviceSubnet"),
-    ("kube_image_repo", "/imageRepository"),
-    ("supplementary_addresses_in_ssl_keys", "/apiServer/certSANs"),
-    ("kube_apiserver_node_port_range", "/apiServer/extraArgs/service-node-port-range"),
-    ("kube_kubeadm_apiserver_extra_args", "/apiServer/extraArgs"),
-    ("kube_network_node_prefix", "/controllerManager/extraArgs/node-cidr-mask-size-ipv4"),
-    ("kube_kubeadm_controller_extra_args", "/controllerManager/extraArgs"),
-    ("kube_kubeadm_scheduler_extra_args", "/scheduler/extraArgs"),
-    ("apiserver_extra_volumes", "/apiServer/extraVolumes"),
-    ("controller_manager_extra_volumes", "/controllerManager/extraVolumes"),
-    ("scheduler_extra_volumes", "/scheduler/extraVolumes"),
-    ("kube_cert_validity_period", "/certificateValidityPeriod"),
-    ("kube_ca_cert_validity_period", "/caCertificateValidityPeriod"),
-    ("kube_asymmetric_encryption_algorithm", "/encryptionAlgorithm"),
-    ("coredns_image_tag", "/dns/imageTag"),
-    ("dns_memory_limit", "/dns/resources/limits/memory"),
-    ("etcd_data_dir", "/etcd/local/dataDir"),
-    ("etcd_quota_backend_bytes", "/etcd/local/extraArgs/quota-backend-bytes"),
+/// The playbooks add the hosts of the first group to the second.
+const IMPLIED: [(&str, &str); 5] = [
+    ("kube-master", PLANES),
+    ("kube-node", WORKERS),
+    ("k8s-cluster", "k8s_cluster"),
+    (PLANES, "k8s_cluster"),
+    (WORKERS, "k8s_cluster"),
 ];
-const KUBELET: [(&str, &str); 5] = [
-    ("kubelet_max_pods", "/maxPods"),
-    ("kubelet_rotate_server_certificates", "/serverTLSBootstrap"),
-    ("kubelet_protect_kernel_defaults", "/protectKernelDefaults"),
-    ("eviction_hard", "/evictionHard"),
-    ("kubelet_config_extra_args", ""),
-];
-const KUBE_PROXY: [(&str, &str); 3] = [
-    ("kube_proxy_mode", "/mode"),
-    ("kube_proxy_strict_arp", "/ipvs/strictARP"),
-    ("kube_proxy_metrics_bind_address", "/metricsBindAddress"),
-];
-const SPEC: [(&str, &str); 3] = [
-    ("kube_apiserver_port", "/apiPort"),
-    ("http_proxy", "/proxy/http"),
-    ("https_proxy", "/proxy/https"),
-];
-/// Variables, and the fields of a node that they become.
-const NODE: [(&str, &str); 8] = [
-    ("ansible_ssh_user", "/ssh/user"),
-    ("ansible_user", "/ssh/user"),
-    ("ansible_ssh_port", "/ssh/port"),
-    ("ansible_port", "/ssh/port"),
-    ("ansible_private_key_file", "/ssh/identityFile"),
-    ("ansible_ssh_private_key_file", "/ssh/identityFile"),
-    ("node_labels", "/labels"),
-    ("node_taints", "/taints"),
-];
+/// Synonyms, of which the first wins in Ansible's plugin for SSH.
+const HOST: [&str; 2] = ["ansible_ssh_host", "ansible_host"];
+const USER: [&str; 2] = ["ansible_ssh_user", "ansible_user"];
+const PORT: [&str; 2] = ["ansible_ssh_port", "ansible_port"];
+const KEY: [&str; 2] = ["ansible_ssh_private_key_file", "ansible_private_key_file"];
+/// quorate uses sudo, and gives an etcd member the name of its node.
+const NEEDLESS: [&str; 2] = ["ansible_become", "etcd_member_name"];
 
-pub(super) fn draft(path: &Path, mut inventory: Inventory) -> Result<Draft, ImportError> {
-    // The playbooks define this group if the inventory does not.
-    inventory.nest("k8s_cluster", &[PLANES, WORKERS].concat());
-    let encrypted = inventory.read_beside(path)?;
-    let hosts = inventory.hosts();
-    let is_in = |host: &str, groups: &[&str]| {
-        inventory.groups_of(host).iter().any(|it| groups.contains(it))
-    };
-    let Some(first) = hosts.iter().find(|host| is_in(host, &PLANES)) else {
-        let message = "neither a configuration of kubeadm, nor an inventory with control planes";
-        let hint = "an inventory of Kubespray has hosts in the group kube_control_plane";
-        return Err(ImportError::invalid(path, None, message, hint));
-    };
+pub(super) fn has_control_planes(inventory: &Inventory) -> bool {
+    [PLANES, "kube-master"].iter().any(|group| !inventory.members(group).is_empty())
+}
+
+pub(super) fn draft(mut found: Found, spent: &mut Size) -> Result<Draft, ImportError> {
     let mut draft = Draft::default();
+    for (from, to) in IMPLIED {
+        found.inventory.group_by(from, to);
+    }
+    if let Some(base) = found.base().map(ToOwned::to_owned) {
+        let unread = found.inventory.read_variables(&base, spent)?;
+        draft
+            .not_carried_over
+            .extend(unread.encrypted.iter().map(|it| format!("{it} (encrypted)")));
+        if !unread.ignored.is_empty() {
+            let names = first_few(&unread.ignored, 10);
+            draft.assume(format!("Ansible does not read {names} for this inventory"));
+        }
+    }
     draft
         .not_carried_over
-        .extend(encrypted.iter().map(|it| format!("{} (encrypted)", it.display())));
-    // The settings of the cluster are those of its first control plane.
-    let common = resolved(&inventory.variables(first));
-    let mut rest = common.clone();
-    cluster(&mut draft, &mut rest);
-    let in_kubernetes = |host: &str| is_in(host, &PLANES) || is_in(host, &WORKERS);
-    let members = Vec::from_iter(hosts.iter().filter(|host| is_in(host, &["etcd"])));
-    let is_external = members.iter().all(|host| !in_kubernetes(host));
-    if !is_external && hosts.iter().any(|host| is_in(host, &["etcd"]) != is_in(host, &PLANES)) {
-        draft.assume("etcd runs on the control planes, not on the hosts of the group etcd");
-    }
-    for host in &hosts {
-        let mut own = resolved(&inventory.variables(host));
-        let role = if is_in(host, &PLANES) {
-            Role::ControlPlane
-        } else if is_in(host, &WORKERS) {
-            Role::Worker
-        } else if is_external && members.contains(&host) {
-            Role::Etcd
-        } else if *host == BASTION || is_in(host, &[BASTION]) {
-            draft.set("/ssh/proxyJump", jump_host(host, &mut own).into());
-            continue;
-        } else {
-            draft.not_carried_over.push(format!("the host {host}"));
-            continue;
-        };
-        node(&mut draft, host, role, is_in(host, &WORKERS), &mut own);
-        // A variable that the cluster has taken is lost only where it has another value.
-        own.retain(|name, value| rest.contains_key(name) || common.get(name) != Some(value));
-        let of_host = |name: String| {
-            if rest.contains_key(&name) { name } else { format!("{name} of {host}") }
-        };
-        draft.not_carried_over.extend(own.into_iter().map(|(name, _)| of_host(name)));
-    }
-    share_ssh(&mut draft);
+        .extend(found.others.iter().map(|it| format!("{it} (another inventory)")));
+    translate(&mut draft, &found.inventory).map_err(|error| error.at(&found.path, None))?;
     Ok(draft)
 }
 
-fn cluster(draft: &mut Draft, variables: &mut Variables) {
-    // The defaults of Kubespray, where those of quorate differ.
-    let name = variables.get("cluster_name").filter(|it| is_plain(it));
-    let name = name.cloned().unwrap_or_else(|| "cluster.local".into());
-    draft.cluster = json!({"clusterName": name, "networking": {
-        "dnsDomain": name, "podSubnet": "10.233.64.0/18", "serviceSubnet": "10.233.0.0/18",
-    }});
-    carry(variables, &CLUSTER, &mut draft.cluster);
-    for (_, pointer) in CLUSTER.iter().filter(|(name, _)| name.ends_with("_extra_volumes")) {
-        let volumes = draft.cluster.pointer_mut(pointer).and_then(Value::as_array_mut);
-        for volume in volumes.into_iter().flatten().filter_map(Value::as_object_mut) {
-            // Unlike kubeadm, Kubespray mounts them read-only by default.
-            let is_writable = volume.remove("writable").is_some_and(|it| it == true);
-            volume.entry("readOnly").or_insert(json!(!is_writable));
-        }
-    }
-    carry(variables, &KUBELET, &mut draft.kubelet);
-    carry(variables, &KUBE_PROXY, &mut draft.kube_proxy);
-    carry(variables, &SPEC, &mut draft.spec);
-    if draft.spec.get("proxy").is_some() {
-        let lists = ["no_proxy", "additional_no_proxy"].map(|name| take(variables, name));
-        let names = lists.iter().filter_map(Value::as_str).flat_map(|it| it.split(','));
-        draft.set("/proxy/no", names.map(str::trim).filter(|it| !it.is_empty()).collect());
-    }
-    draft.has_no_kube_proxy = take(variables, "kube_proxy_remove") == true;
-    if take(variables, "kube_encrypt_secret_data") == true {
-        draft.set("/encryption", json!({}));
-    }
-    variables.retain(|name, value| name != "container_manager" || value != "containerd");
-    let plugin = variables.get("kube_network_plugin").and_then(Value::as_str).unwrap_or("calico");
-    if ["calico", "cilium", "flannel"].contains(&plugin) {
-        draft.set("/network/plugin", plugin.into());
-        variables.remove("kube_network_plugin");
-    } else {
-        draft.assume(format!("no network plugin: install {plugin}, or name its manifest"));
-        draft.set("/network/plugin", "none".into());
-    }
-    let name = take(variables, "apiserver_loadbalancer_domain_name");
-    let balancer = take(variables, "loadbalancer_apiserver");
-    let endpoint = if let Some(address) = balancer.get("address").and_then(Value::as_str) {
-        let port =
-            balancer.get("port").and_then(|it| it.to_string().trim_matches('"').parse().ok());
-        let port = port.unwrap_or(6443);
-        Endpoint { host: name.as_str().unwrap_or(address).to_owned(), port }
-    } else {
-        if variables.contains_key("loadbalancer_apiserver") {
-            draft.assume("a load balancer on each node: loadbalancer_apiserver has a template");
-        }
-        // Kubespray too has a load balancer on each node then.
-        draft.set("/loadBalancer/nodeLocal", true.into());
-        Endpoint {
-            host: name.as_str().unwrap_or("lb-apiserver.kubernetes.local").into(),
-            port: 8443,
-        }
+fn translate(draft: &mut Draft, inventory: &Inventory) -> Result<(), Invalid> {
+    let hosts = inventory.scopes()?;
+    let first_of = |group| {
+        let name = inventory.members(group).into_iter().next()?;
+        hosts.iter().find(|host| host.name == &*name)
     };
-    put(&mut draft.cluster, "/controlPlaneEndpoint", endpoint.to_string().into());
-}
-
-fn node(draft: &mut Draft, host: &str, role: Role, runs_pods: bool, variables: &mut Variables) {
-    let login = ["ansible_host", "ansible_ssh_host"].iter().find_map(|name| {
-        let address = variables.get(*name)?.as_str()?.parse::<IpAddr>().ok()?;
-        variables.remove(*name).map(|_| address)
-    });
-    let address = take(variables, "ip").as_str().map(str::to_owned);
-    let address = address.or_else(|| Some(login.or_else(|| host.parse().ok())?.to_string()));
-    let address = address.unwrap_or_default();
-    // quorate uses sudo, and gives a member of etcd the name of its node.
-    variables.retain(|name, value| match name.as_str() {
-        "access_ip" => *value != address,
-        "ansible_become" | "etcd_member_name" => false,
-        _ => true,
-    });
-    let Some(node) = draft.add_node(Some(host), &address, role) else { return };
-    put(node, "/agentAddress", login.map(|it| it.to_string()).filter(|it| *it != address).into());
-    if runs_pods && has_role(node, Role::ControlPlane) {
-        put(node, "/taints", json!([]));
-    }
-    let in_kubernetes = |(_, field): &(&str, &str)| role != Role::Etcd || field.starts_with("/ssh");
-    carry(variables, &Vec::from_iter(NODE.into_iter().filter(in_kubernetes)), node);
-}
-
-fn jump_host(host: &str, variables: &mut Variables) -> String {
-    let mut text = |name| {
-        let value = take(variables, name);
-        value.as_str().map(str::to_owned).or_else(|| Some(value.as_u64()?.to_string()))
+    let Some(first) = first_of(PLANES) else {
+        let hint = "an inventory of Kubespray has hosts in the group kube_control_plane";
+        return Err(Invalid::new("the inventory has no control planes", hint));
     };
-    let user = text("ansible_user").map(|user| format!("{user}@")).unwrap_or_default();
-    let port = text("ansible_port").map(|port| format!(":{port}")).unwrap_or_default();
-    format!("{user}{}{port}", text("ansible_host").as_deref().unwrap_or(host))
-}
-
-/// Moves the settings for SSH to the cluster if all nodes have the same.
-fn share_ssh(draft: &mut Draft) {
-    let first = draft.nodes.first().and_then(|node| node.get("ssh")).cloned();
-    if draft.nodes.iter().all(|node| node.get("ssh") == first.as_ref()) {
-        draft.nodes.iter_mut().for_each(|node| drop(super::take(node, "/ssh")));
-        draft.set("/ssh", first.into());
+    let bastion = first_of(BASTION).or_else(|| hosts.iter().find(|host| host.name == BASTION));
+    let is_in = |host: &Scope<'_>, group: &str| host.groups.contains(group);
+    let mut members = hosts.iter().filter(|host| is_in(host, ETCD));
+    let is_external = members.all(|host| !is_in(host, PLANES) && !is_in(host, WORKERS));
+    if !is_external && hosts.iter().any(|host| is_in(host, ETCD) != is_in(host, PLANES)) {
+        draft.assume("etcd runs on the control planes, not on the hosts of the group etcd");
     }
-}
-
-/// Replaces each value that is just `{{ another_variable }}`. Other templates stay.
-fn resolved(variables: &Variables) -> Variables {
-    fn resolve(value: &Value, variables: &Variables) -> Value {
-        let named = |text: &str| variables.get(text.strip_prefix("{{")?.strip_suffix("}}")?.trim());
-        let inner = |it| resolve(it, variables);
-        match value {
-            Value::String(text) => named(text).unwrap_or(value).clone(),
-            Value::Array(items) => items.iter().map(inner).collect(),
-            Value::Object(fields) => {
-                fields.iter().map(|(name, it)| (name.clone(), inner(it))).collect()
+    let room = Cell::new(LARGEST);
+    let (mut losses, mut nodes, mut strangers) = (Losses::default(), Vec::new(), Vec::new());
+    for host in &hosts {
+        let roles = [(PLANES, Role::ControlPlane), (WORKERS, Role::Worker), (ETCD, Role::Etcd)];
+        let mut roles = roles.into_iter().filter(|(group, _)| is_external || *group != ETCD);
+        if let Some((_, role)) = roles.find(|(group, _)| is_in(host, group)) {
+            let mut taken = Taken::new(host, &room);
+            draft.nodes.push(node(host, role, &mut taken));
+            losses.of_host(host.name, &taken);
+            nodes.push(host);
+        } else if bastion.is_none_or(|bastion| bastion.name != host.name) {
+            strangers.push(host.name.to_owned());
+        }
+    }
+    if !strangers.is_empty() {
+        let noun = if strangers.len() == 1 { "host" } else { "hosts" };
+        draft.not_carried_over.push(format!("the {noun} {}", first_few(&strangers, 10)));
+    }
+    share_ssh(draft);
+    if let Some(bastion) = bastion {
+        let mut taken = Taken::new(bastion, &room);
+        draft.set("/ssh/proxyJump", jump_host(bastion.name, &mut taken).into());
+        losses.of_host(bastion.name, &taken);
+        // The jump host could not be its own.
+        for node in &mut draft.nodes.all {
+            if node.name.as_deref() == Some(bastion.name) {
+                put(&mut node.fields, "/ssh/proxyJump", "none".into());
             }
-            Value::Null | Value::Bool(_) | Value::Number(_) => value.clone(),
         }
     }
-    variables.iter().map(|(name, it)| (name.clone(), resolve(it, variables))).collect()
+    // The settings of the cluster are those of its first control plane.
+    let mut common = Taken::new(first, &room);
+    settings::cluster(draft, &mut common);
+    if room.get() == 0 {
+        return Err(too_large());
+    }
+    losses.list(draft, &nodes, first, &common);
+    Ok(())
 }
 
-/// Whether a value has no template, no password and nothing from a vault.
-fn is_plain(value: &Value) -> bool {
-    let text = value.to_string();
-    !["{{", "{%", "$ANSIBLE_VAULT"].iter().any(|it| text.contains(it)) && masked(&text) == text
+/// Finds the variables that cluster.yaml does not have, or not for each host.
+#[derive(Default)]
+struct Losses<'a> {
+    /// The variables that become fields of nodes.
+    of_nodes: BTreeSet<&'static str>,
+    /// Variables, with the hosts whose value is lost.
+    hosts: BTreeMap<&'static str, BTreeSet<&'a str>>,
 }
 
-/// Removes a variable and returns its value; null if it is missing or cannot be carried over.
-fn take(variables: &mut Variables, name: &str) -> Value {
-    let value = variables.get(name).is_some_and(is_plain).then(|| variables.remove(name));
-    value.flatten().filter(|value| value != "").unwrap_or_default()
+impl<'a> Losses<'a> {
+    fn of_host(&mut self, host: &'a str, taken: &Taken<'_>) {
+        self.of_nodes.extend(&taken.asked);
+        for name in &taken.refused {
+            self.hosts.entry(name).or_default().insert(host);
+        }
+    }
+
+    fn list(
+        mut self,
+        draft: &mut Draft,
+        nodes: &[&Scope<'a>],
+        first: &Scope<'_>,
+        common: &Taken<'_>,
+    ) {
+        let (mut seen, mut untouched) = (BTreeSet::new(), BTreeSet::new());
+        let (mut watched, mut lost) = (common.referenced.clone(), BTreeSet::new());
+        lost.extend(common.refused.iter().copied());
+        // Most layers are those of groups, which are read once for all of their hosts.
+        let layers = nodes.iter().flat_map(|host| &host.layers);
+        for (name, value) in layers.filter(|it| seen.insert(ptr::from_ref(**it))).copied().flatten()
+        {
+            let name = name.as_str();
+            if let Some(known) = common.asked.iter().find(|known| **known == name) {
+                watched.insert((known, known));
+            } else if is_untouched(name, value) {
+                untouched.insert(name);
+            } else if !self.of_nodes.contains(name) && !NEEDLESS.contains(&name) {
+                lost.insert(name);
+            }
+        }
+        for (name, carried) in watched.into_iter().filter(|(_, carried)| !lost.contains(carried)) {
+            let shared = first.get(name);
+            let of_kubelet = settings::KUBELET.iter().any(|row| row.0 == carried);
+            let differs = |host: &&&Scope<'a>| match (host.get(name), shared) {
+                (Some(own), Some(shared)) => !ptr::eq(own, shared) && own != shared,
+                (None, Some(_)) => of_kubelet && host.groups.contains(WORKERS),
+                (own, None) => own.is_some(),
+            };
+            for host in nodes.iter().filter(differs) {
+                self.hosts.entry(carried).or_default().insert(host.name);
+            }
+        }
+        for (name, hosts) in self.hosts {
+            let hosts = Vec::from_iter(hosts.into_iter().map(str::to_owned));
+            draft.not_carried_over.push(format!("{name} of {}", first_few(&hosts, 5)));
+        }
+        if let count @ 1.. = untouched.difference(&lost).count() {
+            draft.assume(format!(
+                "quorate's defaults in place of {} left as in Kubespray's sample",
+                plural(count, "variable")
+            ));
+        }
+        draft.not_carried_over.extend(lost.into_iter().map(str::to_owned));
+    }
 }
 
-fn carry(variables: &mut Variables, table: &[(&str, &str)], document: &mut Value) {
-    for (name, pointer) in table {
-        put(document, pointer, take(variables, name));
+fn text(value: &Value) -> Option<String> {
+    value.as_str().map(str::to_owned).or_else(|| value.as_number().map(ToString::to_string))
+}
+
+fn node(host: &Scope<'_>, role: Role, variables: &mut Taken<'_>) -> Node {
+    let login = text(&variables.take_first(HOST, Type::Text));
+    let is_address = |text: &String| text.parse::<IpAddr>().is_ok();
+    let address = text(&variables.take("ip", Type::Text));
+    let address = address.or_else(|| login.clone().filter(is_address));
+    let address = address.or_else(|| Some(host.name.to_owned()).filter(is_address));
+    let mut node = Node::new(Some(host.name), &address.unwrap_or_default(), role);
+    if text(&variables.take("access_ip", Type::Text)).is_some_and(|it| it != node.address) {
+        variables.refused.push("access_ip");
+    }
+    if let Some(login) = login.filter(|login| *login != node.address) {
+        let field = if is_address(&login) { "/agentAddress" } else { "/ssh/host" };
+        put(&mut node.fields, field, login.into());
+    }
+    put(&mut node.fields, "/ssh/user", variables.take_first(USER, Type::Text));
+    put(&mut node.fields, "/ssh/port", variables.take_first(PORT, Type::Integer));
+    put(&mut node.fields, "/ssh/identityFile", variables.take_first(KEY, Type::Text));
+    if role != Role::Etcd {
+        node.runs_pods = host.groups.contains(WORKERS);
+        let taints = variables.take("node_taints", Type::List);
+        node.taints = taints.as_array().cloned().unwrap_or_default();
+        let labels = variables.take("node_labels", Type::Mapping);
+        let labels = labels.as_object().filter(|labels| !labels.is_empty());
+        let labels = labels.map(|all| all.iter().map(|(name, it)| (name.clone(), label(it))));
+        put(&mut node.fields, "/labels", labels.map(Value::from_iter).unwrap_or_default());
+    }
+    node
+}
+
+/// Returns the value of a label as Python prints it.
+fn label(value: &Value) -> Value {
+    match value {
+        Value::Null => "None".into(),
+        Value::Bool(true) => "True".into(),
+        Value::Bool(false) => "False".into(),
+        Value::Number(number) => number.to_string().into(),
+        Value::String(_) | Value::Array(_) | Value::Object(_) => value.clone(),
+    }
+}
+
+fn jump_host(name: &str, variables: &mut Taken<'_>) -> String {
+    // Kubespray writes this connection itself, and prefers the other synonyms.
+    let mut of =
+        |[one, other]: [&'static str; 2], wanted| text(&variables.take_first([other, one], wanted));
+    let user = of(USER, Type::Text).map(|user| format!("{user}@")).unwrap_or_default();
+    let port = of(PORT, Type::Integer).map(|port| format!(":{port}")).unwrap_or_default();
+    let host = of(HOST, Type::Text).unwrap_or_else(|| name.to_owned());
+    if host.contains(':') { format!("{user}[{host}]{port}") } else { format!("{user}{host}{port}") }
+}
+
+/// Moves each setting for SSH that all nodes have to the cluster.
+fn share_ssh(draft: &mut Draft) {
+    let nodes = &mut draft.nodes.all;
+    for field in ["/ssh/user", "/ssh/port", "/ssh/identityFile"] {
+        let first = nodes.first().and_then(|node| node.fields.pointer(field)).cloned();
+        if first.is_some() && nodes.iter().all(|node| node.fields.pointer(field) == first.as_ref())
+        {
+            nodes.iter_mut().for_each(|node| drop(take(&mut node.fields, field)));
+            put(&mut draft.spec, field, first.into());
+        }
+    }
+    let mut logins = BTreeMap::<String, usize>::new();
+    for login in nodes.iter().filter_map(|node| text(node.fields.get("agentAddress")?)) {
+        *logins.entry(login).or_default() += 1;
+    }
+    // An address that forwards a port to each of several hosts leads to SSH, not to their agents.
+    logins.retain(|_, count| *count > 1);
+    for Node { fields, .. } in nodes {
+        if fields
+            .get("agentAddress")
+            .and_then(Value::as_str)
+            .is_some_and(|it| logins.contains_key(it))
+        {
+            let login = take(fields, "/agentAddress");
+            put(fields, "/ssh/host", login);
+        }
+        if fields.get("ssh").and_then(Value::as_object).is_some_and(|ssh| ssh.is_empty()) {
+            take(fields, "/ssh");
+        }
+    }
+    for login in logins.keys() {
+        draft.assume(format!("{login} is only for SSH: quorate calls the agents at their `ip`"));
     }
 }

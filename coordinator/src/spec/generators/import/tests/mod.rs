@@ -1,6 +1,8 @@
 //! Tests with files as the guides of kubeadm and Kubespray have them.
 
-use std::fs;
+mod ansible;
+mod kubeadm;
+mod kubespray;
 
 use insta::assert_snapshot;
 
@@ -47,15 +49,20 @@ all:
     kube_node: {hosts: {node1: , node2: }}
 ";
 
-/// Imports the first of these files.
-fn imported(files: &[(&str, &str)], import: Import) -> Result<Imported, ImportError> {
-    let folder = tempfile::tempdir().unwrap();
+fn directory_with(files: &[(&str, &str)]) -> tempfile::TempDir {
+    let directory = tempfile::tempdir().unwrap();
     for (name, text) in files {
-        let path = folder.path().join(name);
+        let path = directory.path().join(name);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(path, text).unwrap();
     }
-    Import { files: vec![folder.path().join(files[0].0)], ..import }.run()
+    directory
+}
+
+/// Imports the first of these files.
+fn imported(files: &[(&str, &str)], import: Import) -> Result<Imported, ImportError> {
+    let directory = directory_with(files);
+    Import { files: vec![directory.path().join(files[0].0)], ..import }.run()
 }
 
 fn with_machines() -> Import {
@@ -72,7 +79,7 @@ fn spec(imported: &Imported) -> ClusterSpec {
 }
 
 fn paths(imported: &Imported) -> Vec<&str> {
-    let errors = imported.problems.iter().filter(|it| it.severity == crate::spec::Severity::Error);
+    let errors = imported.problems.iter().filter(|it| it.severity == Severity::Error);
     errors.map(|problem| problem.path.as_str()).collect()
 }
 
@@ -80,6 +87,8 @@ fn paths(imported: &Imported) -> Vec<&str> {
 fn placeholder_and_machines_are_left_to_do() {
     let bare = imported(&[("a", STACKED)], Import::default()).unwrap();
     assert_eq!((bare.valid, paths(&bare)), (false, vec!["spec.endpoint.host", "spec.nodes"]));
+    assert!(bare.problems.iter().any(|it| it.hint.contains("--endpoint")));
+    assert!(bare.problems.iter().any(|it| it.hint.contains("--control-planes")));
     let whole = imported(&[("a", STACKED)], with_machines()).unwrap();
     assert_eq!((whole.valid, whole.not_carried_over.len()), (true, 0));
     assert_snapshot!(whole.text);
@@ -120,7 +129,7 @@ maxPods: 50
 kind: ResetConfiguration
 ";
     let found = imported(&[("a", text)], with_machines()).unwrap();
-    let lost = "InitConfiguration.bootstrapTokens ResetConfiguration";
+    let lost = "ResetConfiguration InitConfiguration.bootstrapTokens";
     assert_eq!(found.not_carried_over.join(" "), lost);
     assert_eq!(spec(&found).nodes.len(), 3);
     assert_snapshot!(found.text);
@@ -194,4 +203,12 @@ fn other_file_is_rejected_with_its_line() {
             "{error}"
         );
     }
+}
+
+#[test]
+fn file_of_another_tool_is_named() {
+    let text = "apiVersion: kubeone.k8c.io/v1beta2\nkind: KubeOneCluster\n";
+    let Diagnostic { message, hints, .. } =
+        imported(&[("a", text)], Import::default()).unwrap_err().diagnostic();
+    assert!(message.ends_with("KubeOne") && hints[0].text.contains("spec new"), "{message}");
 }

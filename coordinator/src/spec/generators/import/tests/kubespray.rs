@@ -1,0 +1,138 @@
+//! What an inventory means to Kubespray's playbooks, and the limits of its size.
+
+use super::*;
+
+const TWO: &str = "\
+[kube_control_plane]
+cp1 ansible_host=192.0.2.11
+[kube_node]
+w1 ansible_host=192.0.2.21
+";
+
+fn of(more: &str, variables: &str) -> Imported {
+    let files = [("hosts", &*format!("{TWO}{more}")), ("group_vars/all.yml", variables)];
+    imported(&files, Import::default()).unwrap()
+}
+
+#[test]
+fn hosts_with_one_address_stay_two_nodes() {
+    let found = of("w2 ansible_host=192.0.2.11\n", "");
+    assert_eq!(paths(&found), ["spec.nodes[2].address"]);
+    let behind = "w2 ansible_host=203.0.113.1 ansible_port=22 ip=192.0.2.22\n\
+                  w3 ansible_host=203.0.113.1 ansible_port=23 ip=192.0.2.23\n";
+    let node = spec(&of(behind, "")).nodes.remove(3);
+    assert_eq!(
+        (node.agent_address, node.ssh.host.unwrap(), node.ssh.port),
+        (None, "203.0.113.1".to_owned(), Some(23))
+    );
+}
+
+#[test]
+fn switch_as_text_is_on_or_listed() {
+    for (text, is_on, is_listed) in [
+        ("\"true\"", true, false),
+        ("yes", true, false),
+        ("False", false, false),
+        ("false", false, true),
+    ] {
+        let found = of(&format!("[all:vars]\nkube_encrypt_secret_data={text}\n"), "");
+        let result = (spec(&found).encryption.is_some(), !found.not_carried_over.is_empty());
+        assert_eq!(result, (is_on, is_listed), "{text}");
+    }
+}
+
+#[test]
+fn control_plane_runs_pods_only_as_a_worker() {
+    for (more, taints, runs_pods, count) in [
+        ("", "[]", false, 0),
+        ("", "['a:NoExecute']", false, 1),
+        ("cp1\n", "['a:NoExecute']", true, 1),
+    ] {
+        let labels = spec(&of(more, &format!("node_taints: {taints}"))).nodes.remove(0).labels;
+        assert_eq!((labels.untainted, labels.taints.len()), (runs_pods, count), "{more}{taints}");
+    }
+}
+
+#[test]
+fn load_balancer_keeps_its_address_and_port() {
+    let variables = "kube_apiserver_port: '9443'\napiserver_loadbalancer_domain_name: api.example\n\
+                     loadbalancer_apiserver: {address: 192.0.2.10}\n";
+    let spec = spec(&of("", variables));
+    assert_eq!(spec.endpoint.to_string(), "api.example:9443");
+    assert_eq!(spec.kubeadm.cert_sans, ["192.0.2.10"]);
+}
+
+#[test]
+fn first_bastion_is_the_jump_host() {
+    let hosts =
+        "[bastion]\nz ansible_ssh_host=203.0.113.7 ansible_ssh_user=hop ansible_ssh_port=2200\na\n";
+    let found = of(hosts, "");
+    assert_eq!(spec(&found).nodes[0].ssh.proxy_jump.as_deref(), Some("hop@203.0.113.7:2200"));
+    assert_eq!(found.not_carried_over, ["the host a"]);
+}
+
+#[test]
+fn old_group_gets_the_variables_of_the_new() {
+    let hosts = TWO.replace("kube_control_plane", "kube-master");
+    let files = [
+        ("hosts", &*hosts),
+        ("group_vars/kube_control_plane.yml", "kube_pods_subnet: 10.60.0.0/16"),
+    ];
+    let spec = spec(&imported(&files, Import::default()).unwrap());
+    assert_eq!(spec.network.pod_subnet.to_string(), "10.60.0.0/16");
+}
+
+#[test]
+fn list_starts_with_what_matters_and_omits_defaults() {
+    let variables = "a_note: 1\nbin_dir: /usr/local/bin\nhelm_enabled: true\nmetallb_enabled: false\n\
+                     kube_cert_dir: '{{ kube_config_dir }}/ssl'\nkubernetes_audit: true\n\
+                     ansible_python_interpreter: python3\nndots: 5\n";
+    let wanted =
+        ["kubernetes_audit", "helm_enabled", "a_note", "ndots", "ansible_python_interpreter"];
+    assert_eq!(of("", variables).not_carried_over, wanted);
+}
+
+#[test]
+fn value_that_a_host_changes_through_a_template_is_listed() {
+    let found = of("w2 ip=192.0.2.22 pods=9\n", "pods: 50\nkubelet_max_pods: '{{ pods }}'\n");
+    assert_eq!(found.not_carried_over, ["kubelet_max_pods of w2", "pods"]);
+}
+
+#[test]
+fn further_inventory_of_a_directory_is_listed() {
+    let of_directory = |files: &[(&str, &str)]| {
+        let directory = directory_with(files);
+        Import { files: vec![directory.path().into()], ..Import::default() }.run()
+    };
+    let both =
+        of_directory(&[("inventory.ini", TWO), ("hosts.yaml", YAML), ("notes", "a")]).unwrap();
+    assert!(both.text.contains("node1"));
+    assert_eq!(both.not_carried_over[0], "inventory.ini (another inventory)");
+    let own_name = of_directory(&[("inventory.ini", "[kube_control_plane]\n"), ("shop", TWO)]);
+    assert!(own_name.unwrap().valid);
+    of_directory(&[("notes", "a")]).unwrap_err();
+}
+
+#[test]
+fn inventory_beyond_a_limit_is_refused() {
+    let lines = |count, line: fn(usize) -> String| String::from_iter((1..count).map(line));
+    let chain = |count| lines(count, |at| format!("[g{at}:children]\ng{}\n", at - 1));
+    let mut bomb = "a0: [x, x]\n".to_owned();
+    bomb +=
+        &lines(8, |at| format!("a{at}: [{}]\n", format!("'{{{{ a{} }}}}', ", at - 1).repeat(30)));
+    for (more, variables, limit) in [
+        ("w[1:99999999]\n".to_owned(), "", "10000 hosts"),
+        ("w[1:200]-[1:200]\n".to_owned(), "", "10000 hosts"),
+        ("w[1:5000]\n".repeat(31), "", "150000 memberships"),
+        (chain(40), "", "32 levels"),
+        (chain(10_100), "", "10000 groups"),
+        (format!("{}[1:4000]\n", "w".repeat(300)), "", "253 bytes"),
+        (format!("w[1:4000] ansible_user={}\n", "x".repeat(100_000)), "", "4 MiB"),
+        ("[all:vars]\nnode_taints='{{ a7 }}'\n".to_owned(), &bomb, "4 MiB"),
+    ] {
+        let files = [("hosts", &*format!("{TWO}{more}")), ("group_vars/all.yml", variables)];
+        let error = imported(&files, Import::default()).unwrap_err().to_string();
+        assert!(error.contains(limit), "{error}");
+    }
+    assert!(of("[a:children]\nb\nkube_node\n[b:children]\na\n", "").valid, "a cycle ends");
+}
