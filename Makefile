@@ -20,7 +20,7 @@ IN_CHROMIUM := cargo test $(CARGO_FLAGS) --test all web::browser -- --ignored --
 # Removes the nodes also if the command fails. KEEP=1 leaves them.
 DOWN_AFTER = $(if $(KEEP),,trap '$(LAB_COMMAND) down' EXIT;)
 
-.PHONY: help build test check test-all fmt lint doc deny units unit schema cases lab lab-test crash-matrix topologies doctor-matrix soak cilium-test drill-matrix monitoring-test rules demo demo-down web-test web-shots bench-page bench-bringup bench-failover bench-etcd bench-overhead bench-upgrade upgrade-chain restore-matrix bench-backup bench-apply bench-agent bench-storm bench-storm-lab bench-enrol bench-fleet bench-rollout fleet measured bench-large bench-ansible sim fuzz packages packages-check release agent-deb vm-test
+.PHONY: help build test check test-all fmt lint doc deny units ansible unit schema cases lab lab-test crash-matrix topologies doctor-matrix soak cilium-test drill-matrix monitoring-test rules demo demo-down web-test web-shots bench-page bench-bringup bench-failover bench-etcd bench-overhead bench-upgrade upgrade-chain restore-matrix bench-backup bench-apply bench-agent bench-storm bench-storm-lab bench-enrol bench-fleet bench-rollout fleet measured bench-large bench-ansible sim fuzz packages packages-check release agent-deb vm-test
 
 help:
 	@sed -n 's/^## /\n/p; s/^\([a-z-]*\):.*## /  \1\t/p' $(MAKEFILE_LIST) | tail -n +2 | expand -t 20
@@ -33,7 +33,7 @@ build: ## quorate and quorate-agent, quick to build, in target/debug
 test: ## unit tests, the simulation, and the programs over mutual TLS (Rust and a C compiler)
 	cargo test $(CARGO_FLAGS)
 
-check: fmt lint doc units rules ## formatting, clippy, shellcheck, Biome, rustdoc, systemd units and alerting rules
+check: fmt lint doc units rules ansible ## formatting, clippy, shellcheck, Biome, rustdoc, systemd units and alerting rules
 
 web-test: ## the page in Chromium, which it installs; LAB=1 against real nodes (Debian)
 	$(if $(LAB),$(MAKE) lab STORY=web,WEB_SCRIPT=check $(IN_CHROMIUM))
@@ -80,6 +80,12 @@ units: build ## what systemd says of the packages' units, and how much they leav
 rules: ## the alerting rules and their tests, with Debian's promtool and amtool
 	cd packaging/monitoring && $(PROMETHEUS) promtool check config prometheus.yml && \
 		$(PROMETHEUS) promtool test rules quorate-rules.test.yml && $(PROMETHEUS) amtool check-config alertmanager.yml
+
+ansible: ## the recorded answers of ansible-inventory are still its answers; SEEDS=n compares the import with n inventories
+	@mkdir -p target/
+	tests/ansible/run inventories.py $(or $(SEEDS),40) </dev/null >target/ansible.jsonl
+	head -n 40 target/ansible.jsonl | cmp - tests/ansible/answers.jsonl
+	$(if $(SEEDS),ANSIBLE_ANSWERS=$(abspath target/ansible.jsonl) cargo test $(CARGO_FLAGS) --lib import::tests::ansible)
 
 sim: ## the simulation alone, optimised, with 20,000 cases; SEEDS=n for more of it
 	QUORATE_SEEDS=$(or $(SEEDS),122) cargo test $(FAST) --test all killed_runs -- --nocapture
