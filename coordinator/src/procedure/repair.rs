@@ -196,9 +196,14 @@ fn mend(
     if nodes.is_empty() {
         on.push(state.primary(spec)?);
     }
+    let mut previous = Vec::new();
     for node in on {
         let goal = Mending::new(id.to_owned(), kube(&builder, &state, node), action.clone());
-        builder.add(&node.name, Goal::Host(HostGoal::Mended(Box::new(goal))), &[]);
+        let step = builder.add(&node.name, Goal::Host(HostGoal::Mended(Box::new(goal))), &previous);
+        // The arbiter orders the restarts of components. Pods restart on one node after the other.
+        if action.component().is_none() && observed.facts(&node.name).is_some() {
+            previous = vec![step];
+        }
     }
     let mut desired = builder.finish();
     for step in &mut desired.steps {
