@@ -409,7 +409,7 @@ table! {
             .manual(NETWORK);
     CertificateExpired "certificate-expired"
         => row("a certificate has expired",
-            "run `quorate certs renew`")
+            "run `quorate certs renew`, or `quorate apply` for that of a kubelet")
             .repaired(&[Settings]);
     ForeignAuthority "foreign-authority"
         => row("the node has the certificate authority of another cluster",
