@@ -37,6 +37,7 @@ mod role;
 mod secret;
 pub mod stored;
 mod table;
+pub mod team;
 mod version;
 pub mod wire;
 

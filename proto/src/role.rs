@@ -120,6 +120,11 @@ impl Right {
         Self::PutPackage,
     ];
 
+    /// The right for `Team/Read`. The record has no secrets.
+    pub const TEAM_READ: Self = Self::Describe;
+    /// The right for `Team/Change`.
+    pub const TEAM_CHANGE: Self = Self::Claim;
+
     /// Returns the method, as `package.Service/Method`, and the least role with this right.
     fn rule(self) -> (&'static str, Role) {
         match self {
@@ -212,7 +217,8 @@ mod tests {
         let described: BTreeSet<&str> =
             METHODS.lines().filter(|method| !method.starts_with(ENROLMENT)).collect();
         assert!(described.len() >= 5, "{METHODS}");
-        let ruled: BTreeSet<&str> = Right::ALL.into_iter().map(Right::method).collect();
+        let of_team = ["quorate.node.v1.Team/Read", "quorate.node.v1.Team/Change"];
+        let ruled = BTreeSet::from_iter(Right::ALL.into_iter().map(Right::method).chain(of_team));
         assert_eq!(described, ruled);
     }
 

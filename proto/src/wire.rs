@@ -54,6 +54,8 @@ pub enum Command {
     AgentPackage,
     /// Stores the part of a package that has this digest, from this byte on.
     PutPackage { offset: u64, part: Sha256 },
+    /// Changes what the operators of the cluster share.
+    Team(Box<crate::team::Change>),
 }
 
 impl Command {
@@ -74,7 +76,8 @@ impl Command {
             | Self::ReadRepository { .. }
             | Self::Logs(_)
             | Self::AgentPackage
-            | Self::PutPackage { .. } => Ok(()),
+            | Self::PutPackage { .. }
+            | Self::Team(_) => Ok(()),
         }
     }
 
@@ -89,6 +92,7 @@ impl Command {
             Self::Logs(_) => Right::Logs,
             Self::AgentPackage => Right::AgentPackage,
             Self::PutPackage { .. } => Right::PutPackage,
+            Self::Team(_) => Right::TEAM_CHANGE,
         }
     }
 }

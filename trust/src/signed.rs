@@ -20,12 +20,22 @@ use quorate_proto::Role;
 
 /// Distinguishes this signature from others by the same key, such as those of TLS.
 const DOMAIN: &[u8] = b"quorate-command-v1\0";
+const RECORD_DOMAIN: &[u8] = b"quorate-record-v1\0";
 
 impl Credentials {
     /// Signs a command, given as the JSON text of a statement.
     pub fn sign(&self, statement: String) -> Result<SignedCommand, TrustError> {
+        self.sign_in(DOMAIN, statement)
+    }
+
+    /// Signs the record of what was applied to a cluster. No node takes it for a command.
+    pub fn sign_record(&self, record: String) -> Result<SignedCommand, TrustError> {
+        self.sign_in(RECORD_DOMAIN, record)
+    }
+
+    fn sign_in(&self, domain: &[u8], statement: String) -> Result<SignedCommand, TrustError> {
         let key = KeyPair::from_pem(self.key_pem.expose()).map_err(TrustError::Issue)?;
-        let signature = key.sign(&signed_bytes(&statement)).map_err(TrustError::Issue)?;
+        let signature = key.sign(&signed_bytes(domain, &statement)).map_err(TrustError::Issue)?;
         Ok(SignedCommand { statement, chain_pem: self.chain_pem.clone(), signature })
     }
 }
@@ -50,6 +60,26 @@ impl CommandVerifier {
         command: &SignedCommand,
         now: SystemTime,
     ) -> Result<(OperatorName, Role), TrustError> {
+        self.signer_in(DOMAIN, policy, command, now)
+    }
+
+    /// Does the same for a text of [`Credentials::sign_record`].
+    pub fn record_signer(
+        &self,
+        policy: &Policy,
+        record: &SignedCommand,
+        at: SystemTime,
+    ) -> Result<(OperatorName, Role), TrustError> {
+        self.signer_in(RECORD_DOMAIN, policy, record, at)
+    }
+
+    fn signer_in(
+        &self,
+        domain: &[u8],
+        policy: &Policy,
+        command: &SignedCommand,
+        now: SystemTime,
+    ) -> Result<(OperatorName, Role), TrustError> {
         let chain = certificates(&command.chain_pem, "the operator's certificate")?;
         let (leaf, rest) =
             chain.split_first().ok_or(TrustError::Pem { what: "the operator's certificate" })?;
@@ -63,14 +93,14 @@ impl CommandVerifier {
         }
         let signer = operator(policy, Leaf::read(leaf)?, now)?;
         UnparsedPublicKey::new(&ECDSA_P256_SHA256_ASN1, public_key(leaf)?)
-            .verify(&signed_bytes(&command.statement), &command.signature)
+            .verify(&signed_bytes(domain, &command.statement), &command.signature)
             .map_err(|_unspecified| TrustError::Signature)?;
         Ok(signer)
     }
 }
 
-fn signed_bytes(statement: &str) -> Vec<u8> {
-    [DOMAIN, statement.as_bytes()].concat()
+fn signed_bytes(domain: &[u8], statement: &str) -> Vec<u8> {
+    [domain, statement.as_bytes()].concat()
 }
 
 #[cfg(test)]

@@ -9,16 +9,17 @@ use futures_util::{FutureExt as _, StreamExt as _, stream};
 use quorate_proto::Refusal;
 use quorate_proto::audit::FrontEndChange;
 use quorate_proto::diagnosis::Fsync;
+use quorate_proto::team::Reading;
 use quorate_proto::wire::Command;
-use quorate_proto::wire::node::SignedCommand;
+use quorate_proto::wire::node::{Document, SignedCommand};
 use quorate_trust::BundleError;
 
 use crate::backup;
 use crate::enrol::trusted::TrustedError;
 use crate::executor::audit::AuditError;
-use crate::executor::drift;
 use crate::executor::operators::{Operators, VerifyError};
 use crate::executor::worker::{RequestError, Worker};
+use crate::executor::{drift, team};
 use crate::goal::agent_package;
 use crate::host::HostError;
 use crate::host::redacted;
@@ -113,6 +114,15 @@ impl Dispatcher {
                 }
                 Err(error) => one(Reply::Refused(Refusal::Invalid(redacted(&error)))),
             },
+            Call::Team(reading) => match Box::pin(team::read(&*host, reading)).await {
+                Ok(mut state) => {
+                    if reading == Reading::All {
+                        state.bundle = self.operators.bundle_json().await;
+                    }
+                    one(Reply::Team(Document::of(&state).json))
+                }
+                Err(error) => one(failed(&error)),
+            },
             Call::PutBundle(json) => one(recorded(to_the_end(self.put(caller, json)).await)),
             Call::RecordCertificate(key) => {
                 let change = FrontEndChange::Certificate { key };
@@ -175,7 +185,13 @@ impl Dispatcher {
                 reply(part.map(|part| Reply::RepositoryPart(BASE64_STANDARD.encode(part))))
             }
             Command::Watch(goals) => {
-                reply(drift::watch(&**worker.host(), &goals).await.map(|()| Reply::Recorded))
+                let host = &**worker.host();
+                let noted = team::note_apply(host, &operator.to_string()).await;
+                reply(drift::watch(host, &goals).await.and(noted).map(|()| Reply::Recorded))
+            }
+            Command::Team(change) => {
+                let answer = team::change(&**worker.host(), &operator.to_string(), *change).await;
+                one(Reply::Team(Document::of(&answer).json))
             }
             Command::Logs(request) => {
                 tracing::info!(%operator, %address, component = %request.component, "log requested");

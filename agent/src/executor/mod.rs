@@ -8,6 +8,7 @@ pub mod failure;
 pub mod ledger;
 pub mod operation;
 pub mod operators;
+mod team;
 pub mod worker;
 
 pub use crate::compat::paths::of_executor::*;

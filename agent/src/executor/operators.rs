@@ -100,6 +100,11 @@ impl Operators {
         Ok(Trusted { bundle, ..trusted }.store(&*self.host, &self.state_folder).await?)
     }
 
+    /// Returns the trust bundle in force.
+    pub(super) async fn bundle_json(&self) -> Option<String> {
+        serde_json::to_string(&self.load().await.ok()?.bundle).ok()
+    }
+
     async fn load(&self) -> Result<Trusted, TrustedError> {
         let path = path(&self.state_folder);
         match self.host.read(&path).await?.map(|json| stored::read(&path, &json)) {

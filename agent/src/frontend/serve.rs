@@ -92,9 +92,10 @@ pub async fn serve(
     if let Err(error) = monitor.serve_metrics(&settings.metrics).await {
         tracing::error!("serves no metrics: {}", in_one_line(&error));
     }
+    let team = server::team_service(Arc::clone(&executor), node.clone(), trust.access());
     let service = server::service(executor, node, trust.access());
     let incoming = incoming(listener, trust.config());
-    let services = Routes::new(service).add_service(trust::service(trust));
+    let services = Routes::new(service).add_service(team).add_service(trust::service(trust));
     serve_until(stop, services, incoming, &*host).await
 }
 

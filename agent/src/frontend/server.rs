@@ -2,6 +2,7 @@
 //! executor, which verifies commands again.
 
 mod survey;
+mod team;
 
 use std::future::ready;
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use quorate_trust::{Peer, Right};
 use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Response, Status};
 
+pub use self::team::team_service;
 use crate::frontend::access::Access;
 use crate::host::redacted;
 use crate::socket::caller::Caller;

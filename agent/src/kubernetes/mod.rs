@@ -7,6 +7,7 @@ pub(crate) mod nodes;
 pub(crate) mod pods;
 pub(crate) mod removals;
 pub(crate) mod servers;
+pub(crate) mod team;
 pub(crate) mod watch;
 pub(crate) mod workloads;
 

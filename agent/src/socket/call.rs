@@ -3,6 +3,7 @@
 use quorate_proto::diagnosis::{Evidence, Fsync, Objects, Probes};
 use quorate_proto::drill::{Measurement, Sample};
 use quorate_proto::goal::Invalid;
+use quorate_proto::team::Reading;
 use quorate_proto::wire::node::SignedCommand;
 use quorate_proto::{
     ClusterSettings, Event, Facts, Finding, Goal, InstalledAgent, LogLine, NodeName, Refusal,
@@ -60,6 +61,8 @@ pub enum Call {
     PutBundle(String),
     /// Records that the front end will use a certificate for the key with this digest.
     RecordCertificate(Sha256),
+    /// Returns what the operators of the cluster share.
+    Team(Reading),
 }
 
 impl Call {
@@ -98,6 +101,8 @@ pub enum Reply {
     LogLines(Vec<LogLine>),
     LogEnd,
     AgentPackage(InstalledAgent),
+    /// A document of [`quorate_proto::team`].
+    Team(String),
     /// The call has had its effect, and has no result.
     Recorded,
     Refused(Refusal),
@@ -127,6 +132,7 @@ impl Reply {
             | Self::AuditEnd
             | Self::LogEnd
             | Self::AgentPackage(_)
+            | Self::Team(_)
             | Self::Recorded
             | Self::Refused(_)
             | Self::Failed { .. } => true,

@@ -67,7 +67,9 @@ impl Machine {
                 Some(connection)
             })
         });
+        let team = server::team_service(Arc::clone(&executor), name.clone(), trust.access());
         let routes = Routes::new(server::service(executor, name.clone(), trust.access()));
+        let routes = routes.add_service(team);
         let server = BOUNDS.server().add_routes(routes.add_service(trust::service(trust)));
         let mut agent = JoinSet::new();
         agent.spawn(async { server.serve_with_incoming(connections).await.expect("it serves") });

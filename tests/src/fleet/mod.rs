@@ -129,9 +129,13 @@ impl Fleet {
         meter::run(&self.program, self.folder.path(), words, code).await
     }
 
-    /// Returns the number of changes on each machine so far, without the claims of runs.
+    /// Returns the number of changes on each machine so far, without the claims and receipts of runs.
     pub fn changes(&self) -> Vec<usize> {
-        let is_change = |what: &&String| !what.ends_with("/ledger.json");
+        let is_change = |what: &&String| {
+            !["/ledger.json", "/receipt.json", "/quorate", "/quorate-runs", "/quorate-applied"]
+                .iter()
+                .any(|end| what.ends_with(end))
+        };
         self.machines.iter().map(|it| it.host.history().iter().filter(is_change).count()).collect()
     }
 }

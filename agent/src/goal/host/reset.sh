@@ -93,6 +93,7 @@ if [ "$2" = cluster ]; then
   # A static pod of the next cluster has the same folder for its logs, by which restarts are counted.
   rm -rf /var/log/pods/* /var/log/containers/*.log
   rm -rf /etc/quorate/applied-cluster.yaml /var/lib/quorate-executor/replaced \
+    /var/lib/quorate-executor/receipt.json \
     /run/quorate/backup-requested /run/quorate/etcd-defragmented /run/quorate/registered-again
   systemctl daemon-reload
 fi
