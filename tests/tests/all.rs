@@ -39,6 +39,7 @@ mod restore;
 mod rotation;
 mod scenarios;
 mod sim;
+mod team;
 mod timing;
 mod upgrade;
 mod web;

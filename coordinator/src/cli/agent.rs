@@ -30,6 +30,7 @@ impl AgentCommand {
 /// time, returns to its former agent by itself, and no further node is changed. Kubernetes is not
 /// interrupted. Agents of 0.1.0 are upgraded over SSH.
 #[derive(Debug, clap::Args)]
+#[command(arg = super::cluster::take_over_arg())]
 pub(super) struct UpgradeArgs {
     /// Upgrade only these nodes
     #[arg(value_name = "NODE")]

@@ -13,7 +13,7 @@ use crate::plan::Plan;
 use crate::procedure::Procedure;
 use crate::run::View;
 use crate::ui::plan_text::{self, Detail};
-use crate::workflow::{self, Notice, Observer, Problem, SavedPlan, Session};
+use crate::workflow::{self, Applied, Notice, Observer, Problem, SavedPlan, Session};
 
 /// Create or update the cluster to match its specification
 #[derive(Debug, clap::Args)]
@@ -75,7 +75,8 @@ impl ApplyArgs {
     async fn confirm(&self, session: &Session) -> Result<SavedPlan, CliError> {
         session.require_role(Procedure::BringUp.least_role())?;
         let (spec, plan) = (&session.loaded.spec, session.assess(&Procedure::BringUp).await?.plan);
-        if !plan.steps.is_empty() {
+        // The window for reboots, for example, changes without a step.
+        if !plan.steps.is_empty() || Applied::undone_in(&plan).is_some() {
             self.cluster.output.print_proposal(spec, &plan);
             self.consent.ask(&format!("Apply this plan to cluster {}?", spec.name))?;
         }

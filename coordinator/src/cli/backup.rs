@@ -39,6 +39,7 @@ pub(super) enum BackupCommand {
 /// Nodes also do so by themselves, by default once a day: see spec.backup in cluster.yaml. Each
 /// backup is read back from the repository, and a temporary etcd is started with it.
 #[derive(Debug, clap::Args)]
+#[command(arg = super::cluster::take_over_arg())]
 pub(super) struct NowArgs {
     /// Show the plan without changing anything
     #[arg(long)]
@@ -61,6 +62,7 @@ pub(super) struct ListArgs {
 
 /// Read all data in the repositories, to find damage in older backups
 #[derive(Debug, clap::Args)]
+#[command(arg = super::cluster::take_over_arg())]
 pub(super) struct CheckArgs {
     /// Show the plan without changing anything
     #[arg(long)]
@@ -74,6 +76,7 @@ pub(super) struct CheckArgs {
 /// Starts etcd and an API server with nothing but the backup, on a control plane that can read it.
 /// Only that node can connect to them, and they end after the check.
 #[derive(Debug, clap::Args)]
+#[command(arg = super::cluster::take_over_arg())]
 pub(super) struct DrillArgs {
     /// Show the plan without changing anything
     #[arg(long)]

@@ -32,6 +32,7 @@ pub(super) type SiteArgs = Target<false>;
 pub(super) struct Target<const CREDENTIALS: bool> {
     selection: Selection,
     pub(super) output: Console,
+    pub(super) takes_over: bool,
 }
 
 impl<const CREDENTIALS: bool> Deref for Target<CREDENTIALS> {
@@ -69,7 +70,10 @@ impl<const CREDENTIALS: bool> Target<CREDENTIALS> {
 
     /// Reads the specification and opens a session. Calls no node yet.
     pub(super) fn open(&self) -> Result<Session, CliError> {
-        Session::open(self.load()?, self.paths()).map_err(|error| self.explained(&error))
+        let session = Session::open(self.load()?, self.paths());
+        let mut session = session.map_err(|error| self.explained(&error))?;
+        session.takes_over = self.takes_over;
+        Ok(session)
     }
 
     /// Opens the site.
@@ -119,14 +123,18 @@ impl<const CREDENTIALS: bool> Target<CREDENTIALS> {
     #[cfg(test)]
     pub(super) fn at(state: PathBuf) -> Self {
         let chosen = Choices { state: Some(state), ..Choices::default() };
-        Self { selection: Selection::with(None, chosen), output: Console::default() }
+        Self {
+            selection: Selection::with(None, chosen),
+            output: Console::default(),
+            takes_over: false,
+        }
     }
 
     /// Returns these arguments with a context that the command has just added. From now on hints
     /// name it.
     pub(super) fn with_context(&self, context: Context) -> Self {
         let selection = Selection::with(Some(context), self.chosen.clone());
-        Self { output: console(self.output.format, &selection), selection }
+        Self { output: console(self.output.format, &selection), selection, ..*self }
     }
 }
 
@@ -174,6 +182,14 @@ pub(super) fn also_as(arg: Arg, format: Output) -> Arg {
         .value_parser(names.map(move |name| Output::from_str(&name, false).unwrap_or(format)))
 }
 
+pub(super) const TAKE_OVER: &str = "take-over";
+
+/// Returns the flag of the commands that change a cluster.
+pub(super) fn take_over_arg() -> Arg {
+    let flag = Arg::new(TAKE_OVER).long(TAKE_OVER).action(clap::ArgAction::SetTrue);
+    flag.help("End the run of another operator, instead of waiting for it")
+}
+
 fn path_arg(long: &'static str, value: &'static str) -> Arg {
     Arg::new(long).long(long).value_name(value).value_parser(value_parser!(PathBuf))
 }
@@ -210,7 +226,8 @@ impl<const CREDENTIALS: bool> clap::FromArgMatches for Target<CREDENTIALS> {
             clap::Error::raw(ErrorKind::ValueValidation, error.text().trim_start_matches("error: "))
         })?;
         let format = matches.get_one("output").copied().unwrap_or_default();
-        Ok(Self { output: console(format, &selection), selection })
+        let takes_over = value(matches, TAKE_OVER, ValueSource::CommandLine).unwrap_or(false);
+        Ok(Self { output: console(format, &selection), selection, takes_over })
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {

@@ -2,12 +2,14 @@
 
 use std::io::{self, BufRead, IsTerminal as _};
 
+use super::cluster::take_over_arg;
 use super::{CliError, Exit};
 use crate::context::Selection;
 use crate::ui;
 
 /// The consent to a change.
 #[derive(Debug, Clone, Copy, Default, clap::Args)]
+#[command(arg = take_over_arg())]
 pub(super) struct Consent {
     /// Do not ask for confirmation
     #[arg(short, long)]

@@ -208,7 +208,8 @@ pub(super) async fn prepare(
 ) -> Result<(ClusterArgs, Session, Installation), CliError> {
     let (cluster, loaded, installation) = examine(cluster, request).await?;
     create_site(&cluster)?;
-    let session = Session::open(loaded, cluster.paths())?;
+    let mut session = Session::open(loaded, cluster.paths())?;
+    session.takes_over = cluster.takes_over;
     Ok((cluster, session, installation))
 }
 

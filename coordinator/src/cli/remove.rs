@@ -138,19 +138,25 @@ mod tests {
         args: RemoveArgs,
     }
 
-    #[test]
-    fn given_address_overrides_enrolment() {
+    #[tokio::test]
+    async fn given_address_overrides_enrolment() {
         let folder = tempfile::tempdir().unwrap();
         site(folder.path());
-        let mut store = Store::open(&folder.path().join("state")).unwrap();
-        enrol(&mut store, "cp-3", "10.0.0.13");
-        let addresses = |words: &[&str]| {
+        let state = folder.path().join("state");
+        enrol(&mut Store::open(&state).unwrap(), "cp-3", "10.0.0.13");
+        let mut loaded =
+            crate::spec::parse(crate::cli::SPEC, "cluster.yaml", folder.path()).unwrap();
+        // No control plane is asked for the record.
+        loaded.spec.nodes.clear();
+        let paths = crate::workflow::Paths { state, credentials: None };
+        let session = crate::workflow::Session::open(loaded, paths).unwrap();
+        let addresses = async |words: &[&str]| {
             let line = Line::try_parse_from(words).unwrap();
-            let addresses = line.args.request().removal(&store).unwrap().addresses;
+            let addresses = line.args.request().removal(&session).await.unwrap().addresses;
             addresses.iter().map(ToString::to_string).collect::<Vec<_>>()
         };
-        assert_eq!(addresses(&["remove", "cp-9"]), [""; 0], "it never enrolled");
-        assert_eq!(addresses(&["remove", "cp-3"]), ["10.0.0.13"]);
-        assert_eq!(addresses(&["remove", "cp-3", "--address", "10.0.0.14"]), ["10.0.0.14"]);
+        assert_eq!(addresses(&["remove", "cp-9"]).await, [""; 0], "it never enrolled");
+        assert_eq!(addresses(&["remove", "cp-3"]).await, ["10.0.0.13"]);
+        assert_eq!(addresses(&["remove", "cp-3", "--address", "10.0.0.14"]).await, ["10.0.0.14"]);
     }
 }

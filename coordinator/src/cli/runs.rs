@@ -1,21 +1,24 @@
-//! `quorate runs`: lists past runs of this state folder, and shows one of them.
+//! `quorate runs`: lists the past runs of all operators, and shows one of them.
 
 use std::path::{Path, PathBuf};
 
 use serde_json::json;
 
-use super::{CliError, Exit, SiteArgs};
+use super::{CliError, ClusterArgs, Exit};
 use crate::run::driver::{LockHolder, RunLock, now_ms, past_runs};
 use crate::run::{Fate, NoSuchRun, PastRun, find};
 use crate::site::history;
+use crate::spec;
 use crate::store::{Store, StoredRun};
 use crate::ui::timeline::Timeline;
 use crate::ui::{self, runs_text};
+use crate::workflow::Session;
+use crate::workflow::team::Activity;
 
 /// List past runs, newest first, or show one of them
 ///
-/// The purpose of a run of the service has its reason. The newest 100 runs are kept. Only `quorate node maintain` reads them, to continue an
-/// interrupted run.
+/// The state directory keeps its newest 100 runs with their output. The cluster keeps a summary of
+/// the newest 50 of all operators. The purpose of a run of the service has its reason.
 #[derive(Debug, clap::Args)]
 #[command(mut_args(|arg| arg.global(true)))]
 pub(super) struct RunsArgs {
@@ -24,8 +27,11 @@ pub(super) struct RunsArgs {
     /// List at most this many runs
     #[arg(short = 'n', long, value_name = "COUNT", default_value_t = 20)]
     limit: usize,
+    /// List only the runs of this state directory, and call no node
+    #[arg(long)]
+    local: bool,
     #[command(flatten)]
-    site: SiteArgs,
+    site: ClusterArgs,
 }
 
 #[derive(Debug, clap::Subcommand)]
@@ -50,24 +56,45 @@ struct ShowArgs {
 }
 
 impl RunsArgs {
-    /// Reads only the store.
-    pub(super) fn run(&self) -> Result<Exit, CliError> {
+    pub(super) async fn run(&self) -> Result<Exit, CliError> {
+        let Some(RunsCommand::Show(args)) = &self.command else { return self.list().await };
         let store = history(&self.site.state)?;
-        match &self.command {
-            None | Some(RunsCommand::List) => self.list(&store),
-            Some(RunsCommand::Show(args)) => self.show(args, &store, &store.runs()?),
-        }
+        self.show(args, &store, &store.runs()?)
     }
 
-    fn list(&self, store: &Store) -> Result<Exit, CliError> {
-        let mut runs = past_runs(store, RunLock::holder(&self.site.state)?)?;
-        let past = runs.by_ref().take(self.limit).collect::<Result<Vec<_>, _>>()?;
-        if self.site.output.is_structured() {
-            self.site.output.print_json(&ui::json::runs(&past, now_ms()));
-        } else {
-            self.site.output.print_report(&runs_text::list(&past, runs.len(), now_ms()));
+    async fn list(&self) -> Result<Exit, CliError> {
+        let (state, output) = (&self.site.state, &self.site.output);
+        let (mut past, mut own) = (Vec::new(), Vec::new());
+        // A machine with credentials gets a store with its first run.
+        if self.site.credentials.is_none() || Store::exists(state) {
+            let store = history(state)?;
+            let runs = past_runs(&store, RunLock::holder(state)?)?.take(self.limit);
+            (past, own) = (runs.collect::<Result<_, _>>()?, store.runs()?);
         }
+        let mut others = Box::pin(self.activity()).await.map(|it| it.others(&own));
+        others.iter_mut().for_each(|runs| runs.truncate(self.limit));
+        if output.is_structured() {
+            output.print_json(&ui::json::runs_with(&past, others.as_deref(), now_ms()));
+            return Ok(Exit::Success);
+        }
+        let others = others.filter(|it| !it.is_empty()).map(|it| runs_text::others(&it));
+        let older = own.len().saturating_sub(past.len());
+        let list = Some(runs_text::list(&past, older, now_ms()));
+        let list = list.filter(|_| !past.is_empty() || others.is_none());
+        output.print_report(&Vec::from_iter(list.into_iter().chain(others)).join("\n"));
         Ok(Exit::Success)
+    }
+
+    /// The own runs are listed in any case, also without a valid specification.
+    async fn activity(&self) -> Option<Activity> {
+        if self.local {
+            return None;
+        }
+        let session = Session::open(spec::load(&self.site.file).ok()?, self.site.paths()).ok()?;
+        session.activity().await.unwrap_or_else(|why| {
+            ui::print_error(&format!("the runs of other operators are unknown: {why}\n"));
+            None
+        })
     }
 
     fn show(&self, args: &ShowArgs, store: &Store, runs: &[StoredRun]) -> Result<Exit, CliError> {

@@ -2,6 +2,7 @@
 
 mod check;
 mod explain;
+mod get;
 mod import;
 mod new;
 
@@ -17,6 +18,7 @@ pub(super) enum SpecCommand {
     New(Box<new::NewArgs>),
     Import(Box<import::ImportArgs>),
     Check(check::CheckArgs),
+    Get(get::GetArgs),
     Explain(explain::ExplainArgs),
     Schema(SchemaArgs),
 }
@@ -29,11 +31,12 @@ pub(super) struct SchemaArgs {
 }
 
 impl SpecCommand {
-    pub(super) fn run(&self) -> Result<Exit, CliError> {
+    pub(super) async fn run(&self) -> Result<Exit, CliError> {
         match self {
             Self::New(args) => args.run(),
             Self::Import(args) => args.run(),
             Self::Check(args) => Ok(args.run()),
+            Self::Get(args) => args.run().await,
             Self::Explain(args) => args.run(),
             Self::Schema(SchemaArgs { output: OutputArgs { output } }) => {
                 print_document(*output, &spec::schema(), Output::Auto);

@@ -15,6 +15,7 @@ use crate::fleet::{FleetError, Pushed, TrustCalls};
 use crate::site::{Deny, Site, TrustReport};
 use crate::spec::first_few;
 use crate::ui::{self, Console, trust_text};
+use crate::workflow::catch_up;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum TrustCommand {
@@ -76,6 +77,7 @@ pub(super) enum DenyTarget {
 }
 
 #[derive(Debug, clap::Args)]
+#[command(mut_arg(super::cluster::TAKE_OVER, |arg| arg.hide(true)))]
 pub(super) struct DenyWith {
     /// Show what would be revoked, and on which nodes, without changing anything
     #[arg(long)]
@@ -89,8 +91,13 @@ pub(super) struct DenyWith {
 }
 
 /// Send the newest trust bundle to all nodes
+///
+/// Denials from another copy of the site are kept. If both copies have changed the bundle, this needs
+/// the root keys.
 #[derive(Debug, clap::Args)]
 pub(super) struct PushArgs {
+    #[command(flatten)]
+    keys: RootKeysArgs,
     #[command(flatten)]
     cluster: ClusterArgs,
 }
@@ -173,6 +180,7 @@ impl DenyTarget {
             &spec.name,
             &format!("revoke the certificates of {what}"),
         )?;
+        catch_up(&site, &site.run_calls(&spec, SystemTime::now())?, keys).await?;
         let bundle = site.deny(&deny, keys, SystemTime::now())?;
         output.print_text(&format!("revoked in trust bundle generation {}\n", bundle.generation));
         let exit = push(&site, &site.run_calls(&spec, SystemTime::now())?, output).await?;
@@ -192,6 +200,7 @@ impl DenyTarget {
 impl PushArgs {
     async fn run(&self) -> Result<Exit, CliError> {
         let site = self.cluster.site()?;
+        catch_up(&site, &self.cluster.trust_calls(&site)?, self.keys.root_keys.as_deref()).await?;
         push(&site, &self.cluster.trust_calls(&site)?, &self.cluster.output).await
     }
 }
@@ -211,8 +220,7 @@ impl ReissueArgs {
 /// Sends the newest bundle to all nodes. Returns exit code 1 if a node was not updated.
 async fn push(site: &Site, calls: &TrustCalls, output: &Console) -> Result<Exit, CliError> {
     let (bundle, signed) = site.bundle()?;
-    let statuses = calls.statuses().await;
-    let pushed = calls.push(statuses, bundle.generation, &signed.to_json()).await;
+    let pushed = calls.push_exactly(bundle.generation, &signed.to_json()).await;
     let value = json!({ "generation": bundle.generation, "nodes": ui::json::pushed(&pushed) });
     output.print_result(&value, || trust_text::pushed(bundle.generation, &pushed));
     let current = |(_, answer): &(NodeName, Result<Pushed, FleetError>)| {

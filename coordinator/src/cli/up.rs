@@ -9,7 +9,7 @@ use super::terminal::{Terminal, caller};
 use super::{CliError, ClusterArgs, Exit, keep_safe, kubeconfig};
 use crate::plan::Plan;
 use crate::workflow::install::InstallRequest;
-use crate::workflow::{SavedPlan, up};
+use crate::workflow::{Applied, SavedPlan, up};
 
 /// Install the agents over SSH, and create or update the cluster
 ///
@@ -41,7 +41,7 @@ impl UpArgs {
         let guard = Guard { terminal, session: &session, seen: OnceLock::new() };
         let confirm = async |plan: &Plan| {
             guard.seen.get_or_init(|| Seen::Confirmed(SavedPlan::of(&session, plan)));
-            if plan.steps.is_empty() {
+            if plan.steps.is_empty() && Applied::undone_in(plan).is_none() {
                 return Ok(());
             }
             cluster.output.print_proposal(spec, plan);

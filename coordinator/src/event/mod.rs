@@ -106,3 +106,16 @@ pub enum Outcome {
     /// Ctrl-C was pressed. `running` continues on the nodes.
     Interrupted { pending: usize, running: Vec<StepId> },
 }
+
+impl Outcome {
+    /// Returns its name in JSON.
+    pub(crate) fn kind(&self) -> &'static str {
+        match self {
+            Self::Satisfied => "satisfied",
+            Self::Failed { .. } => "failed",
+            Self::Blocked { .. } => "blocked",
+            Self::Superseded { .. } => "superseded",
+            Self::Interrupted { .. } => "interrupted",
+        }
+    }
+}

@@ -12,8 +12,10 @@ use arc_swap::ArcSwap;
 use async_trait::async_trait;
 use quorate_proto::diagnosis::{Evidence, Objects, Probes, SurveyReply, SurveyStep};
 use quorate_proto::drill::{Measurement, Sample};
+use quorate_proto::team::{Answer, Change, Reading, TeamState};
 use quorate_proto::wire::node::Document;
 use quorate_proto::wire::node::node_client::NodeClient;
+use quorate_proto::wire::node::team_client::TeamClient;
 use quorate_proto::wire::{Command, MESSAGE_BYTES, OperationRequest, Statement, WireError, node};
 use quorate_proto::{
     ClusterSettings, Event, Facts, Finding, Goal, InstalledAgent, LogLine, LogRequest, NodeName,
@@ -47,6 +49,8 @@ const SURVEY: Duration = Duration::from_secs(16);
 /// year.
 const AUDIT_LINE: usize = 64 << 10;
 const AUDIT_LINES: usize = 10_000_000;
+/// The agent waits 4 s for its API server.
+const TEAM: Duration = Duration::from_secs(5);
 const DOCUMENT: &str = "a document";
 
 /// The nodes of one specification.
@@ -96,6 +100,12 @@ impl GrpcFleet {
     ) -> Result<NodeClient<Channel>, FleetError> {
         let client = self.client(node)?;
         self.channels.standing(node)?.require(node, least).map(|()| client)
+    }
+
+    fn team(&self, node: &NodeName) -> Result<TeamClient<Channel>, FleetError> {
+        let client = TeamClient::new(self.channels.of(node)?);
+        self.channels.standing(node)?.require(node, Knowledge::Cluster)?;
+        Ok(client.max_decoding_message_size(MESSAGE_BYTES).max_encoding_message_size(MESSAGE_BYTES))
     }
 
     /// Signs a command for a node with the operator's key.
@@ -312,6 +322,18 @@ impl Fleet for GrpcFleet {
         let command = self.sign(node, Command::PutPackage { offset, part: Sha256::of(part) })?;
         let request = node::PutPackageRequest { command: Some(command), part: part.to_vec() };
         within(node, "put-package", CHECK, self.client(node)?.put_package(request)).await.map(drop)
+    }
+
+    async fn team_state(&self, node: &NodeName, reading: Reading) -> Result<TeamState, FleetError> {
+        let reply =
+            within(node, "team-read", TEAM, self.team(node)?.read(Document::of(&reading))).await?;
+        self.read(node, DOCUMENT, &reply.json)
+    }
+
+    async fn team_change(&self, node: &NodeName, change: Change) -> Result<Answer, FleetError> {
+        let request = self.sign(node, Command::Team(Box::new(change)))?;
+        let reply = within(node, "team-change", TEAM, self.team(node)?.change(request)).await?;
+        self.read(node, DOCUMENT, &reply.json)
     }
 }
 

@@ -15,6 +15,7 @@ pub use grpc::GrpcFleet;
 pub use known::KnownKeys;
 use quorate_proto::diagnosis::{Evidence, Objects, Probes, SurveyReply, SurveyStep};
 use quorate_proto::drill::{Measurement, Sample};
+use quorate_proto::team::{Answer, Change, Reading, TeamState};
 use quorate_proto::wire::OperationRequest;
 use quorate_proto::{
     ClusterSettings, Event, Facts, Finding, Goal, GoalId, InstalledAgent, LogLine, LogRequest,
@@ -110,6 +111,18 @@ pub trait Fleet: Send + Sync {
         _offset: u64,
         _part: &[u8],
     ) -> Result<(), FleetError> {
+        Err(unsupported(node))
+    }
+    /// Returns what the operators of the cluster share, from a control plane.
+    async fn team_state(
+        &self,
+        node: &NodeName,
+        _reading: Reading,
+    ) -> Result<TeamState, FleetError> {
+        Err(unsupported(node))
+    }
+    /// Changes that, through a control plane.
+    async fn team_change(&self, node: &NodeName, _change: Change) -> Result<Answer, FleetError> {
         Err(unsupported(node))
     }
 }

@@ -1,5 +1,6 @@
 //! The calls of trust.proto, and the distribution of trust bundles.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -8,7 +9,7 @@ use quorate_trust::calls::trust_client::TrustClient;
 use quorate_trust::calls::{
     BeginRenewalRequest, FinishRenewalRequest, PutBundleRequest, StatusRequest,
 };
-use quorate_trust::{BUNDLE_BYTES, NodeKeys, TrustError};
+use quorate_trust::{BUNDLE_BYTES, NodeKeys, SignedBundle, TrustError};
 use tonic::transport::Channel;
 
 use super::grpc::within;
@@ -89,12 +90,52 @@ impl TrustCalls {
 
     /// Returns the trust bundles of the nodes that answer, signed, as JSON.
     pub async fn bundles(&self) -> Vec<String> {
-        let bundle = async |node| {
-            let mut client = self.of(node)?;
-            let status = client.status(StatusRequest { with_bundle: true });
-            Ok::<_, FleetError>(within(node, "trust-bundles", ANSWER, status).await?.bundle)
-        };
-        join_all(self.nodes().map(bundle)).await.into_iter().flatten().collect()
+        join_all(self.nodes().map(|node| self.bundle(node))).await.into_iter().flatten().collect()
+    }
+
+    /// Returns the different bundles among those of the nodes whose generation `matters`, each with
+    /// one of its nodes.
+    pub(crate) async fn distinct_bundles(
+        &self,
+        statuses: &Statuses,
+        matters: impl Fn(u64) -> bool,
+    ) -> BTreeMap<String, NodeName> {
+        let mut calls = Vec::new();
+        for (node, status) in statuses {
+            if status.as_ref().is_ok_and(|it| it.generation > 0 && matters(it.generation)) {
+                calls.push(async move { Some((self.bundle(node).await.ok()?, node.clone())) });
+            }
+        }
+        join_all(calls).await.into_iter().flatten().collect()
+    }
+
+    async fn bundle(&self, node: &NodeName) -> Result<String, FleetError> {
+        let mut client = self.of(node)?;
+        let status = client.status(StatusRequest { with_bundle: true });
+        Ok(within(node, "trust-bundles", ANSWER, status).await?.bundle)
+    }
+
+    /// Does what [`Self::push`] does, and fails for a node with another bundle of the same generation.
+    pub(crate) async fn push_exactly(
+        &self,
+        newest: u64,
+        json: &str,
+    ) -> Vec<(NodeName, Result<Pushed, FleetError>)> {
+        let content = |json: &str| SignedBundle::from_json(json).and_then(|it| it.read()).ok();
+        let pushed = self.push(self.statuses().await, newest, json).await;
+        let compared = pushed.into_iter().map(|(node, pushed)| async move {
+            if !matches!(pushed, Ok(Pushed::Current(_))) {
+                return (node, pushed);
+            }
+            let why = format!(
+                "it has another trust bundle of generation {newest}, from another copy of the site; \
+                 repeat `quorate trust push` with the root keys"
+            );
+            let other = FleetError::Refused { node: node.clone(), why };
+            let kept = self.bundle(&node).await;
+            (node, kept.and_then(|it| if content(&it) == content(json) { pushed } else { Err(other) }))
+        });
+        join_all(Vec::from_iter(compared)).await
     }
 
     /// Requests a new key from a node: a certificate request, DER.

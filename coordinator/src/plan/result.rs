@@ -157,6 +157,10 @@ pub enum Warning {
         node: NodeName,
         reason: Box<Diagnostic>,
     },
+    /// The file undoes the changes of another operator, or the cluster's record is in doubt.
+    Record {
+        reason: Box<Diagnostic>,
+    },
 }
 
 impl Warning {

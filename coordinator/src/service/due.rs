@@ -47,6 +47,8 @@ pub(super) struct Situation {
     pub(super) kubelets_wait: Option<bool>,
     /// Why the cluster may have other settings than the applied specification.
     pub(super) other_settings: Option<String>,
+    /// Whether the nodes would show that another machine has changed the window for reboots.
+    pub(super) is_window_known: bool,
 }
 
 /// Whether a duty is due.
@@ -227,6 +229,11 @@ impl Judge<'_> {
         let is_safe = self.is_idle().and_then(|()| health::whole(self.spec, self.observed));
         if let Some(why) = is_safe.err().or_else(|| self.situation.other_settings.clone()) {
             return waiting(why);
+        }
+        if !self.situation.is_window_known {
+            let why = "the cluster has no record of the window: run `quorate agent upgrade`, then \
+                       `quorate apply`";
+            return waiting(why.to_owned());
         }
         let node = nodes.iter().find(|node| self.may_reboot(node).is_ok()).unwrap_or(first);
         match self.may_reboot(node) {

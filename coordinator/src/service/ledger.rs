@@ -91,6 +91,16 @@ impl Ledger {
         });
     }
 
+    /// Notes the reboot by another service. If that has failed in between, this one takes the node back.
+    pub(super) fn note_other_reboot(&mut self, node: NodeName, is_back: bool, at_s: i64) {
+        if is_back {
+            self.rebooting.take_if(|own| *own == node);
+        } else {
+            self.rebooting.get_or_insert_with(|| node.clone());
+        }
+        self.rebooted_s.insert(node, at_s);
+    }
+
     /// Notes the needs, and returns the first action that may start, with its reason.
     pub(super) fn next(
         &mut self,

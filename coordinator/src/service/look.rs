@@ -6,28 +6,31 @@ use std::slice;
 use std::time::SystemTime;
 
 use quorate_proto::goal::Kind;
-use quorate_proto::{Capability, Finding, RunId};
+use quorate_proto::team::SharedRun;
+use quorate_proto::{Capability, Finding, NodeName, RunId};
 
-use super::Cluster;
 use super::due::Situation;
 use super::duty::DAY_S;
+use crate::fleet::Statuses;
 use crate::plan::{DesiredSteps, Observed};
 use crate::procedure::Procedure;
 use crate::site::due;
 use crate::store::{StoredRun, seconds};
+use crate::workflow::team::Shared;
 use crate::workflow::{Applied, Session, WorkflowError};
 
 /// What is left of an agent's 90 days when its renewal is due.
 const AGENT_S: i64 = 60 * DAY_S;
 
 pub(super) async fn situation(
-    Cluster { session, agents }: &Cluster,
-    applied: &Applied,
+    session: &Session,
+    statuses: Statuses,
+    (applied, shared): (&Applied, &Shared),
     root_keys: Option<&Path>,
     now: SystemTime,
 ) -> Result<Situation, WorkflowError> {
     let (site, now_s) = (session.site()?, seconds(now));
-    let (observed, statuses) = tokio::join!(session.observe(), agents.statuses());
+    let observed = session.observe().await;
     let generation = site.bundle()?.0.generation;
     let mut agents = due(site, &statuses, now)?;
     let mut absent = BTreeSet::new();
@@ -46,13 +49,16 @@ pub(super) async fn situation(
     let end_s =
         |kind| ends.iter().filter(|(name, _)| name.ends_with(kind)).map(|(_, end_s)| *end_s).min();
     let desired = Procedure::BringUp.desired_steps(&session.loaded.spec, &observed);
-    let (kubelets_wait, other_settings) = match &desired {
-        Ok(desired) => (
-            differs(session, desired, Kind::KubeletRequests).await,
-            other_settings(session, desired, &observed, applied).await,
-        ),
+    let (kubelets_wait, other_settings, is_same_file) = match &desired {
+        Ok(desired) => {
+            let is_same_file = is_same_file(session, desired, applied, shared).await;
+            let other =
+                other_settings(session, desired, &observed, (applied, shared), is_same_file);
+            (differs(session, desired, Kind::KubeletRequests).await, other.await, is_same_file)
+        }
         Err(_) => {
-            (None, Some("the applied specification does not fit: see `quorate plan`".to_owned()))
+            let why = "the applied specification does not fit: see `quorate plan`";
+            (None, Some(why.to_owned()), None)
         }
     };
     Ok(Situation {
@@ -65,31 +71,77 @@ pub(super) async fn situation(
         absent_agents,
         kubelets_wait,
         other_settings,
+        is_window_known: is_same_file.is_some(),
     })
 }
 
-/// Returns the newest run on the nodes unless it is one of these, and whether it has an operation.
-pub(super) fn other_run(observed: &Observed, own: &[StoredRun]) -> Option<(RunId, bool)> {
+/// Returns the newest run on the nodes and whether it has an operation, unless it is an own one or one
+/// that has held the lease, whose end is known.
+pub(super) fn other_run(
+    observed: &Observed,
+    own: &[StoredRun],
+    shared: &[SharedRun],
+) -> Option<(RunId, bool)> {
     let newest = observed.all_facts().map(|facts| &facts.term).max_by_key(|term| term.number)?;
     let is_busy = observed.all_facts().any(|facts| facts.under_way.is_some());
-    let is_other = newest.number > 0 && own.iter().all(|run| run.id != newest.run);
+    let is_other = newest.number > 0
+        && own.iter().all(|run| run.id != newest.run)
+        && shared.iter().all(|it| it.run != newest.run);
     is_other.then(|| (newest.run.clone(), is_busy))
 }
 
-/// Returns why the applied specification may be outdated. A run with `--credentials` on another
-/// machine stores none here, so the cluster is asked too.
+/// Returns the node that another service has rebooted since the last own run, whether it serves again,
+/// and when that began.
+pub(super) fn other_reboot(
+    own: &[StoredRun],
+    shared: &[SharedRun],
+) -> Option<(NodeName, bool, i64)> {
+    let run = shared.iter().find(|it| it.reboots.is_some())?;
+    let is_news = own.iter().all(|it| it.id != run.run && it.started_ms < run.started_ms);
+    let is_back = run.outcome.as_deref() == Some("satisfied");
+    let at_s = i64::try_from(run.started_ms / 1_000).ok()?;
+    run.reboots.clone().filter(|_| is_news).map(|node| (node, is_back, at_s))
+}
+
+/// Returns whether the nodes confirm that no other file was applied since; `None` if they cannot.
+/// Before 0.3.0 they have only the copy of cluster.yaml beside their backups.
+async fn is_same_file(
+    session: &Session,
+    desired: &DesiredSteps,
+    applied: &Applied,
+    shared: &Shared,
+) -> Option<bool> {
+    if let Some(is_current) = shared.confirms(applied) {
+        return Some(is_current);
+    }
+    // A removal gives the nodes the file with its pending edits.
+    let has_copy = desired.steps.iter().any(|step| step.goal.kind() == Kind::SpecCopied);
+    if !has_copy || !applied.removed.is_empty() {
+        return None;
+    }
+    differs(session, desired, Kind::SpecCopied).await.map(|differs| !differs)
+}
+
+/// Returns why the applied specification may be outdated.
 async fn other_settings(
     session: &Session,
     desired: &DesiredSteps,
     observed: &Observed,
-    applied: &Applied,
+    (applied, shared): (&Applied, &Shared),
+    is_same_file: Option<bool>,
 ) -> Option<String> {
     if applied.is_outdated {
         return Some("an edit or an upgrade is not complete: run `quorate apply`".to_owned());
     }
-    // A removal gives the nodes the file with its pending edits.
-    let has_other_file = applied.removed.is_empty()
-        && differs(session, desired, Kind::SpecCopied).await == Some(true);
+    if let Some(setting) = applied.lacks(false) {
+        return Some(format!(
+            "the record omits the secret in {setting}: run `quorate apply` with this state directory"
+        ));
+    }
+    let has_other_file = is_same_file == Some(false);
+    if let Some(warning) = shared.warning.as_ref().filter(|_| has_other_file) {
+        return Some(format!("{}: run `quorate apply`", warning.message));
+    }
     if has_other_file && observed.all_facts().any(|facts| !facts.supports(Capability::RECORDS)) {
         let why = "the nodes have another cluster.yaml, which agents of 0.1.0 replace only beside a \
                    change: run `quorate agent upgrade`, then `quorate apply`";

@@ -25,14 +25,26 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use self::action::Job;
+use self::duty::Action;
 use self::ledger::End;
 use crate::run::driver::{LockError, RunLock};
 use crate::site::{AgentTrust, Site, SiteError, history};
 use crate::spec::Loaded;
+use crate::workflow::team::{Shared, who};
 use crate::workflow::{Applied, Caller, Flow, Notice, Paths, ServiceTurn, Session, WorkflowError};
 
 /// How long a run that has to stop waits for its operations. They continue without it.
 const GRACE: Duration = Duration::from_secs(10);
+/// The longest pause while another command has the lease, so that a second service takes over soon.
+const STANDBY: Duration = Duration::from_secs(30);
+
+/// When a cluster is checked again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Next {
+    Now,
+    Soon,
+    Later,
+}
 
 /// The folders of the service, and its pace.
 #[derive(Debug, Clone)]
@@ -121,61 +133,108 @@ impl Service<'_> {
             clusters => format!("looking after {clusters}"),
         });
         while !self.caller.has_interrupted() {
-            Box::pin(self.round()).await;
-            self.caller.unless_interrupted(sleep(*interval)).await;
+            let is_held = Box::pin(self.act()).await == Next::Soon;
+            let pause = if is_held { STANDBY.min(*interval) } else { *interval };
+            self.caller.unless_interrupted(sleep(pause)).await;
         }
         Ok(())
     }
 
     /// Carries out all actions that are due and may start.
     pub async fn round(&self) {
-        let report = |error: WorkflowError| self.caller.observer.notify(Notice::Error(&error));
-        let clusters = Applied::clusters(&self.settings.state).map_err(|it| report(it.into()));
-        for cluster in clusters.unwrap_or_default() {
-            while Box::pin(self.step(&cluster)).await.map_err(report) == Ok(true) {}
-        }
+        self.act().await;
     }
 
-    /// Decides what is due, and carries out the first action. Returns whether another may follow.
-    async fn step(&self, name: &str) -> Result<bool, WorkflowError> {
+    async fn act(&self) -> Next {
+        let report = |error: WorkflowError| self.caller.observer.notify(Notice::Error(&error));
+        let clusters = Applied::clusters(&self.settings.state).map_err(|it| report(it.into()));
+        let mut soonest = Next::Later;
+        for cluster in clusters.unwrap_or_default() {
+            let mut next = Next::Now;
+            while next == Next::Now {
+                next = Box::pin(self.step(&cluster)).await.map_err(report).unwrap_or(Next::Later);
+            }
+            soonest = soonest.min(next);
+        }
+        soonest
+    }
+
+    /// Decides what is due, and carries out the first action.
+    async fn step(&self, name: &str) -> Result<Next, WorkflowError> {
         let Settings { state, root_keys, .. } = self.settings;
         let store = history(state)?;
         // In this order a run that starts later has a higher term.
         let term = store.newest_term()?;
         if RunLock::holder(state)?.is_some() {
-            return Ok(false);
+            return Ok(Next::Later);
         }
-        let Some(applied) = Applied::read(state, name)? else { return Ok(false) };
+        let Some(applied) = Applied::read(state, name)? else { return Ok(Next::Later) };
         let paths = Paths { state: state.clone(), credentials: None };
         let (cluster, now) =
             (self.environment.open(applied.load()?, paths)?, self.environment.now());
-        let look = Box::pin(look::situation(&cluster, &applied, root_keys.as_deref(), now));
+        let session = &cluster.session;
+        let reading = async { tokio::join!(cluster.agents.statuses(), session.shared(None)) };
+        let Some((statuses, shared)) = self.caller.unless_interrupted(Box::pin(reading)).await
+        else {
+            return Ok(Next::Later);
+        };
+        if Box::pin(session.follow_trust(&statuses, root_keys.as_deref())).await? {
+            return Ok(Next::Now);
+        }
+        let activity = shared.activity.clone().unwrap_or_default();
+        if activity.holder.is_some() {
+            return Ok(Next::Soon);
+        }
+        if store.newest_term()? == term && session.follow(&shared)? {
+            self.report_record(name, &shared);
+            return Ok(Next::Now);
+        }
+        shared.warning.iter().for_each(|it| self.caller.observer.notify(Notice::Warning(it)));
+        let look = Box::pin(look::situation(
+            session,
+            statuses,
+            (&applied, &shared),
+            root_keys.as_deref(),
+            now,
+        ));
         let Some(situation) = self.caller.unless_interrupted(look).await.transpose()? else {
-            return Ok(false);
+            return Ok(Next::Later);
         };
 
         let (observed, now_s) = (&situation.observed, situation.now_s);
-        let former = Ledger::read(state, name)?;
+        let (former, own) = (Ledger::read(state, name)?, store.runs()?);
         let mut ledger = former.clone();
-        ledger.note_other_run(look::other_run(observed, &store.runs()?), now_s);
+        ledger.note_other_run(look::other_run(observed, &own, &activity.runs), now_s);
+        if let Some((node, is_back, at_s)) = look::other_reboot(&own, &activity.runs) {
+            ledger.note_other_reboot(node, is_back, at_s);
+        }
         let next =
             ledger.next(due::needs(&cluster.session.loaded.spec, &situation, &ledger), now_s);
         self.report_waits(name, &former, &ledger);
         let Some((duty, action, reason)) = next else {
             ledger.write(state, name)?;
-            return Ok(false);
+            return Ok(Next::Later);
         };
 
-        let Some(turn) = ServiceTurn::take(state)? else { return Ok(false) };
+        let Some(turn) = ServiceTurn::take(state)? else { return Ok(Next::Later) };
         let (stop, interrupts) = watch::channel(0);
         let caller = Caller { observer: self.caller.observer, interrupts, began: Instant::now() };
         let mut flow = match Flow::of_service(&cluster.session, caller, &turn) {
-            Err(WorkflowError::Lock(LockError::Held(_))) => return Ok(false),
+            Err(WorkflowError::Lock(LockError::Held(_))) => return Ok(Next::Later),
             taken => taken?,
         };
         // A person's run since the look has outdated it.
         if store.newest_term()? != term {
-            return Ok(false);
+            return Ok(Next::Later);
+        }
+        // So has that of another machine. The other actions change only this one.
+        if !matches!(action, Action::Fetch(_) | Action::Reissue) {
+            let is_free = flow.take_free_lease().await;
+            let since = session.activity().await.ok().flatten().unwrap_or_default();
+            if !is_free || (shared.activity.is_some() && since.runs != activity.runs) {
+                flow.release_lease().await;
+                return Ok(Next::Soon);
+            }
         }
         ledger.begin(duty, &action, now_s);
         ledger.write(state, name)?;
@@ -189,30 +248,47 @@ impl Service<'_> {
             now,
             copy_limit,
         };
+        let lease_wanted = flow.lease_wanted();
+        let wanted = async {
+            tokio::select! {
+                () = turn.wanted() => {}
+                () = lease_wanted => {}
+            }
+        };
         let end = tokio::select! {
             end = Box::pin(job.run(&mut flow, &mut ledger)) => end,
-            never = self.stop_on_request(name, &turn, &stop) => match never {},
+            never = self.stop_on_request(name, wanted, &stop) => match never {},
         };
+        flow.release_lease().await;
         let may_continue = end != End::Yielded && *stop.borrow() == 0;
         ledger.end(duty, &action, end, now_s);
         ledger.write(state, name)?;
-        Ok(may_continue)
+        Ok(if may_continue { Next::Now } else { Next::Later })
     }
 
     /// Interrupts a run when a person's command waits for the lock, or the service has to end.
     async fn stop_on_request(
         &self,
         cluster: &str,
-        turn: &ServiceTurn,
+        wanted: impl Future<Output = ()>,
         stop: &watch::Sender<u32>,
     ) -> Infallible {
-        if self.caller.unless_interrupted(turn.wanted()).await.is_some() {
+        if self.caller.unless_interrupted(wanted).await.is_some() {
             self.note(&format!("cluster {cluster}: yielding to another command"));
         }
         stop.send_replace(1);
         sleep(GRACE).await;
         stop.send_replace(2);
         std::future::pending().await
+    }
+
+    fn report_record(&self, cluster: &str, shared: &Shared) {
+        let Some(applied) = &shared.applied else { return };
+        let (generation, author) = (applied.stamp().generation, applied.author());
+        let by = who(&author.operator, &author.machine);
+        self.note(&format!(
+            "cluster {cluster}: following generation {generation}, applied by {by}"
+        ));
     }
 
     /// Reports each reason for waiting once.

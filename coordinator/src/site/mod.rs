@@ -10,6 +10,7 @@ mod enrolment;
 pub(crate) mod folder;
 mod keys;
 mod operator;
+mod other_copy;
 mod recovery;
 mod renewal;
 mod rotation;

@@ -225,7 +225,7 @@ impl Site {
     }
 
     /// Whether this key was revoked.
-    fn denies(&self, leaf: &Leaf) -> Result<bool, SiteError> {
+    pub(super) fn denies(&self, leaf: &Leaf) -> Result<bool, SiteError> {
         let key = Denied::Key(leaf.key.to_string());
         Ok(self.bundle()?.0.deny.iter().any(|denial| denial.who == key))
     }

@@ -7,6 +7,7 @@ mod checks;
 mod generators;
 mod model;
 mod parser;
+pub(crate) mod secrets;
 
 use std::path::Path;
 

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use quorate_proto::team::SharedRun;
 use quorate_proto::{Diagnostic, NodeName, Version};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -13,6 +14,8 @@ use crate::fleet::{FleetError, Pushed};
 use crate::plan::{DesiredSteps, Findings, Observed, Plan};
 use crate::run::{PastRun, RunState, Stamped, View};
 use crate::site::{Phase, RenewError, Renewed, TrustReport};
+use crate::spec::ClusterSpec;
+use crate::spec::secrets::Secrets;
 use crate::status::{Status, VirtualIpStatus};
 use crate::store::{StoredEvent, TokenRecord, TokenState};
 
@@ -33,6 +36,11 @@ pub fn stored(event: &StoredEvent) -> String {
 
 /// The result of `runs`.
 pub fn runs(runs: &[PastRun], now_ms: u64) -> String {
+    runs_with(runs, None, now_ms)
+}
+
+/// The same with the runs of other state directories, if they are known.
+pub(crate) fn runs_with(runs: &[PastRun], others: Option<&[SharedRun]>, now_ms: u64) -> String {
     let run = |run: &PastRun| {
         let PastRun { stored, state, fate } = run;
         json!({
@@ -49,7 +57,8 @@ pub fn runs(runs: &[PastRun], now_ms: u64) -> String {
             "outcome": stored.outcome,
         })
     };
-    line(&with_former(json!({ "runs": runs.iter().map(run).collect::<Vec<_>>() }), reports::RUNS))
+    let report = json!({ "runs": runs.iter().map(run).collect::<Vec<_>>(), "others": others });
+    line(&with_former(report, reports::RUNS))
 }
 
 /// The result of `plan`.
@@ -57,7 +66,16 @@ pub fn plan(plan: &Plan, defaults: &[(String, String)]) -> String {
     line(&plan_value(plan, defaults))
 }
 
-pub(crate) fn plan_value(plan: &Plan, defaults: &[(String, String)]) -> Value {
+/// The same, without the secrets of the specification.
+pub(crate) fn plan_of(spec: &ClusterSpec, plan: &Plan, defaults: &[(String, String)]) -> Value {
+    let (mut report, secrets) = (plan_value(plan, defaults), Secrets::of(spec));
+    let steps = report.pointer_mut("/plan/steps").and_then(Value::as_array_mut);
+    let goals = steps.into_iter().flatten().filter_map(|it| it.pointer_mut("/step/goal"));
+    goals.for_each(|goal| secrets.hide_in_goals(goal));
+    report
+}
+
+fn plan_value(plan: &Plan, defaults: &[(String, String)]) -> Value {
     with_former(json!({ "plan": plan, "defaults": defaults }), reports::PLAN)
 }
 

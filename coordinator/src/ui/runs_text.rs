@@ -1,5 +1,7 @@
 //! The output of `quorate runs`: a table of past runs, and the output of one of them.
 
+use quorate_proto::team::SharedRun;
+
 use super::hints::Hints;
 use super::{duration, plain, plural, utc};
 use crate::run::{Fate, Outcome, PastRun, RunState, short};
@@ -29,6 +31,28 @@ pub fn list(runs: &[PastRun], older: usize, now_ms: u64) -> String {
         0 => table,
         _ => format!("{table}and {}: see `--limit`\n", plural(older, "older run")),
     }
+}
+
+/// Returns one line for each run of another state directory.
+pub(crate) fn others(runs: &[SharedRun]) -> String {
+    let head = ["RUN ELSEWHERE", "STARTED (UTC)", "TOOK", "OPERATOR", "FROM", "OUTCOME", "COMMAND"];
+    let rows = runs.iter().map(|run| {
+        let purpose = run.purpose.iter().map(|purpose| format!(" ({purpose})"));
+        [
+            short(&run.run).to_owned(),
+            utc(run.started_ms),
+            took_elsewhere(run),
+            run.operator.clone(),
+            run.machine.clone(),
+            run.outcome.clone().unwrap_or_default(),
+            run.command.clone() + &String::from_iter(purpose),
+        ]
+    });
+    super::table(&Vec::from_iter(std::iter::once(head.map(str::to_owned)).chain(rows)), 2..3)
+}
+
+pub(crate) fn took_elsewhere(run: &SharedRun) -> String {
+    run.ended_ms.map(|ms| duration(ms.saturating_sub(run.started_ms))).unwrap_or_default()
 }
 
 fn took(run: &PastRun, now_ms: u64) -> String {

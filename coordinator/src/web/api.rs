@@ -72,7 +72,8 @@ pub(super) async fn plan(State(app): State<Arc<App>>) -> Answer {
     let found = examination(&app).await?;
     blocking(move || {
         let plan = found.plan.as_ref().map_err(|reasons| Refusal::blocked(reasons))?;
-        let mut value = parse(&ui::json::plan(plan, &app.live.session.load().loaded.defaults))?;
+        let session = app.live.session.load();
+        let mut value = ui::json::plan_of(&session.loaded.spec, plan, &session.loaded.defaults);
         let steps = value.pointer_mut("/plan/steps").and_then(Value::as_array_mut);
         for goal in steps.into_iter().flatten().filter_map(|it| it.pointer_mut("/step/goal")) {
             // The only key of a goal is its kind, such as `bootstrap-token`.
@@ -86,7 +87,12 @@ pub(super) async fn plan(State(app): State<Arc<App>>) -> Answer {
 
 /// `quorate runs`
 pub(super) async fn runs(State(app): State<Arc<App>>) -> Answer {
-    blocking(move || object(&ui::json::runs(&app.live.history.past(RUNS)?, now_ms()))).await
+    blocking(move || {
+        let look = app.live.current_look();
+        let others = look.as_ref().and_then(|it| it.other_runs.as_deref());
+        object(&ui::json::runs_with(&app.live.history.past(RUNS)?, others, now_ms()))
+    })
+    .await
 }
 
 /// `quorate runs show`. The events have the output of programs and lines of journals.

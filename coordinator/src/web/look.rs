@@ -5,13 +5,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use quorate_proto::team::SharedRun;
 use quorate_proto::{Sha256, in_one_line};
 
 use super::parts::{Badge, Tone, clean, pairs};
 use crate::plan::wrong_data::WrongData;
 use crate::plan::{Absence, Observed};
 use crate::run::driver::{RunLock, now_ms, survey};
-use crate::site::TrustReport;
+use crate::site::{TrustReport, history};
 use crate::spec::{NodeSpec, Role};
 use crate::status::{
     CertificatesStatus, MemberState, MemberStatus, NodeStatus, Runs, Stage, Status,
@@ -36,6 +37,8 @@ pub(super) struct Look {
     pub(super) expiry: Option<Expiry>,
     /// What is wrong with the data of etcd's members, in sentences.
     pub(super) wrong_data: Option<String>,
+    /// The recent runs of other state directories; `None` if they are unknown.
+    pub(super) other_runs: Option<Vec<SharedRun>>,
     /// Changes with the state of the cluster, its specification and its runs, but not with time.
     pub(super) state: Sha256,
 }
@@ -68,11 +71,14 @@ pub(super) struct Expiry {
 impl Look {
     pub(super) async fn take(session: Arc<Session>, state: &Path) -> Self {
         let (at_ms, spec) = (now_ms(), &session.loaded.spec);
-        let survey = survey(&session.fleet, spec, None).await;
+        let (survey, activity) =
+            tokio::join!(survey(&session.fleet, spec, None), Box::pin(session.activity()));
         // The facts are shown even if these cannot be read; the pages of runs report that.
         let recorded = session.store().ok().flatten().and_then(|store| store.runs().ok());
         let holder = RunLock::holder(state).unwrap_or_default();
         let runs = Runs { holder, recorded: recorded.unwrap_or_default() };
+        let own = || history(state).ok()?.runs().ok();
+        let other_runs = activity.ok().flatten().map(|it| it.others(&own().unwrap_or_default()));
         let status = Status::of(spec, &survey, &runs, now_ms());
         let objects = survey.observed.cluster_nodes().iter();
         let cordoned: HashSet<&str> =
@@ -104,6 +110,7 @@ impl Look {
             rows,
             expiry,
             wrong_data,
+            other_runs,
             state,
             session,
         }

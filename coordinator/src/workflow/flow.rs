@@ -2,24 +2,27 @@
 
 use std::time::Duration;
 
-use quorate_proto::{RunId, StepId, in_one_line};
+use quorate_proto::{NodeName, RunId, StepId};
 use serde::Serialize;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tracing::{Instrument as _, info_span};
 use uuid::Uuid;
 
-use super::applied::Change;
+use super::applied::Recording;
 use super::precedence::{ServiceTurn, take_lock};
-use super::{Journal, Notice, Observer, Session, Workflow, WorkflowError, journal, own_run};
+use super::team::Lease;
+use super::{
+    Applied, Journal, Notice, Observer, Problem, Session, Workflow, WorkflowError, journal, own_run,
+};
+use crate::plan::Plan;
 use crate::procedure::{Procedure, Title};
 use crate::run::driver::{
     LockError, LockHolder, Record, Request, RunLock, apply_titled, now_ms, watch_as_observed,
-    watch_for_drift,
 };
 use crate::run::{Outcome, RunState, View};
 use crate::site::folder;
-use crate::store::{Store, StoredEvent};
+use crate::store::{Store, StoredEvent, StoredRun};
 
 /// The pause between attempts to take back a lent lock.
 const RETAKE: Duration = Duration::from_secs(1);
@@ -72,6 +75,8 @@ pub struct Flow<'a, P> {
     /// The newest run or, before the first one starts, that one.
     holder: LockHolder,
     has_run: bool,
+    /// Excludes the commands of other state directories. `None` until it is taken.
+    lease: Option<Lease>,
 }
 
 impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
@@ -103,7 +108,7 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
         caller: Caller<'a>,
     ) -> Self {
         let (progress, lock) = (P::default(), Some(lock));
-        Self { session, caller, progress, journal: None, lock, holder, has_run: false }
+        Self { session, caller, progress, journal: None, lock, holder, has_run: false, lease: None }
     }
 
     pub(super) async fn of_request<W: Workflow<Progress = P>>(
@@ -120,6 +125,52 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
         let mut journal = Journal::read(&session.paths.state, W::KIND)?;
         let progress = journal.begin(request, &session.loaded)?;
         Ok(Self { progress, journal: Some((journal, lock)), ..flow })
+    }
+
+    /// Takes the lease of the cluster, after its holder has ended; `false` after an interruption.
+    pub(super) async fn take_lease(&mut self) -> bool {
+        self.lease = Lease::take(self.session, &self.caller).await;
+        if self.lease.as_ref().is_some_and(|lease| lease.has_waited) {
+            self.caller.began = Instant::now();
+        }
+        self.lease.is_some()
+    }
+
+    /// Takes it for the service, unless it is held.
+    pub(crate) async fn take_free_lease(&mut self) -> bool {
+        self.lease = Box::pin(Lease::of_service(self.session)).await;
+        self.lease.is_some()
+    }
+
+    /// Returns a future that ends when a person on another machine waits for the lease.
+    pub(crate) fn lease_wanted(&self) -> impl Future<Output = ()> + use<P> {
+        let wanted = self.lease.as_ref().map(Lease::wanted);
+        async move {
+            match wanted {
+                Some(wanted) => wanted.await,
+                None => std::future::pending().await,
+            }
+        }
+    }
+
+    /// Frees the lease, so that the next command need not wait until it expires.
+    pub(crate) async fn release_lease(&mut self) {
+        if let Some(lease) = self.lease.take() {
+            Box::pin(lease.release(&self.stored_runs())).await;
+        }
+    }
+
+    /// Adds the run that is starting to the cluster's list.
+    pub(super) fn announce(&self, session: &Session, title: &Title, reboots: Option<NodeName>) {
+        if let Some(lease) = &self.lease {
+            lease.announce(session, (&self.holder.run, title), reboots, &self.stored_runs());
+        }
+    }
+
+    /// If they cannot be read, the list of the cluster only lacks their outcomes.
+    fn stored_runs(&self) -> Vec<StoredRun> {
+        let store = self.session.paths.history().ok();
+        store.and_then(|store| store.runs().ok()).unwrap_or_default()
     }
 
     /// Reports an event to the caller.
@@ -171,6 +222,7 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
     ) -> Result<Record<'s>, WorkflowError> {
         let run = self.next_run()?;
         self.record_run()?;
+        self.announce(self.session, &title, None);
         Ok(own_run::begin(store, &self.session.loaded, run, title, self.caller.observer.view())?)
     }
 
@@ -187,6 +239,7 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
         view: impl FnOnce() -> Box<dyn View> + Send,
     ) -> Result<Outcome, WorkflowError> {
         session.require_role(procedure.least_role())?;
+        self.lease.iter().try_for_each(Lease::check)?;
         // The former runs may have taken longer than credentials are valid.
         let reopened = self.has_run.then(|| session.reopened()).transpose()?;
         let session = reopened.as_ref().unwrap_or(session);
@@ -218,7 +271,9 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
             let trust = session.update_trust(self.caller.observer);
             let assessed = session.assess_for(procedure, Some(self.caller.observer));
             let (updated, assessed) = tokio::join!(trust, assessed);
-            updated?;
+            if updated? {
+                return Box::pin(session.assess_for(procedure, Some(self.caller.observer))).await;
+            }
             assessed
         });
         let first = match assessed.await {
@@ -228,15 +283,18 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
             }
             Some(first) => first?,
         };
+        self.require_attention(&first.plan)?;
         self.caller.observer.approve(&first.plan)?;
         self.notify(Notice::Planned(spec, &first.plan));
         self.record_run()?;
-        let (state, has_steps) = (&session.paths.state, !first.plan.steps.is_empty());
-        // A machine with credentials only has no service.
-        let change = session.site().ok().and_then(|_| {
-            let begun = Change::begin(state, &session.loaded, procedure, has_steps);
-            begun.map_err(|error| self.warn_not_stored(&error)).ok()?
-        });
+        let reboots = if let Procedure::Maintain(it) = procedure.plain() {
+            it.boots.keys().next().cloned()
+        } else {
+            None
+        };
+        self.announce(session, &title, reboots);
+        let observer = self.caller.observer;
+        let recording = Box::pin(Recording::begin(session, procedure, &first, observer)).await;
         let unchanged = first.plan.is_complete().then(|| first.observed.clone());
         // A repair diagnoses again by itself.
         let is_repair = matches!(procedure.plain(), Procedure::Repair(_));
@@ -245,27 +303,34 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
         });
         let store = &mut session.paths.history()?;
         let outcome = apply_titled(request, title, first, store, view(), verdict).await?;
-        if let Some(change) = change.filter(|_| outcome == Outcome::Satisfied)
-            && let Err(error) = change.complete(state, &spec.name)
-        {
-            self.warn_not_stored(&error.into());
+        if outcome != Outcome::Satisfied {
+            return Ok(outcome);
         }
-        if outcome == Outcome::Satisfied && procedure.applies_specification() {
-            let failed = match unchanged {
-                Some(observed) => watch_as_observed(fleet, spec, observed).await,
-                None => watch_for_drift(fleet, spec).await,
+        if procedure.applies_specification() || recording.is_some() {
+            let observed = match unchanged {
+                Some(observed) => observed,
+                None => session.observe().await,
             };
-            self.notify(Notice::NotWatched(&failed));
+            // First, because the nodes take this for an apply without a record until they get one.
+            if procedure.applies_specification() {
+                let failed = watch_as_observed(fleet, spec, observed.clone()).await;
+                self.notify(Notice::NotWatched(&failed));
+            }
+            if let Some(recording) = recording {
+                Box::pin(recording.complete(session, &observed, observer)).await;
+            }
         }
         Ok(outcome)
     }
 
-    /// The run of a person does not depend on the service.
-    fn warn_not_stored(&self, error: &WorkflowError) {
-        self.notify(Notice::Note(&format!(
-            "warning: the specification is not stored for `quorate serve --maintain`: {}",
-            in_one_line(error)
-        )));
+    /// Stops a command that has waited for another operator, and would now undo the work of one:
+    /// its user has not seen that.
+    fn require_attention(&self, plan: &Plan) -> Result<(), Problem> {
+        let has_waited = !self.has_run && self.lease.as_ref().is_some_and(|it| it.has_waited);
+        let Some(undone) = Applied::undone_in(plan).filter(|_| has_waited) else { return Ok(()) };
+        Err(Problem::blocked("cluster.yaml is outdated").unchanged().because(&undone.message).hint(
+            "compare it with `quorate spec get`; to apply it nevertheless, run the same command again",
+        ))
     }
 
     /// Returns the id and the start of the next run, and writes that id into the locks.
@@ -315,6 +380,7 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
         &mut self,
         work: impl Future<Output = Result<T, WorkflowError>>,
     ) -> Result<Option<T>, WorkflowError> {
+        self.release_lease().await;
         self.lock = None;
         let waited = self.caller.unless_interrupted(async {
             let result = work.await?;
@@ -327,6 +393,9 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
         });
         let (result, lock) = waited.await.transpose()?.unzip();
         self.lock = lock;
+        if result.is_some() && !self.take_lease().await {
+            return Ok(None);
+        }
         Ok(result)
     }
 

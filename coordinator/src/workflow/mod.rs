@@ -17,6 +17,7 @@ pub mod install;
 mod journal;
 mod maintain;
 mod notice;
+mod other_copy;
 mod own_run;
 mod precedence;
 mod remove;
@@ -28,6 +29,7 @@ mod rotate_roots;
 mod saved_plan;
 mod selection;
 mod session;
+pub(crate) mod team;
 pub mod up;
 mod upgrade;
 
@@ -44,6 +46,7 @@ pub use journal::{Journal, StoredRequest};
 pub(crate) use maintain::FORMER as FORMER_BOOT;
 pub use maintain::{MaintainProgress, MaintainRequest};
 pub use notice::{Notice, Observer};
+pub(crate) use other_copy::catch_up;
 pub(crate) use precedence::ServiceTurn;
 use quorate_trust::Role;
 pub use remove::RemoveRequest;
@@ -120,6 +123,9 @@ pub async fn run<W: Workflow>(
     session.require_role(request.least_role())?;
     let mut flow = Flow::of_request(request, session, caller.clone()).await?;
     let whole = async {
+        if !flow.take_lease().await {
+            return Ok(flow.interrupted());
+        }
         let judged = request.judge(session, &mut flow.progress, caller.observer);
         let Some(course) = caller.unless_interrupted(judged).await else {
             return Ok(flow.interrupted());
@@ -130,7 +136,9 @@ pub async fn run<W: Workflow>(
         }
         Ok(outcome)
     };
-    whole.instrument(info_span!("workflow", kind = %W::KIND)).await
+    let outcome = whole.instrument(info_span!("workflow", kind = %W::KIND)).await;
+    flow.release_lease().await;
+    outcome
 }
 
 /// Carries out a single run. No request is stored: the nodes report all its progress.
@@ -140,5 +148,11 @@ pub async fn run_procedure(
     caller: Caller<'_>,
 ) -> Result<Outcome, WorkflowError> {
     session.require_role(procedure.least_role())?;
-    Flow::<()>::new(session, caller).await?.run(procedure).await
+    let mut flow = Flow::<()>::new(session, caller).await?;
+    if !flow.take_lease().await {
+        return Ok(flow.interrupted());
+    }
+    let outcome = flow.run(procedure).await;
+    flow.release_lease().await;
+    outcome
 }

@@ -58,7 +58,7 @@ impl Workflow for RemoveRequest {
         if session.loaded.spec.node(&self.node).is_some() {
             return Err(Blocked::StillSpecified { node: self.node.clone() }.into());
         }
-        let removal = self.removal(&session.site()?.store()?)?;
+        let removal = self.removal(session).await?;
         if removal.alive
             && let Some((with_node, _)) =
                 find_machine(session, &self.node, &removal.addresses).await?
@@ -151,8 +151,7 @@ async fn update_balancers(
              {node} --reset`"
         ));
     }
-    let enrolled = session.site()?.store()?.spent_tokens_of(node)?;
-    let was_balancer = enrolled.iter().any(|token| token.role == Role::LoadBalancer);
+    let was_balancer = session.departed(node).await?.was_balancer;
     if forget.is_needed(&plan, was_balancer && spec.virtual_ip().is_some()) {
         flow.run(Procedure::Forget(forget)).await
     } else {
@@ -174,10 +173,10 @@ async fn has_keepalived(
 }
 
 impl RemoveRequest {
-    pub(crate) fn removal(&self, store: &Store) -> Result<Removal, StoreError> {
+    pub(crate) async fn removal(&self, session: &Session) -> Result<Removal, WorkflowError> {
         let addresses = match self.address {
             Some(address) => vec![address],
-            None => enrolled_at(store, &self.node)?,
+            None => session.departed(&self.node).await?.addresses,
         };
         Ok(Removal {
             node: self.node.clone(),

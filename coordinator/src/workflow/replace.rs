@@ -8,7 +8,7 @@ use quorate_proto::goal::{Drain, DrainPurpose, DrainedPods, Evictions};
 use quorate_proto::{NodeName, Role as OperatorRole};
 use serde::{Deserialize, Serialize};
 
-use super::remove::{enrolled_at, find_machine};
+use super::remove::find_machine;
 use super::{Flow, Notice, Observer, Problem, Session, Workflow, WorkflowError};
 use crate::plan::Observed;
 use crate::procedure::{Procedure, Removal, Replacement, Then};
@@ -65,9 +65,9 @@ impl Workflow for ReplaceRequest {
         _: &dyn Observer,
     ) -> Result<ReplaceCourse, WorkflowError> {
         let Self { old, new, evictions, .. } = self;
-        let (site, both) = (session.site()?, &session.loaded.spec);
+        let both = &session.loaded.spec;
         let mut addresses = self.addresses_of_old(both)?;
-        addresses.extend(enrolled_at(&site.store()?, old)?);
+        addresses.extend(session.departed(old).await?.addresses);
         let mut remaining = session.loaded.clone();
         remaining.spec.nodes.retain(|node| node.name != *old);
 

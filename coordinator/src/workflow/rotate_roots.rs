@@ -78,8 +78,10 @@ impl Workflow for RotateRootsRequest {
     }
 
     async fn run(&self, _: (), flow: &mut Flow<'_, ()>) -> Result<Outcome, WorkflowError> {
+        Box::pin(flow.session.catch_up(self.root_keys.as_deref())).await?;
         let (run, began) = flow.next_run()?;
         flow.record_run()?;
+        flow.announce(flow.session, &Title::rotation(&flow.session.loaded.spec.name), None);
         let span = info_span!("run", %run);
         rotate(&self.rotation(flow.session), flow, run, began).instrument(span).await
     }

@@ -7,18 +7,21 @@ use std::time::SystemTime;
 use arc_swap::ArcSwap;
 use futures_util::future::join_all;
 use quorate_proto::{Diagnose as _, Diagnostic, NodeName, PasswordTag, Secret, ServedCertificate};
-use quorate_trust::{Leaf, Right, Role, SiteId};
+use quorate_trust::{Credentials, Leaf, Right, Role, SiteId};
 
+use super::applied::{Author, Departed};
+use super::team::{self, Shared};
 use super::{Notice, Observer, Problem, ProblemKind, WorkflowError, applied, roles};
 use crate::doctor::verdict;
-use crate::fleet::{Channels, Fleet, FleetError, GrpcFleet, Pushed, TrustCalls};
-use crate::plan::{Observed, backup_password, fitness_warnings};
+use crate::fleet::{Channels, Fleet, FleetError, GrpcFleet, Pushed, Statuses, TrustCalls};
+use crate::plan::{Observed, Warning, backup_password, fitness_warnings};
 use crate::procedure::Procedure;
 use crate::run::PastRun;
-use crate::run::driver::{Assessment, Survey, assess_as_data, past_runs, survey};
+use crate::run::driver::{Assessment, Survey, assess_as_data, now_ms, past_runs, survey};
 use crate::site::{
     OperatorCredentials, RenewalMode, Renewed, Site, SiteError, due, own_history, renew_all,
 };
+use crate::spec::secrets::Secrets;
 use crate::spec::{self, Loaded, NodeSpec, Variant};
 use crate::status::AGENT;
 use crate::store::Store;
@@ -40,6 +43,8 @@ pub struct Session {
     site: Option<Arc<Site>>,
     /// `None` with the fleet of a caller.
     trust: Option<TrustCalls>,
+    /// Whether its commands take the lease from another one, instead of waiting.
+    pub(crate) takes_over: bool,
 }
 
 impl Paths {
@@ -89,14 +94,15 @@ impl Session {
         let channels = channels.map_err(SiteError::Trust)?;
         let fleet = Arc::new(GrpcFleet::over(channels.clone(), paths.anchors()?));
         let trust = TrustCalls::over(channels);
-        Ok((Self { loaded, fleet, paths, operator, site, trust: Some(trust.clone()) }, trust))
+        let calls = Some(trust.clone());
+        Ok((Self { loaded, fleet, paths, operator, site, trust: calls, takes_over: false }, trust))
     }
 
     /// Opens the state folder, and calls nodes through this fleet. Its runs neither send the trust
     /// bundle nor renew the certificates of agents.
     pub fn over(loaded: Loaded, paths: Paths, fleet: Arc<dyn Fleet>) -> Result<Self, SiteError> {
         let (operator, site) = paths.open()?;
-        Ok(Self { loaded, fleet, paths, operator, site, trust: None })
+        Ok(Self { loaded, fleet, paths, operator, site, trust: None, takes_over: false })
     }
 
     /// Opens the same cluster with another specification, such as one without a removed node.
@@ -123,6 +129,31 @@ impl Session {
     /// Returns the site that has issued the credentials of this session.
     pub fn site_id(&self) -> SiteId {
         self.operator.identity.site
+    }
+
+    pub(super) fn credentials(&self) -> &Credentials {
+        &self.operator.credentials
+    }
+
+    /// Returns the operator of this session, as the author of a change that ends now.
+    pub(super) fn author(&self) -> Author {
+        let operator = self.operator.name.to_string();
+        Author { operator, machine: team::machine(), at_s: now_ms() / 1_000 }
+    }
+
+    /// Returns what is known of a node that is not in the specification: from its enrolment, or else
+    /// from what was applied, which a machine with credentials only has too.
+    pub(super) async fn departed(&self, node: &NodeName) -> Result<Departed, WorkflowError> {
+        if let Some(store) = self.store()? {
+            let tokens = store.spent_tokens_of(node)?;
+            let was_balancer = tokens.iter().any(|it| it.role == spec::Role::LoadBalancer);
+            let addresses = super::remove::enrolled_at(&store, node)?;
+            if !addresses.is_empty() || was_balancer {
+                return Ok(Departed { addresses, was_balancer });
+            }
+        }
+        let applied = self.shared(None).await.applied;
+        Ok(applied.and_then(|it| it.departed(node)).unwrap_or_default())
     }
 
     /// Opens the store of the site; `None` on a machine with credentials only.
@@ -195,11 +226,21 @@ impl Session {
         if !against.is_empty() {
             return Err(WorkflowError::Blocked(against));
         }
-        let mut found = match (assess_as_data(fleet, &loaded.spec, procedure).await, observer) {
+        let uses_file =
+            procedure.applies_specification() || matches!(procedure.plain(), Procedure::Upgrade(_));
+        let shared = async { if uses_file { self.shared(None).await } else { Shared::default() } };
+        let (assessed, shared) =
+            tokio::join!(assess_as_data(fleet, &loaded.spec, procedure), Box::pin(shared));
+        let undone =
+            shared.applied.iter().flat_map(|it| it.undone_by(loaded, &self.author().operator));
+        let of_record = Vec::from_iter(undone.chain(shared.warning.clone()));
+        let mut found = match (assessed, observer) {
             (Err(blocked), Some(observer)) => {
                 let has_cause = *procedure == Procedure::BringUp && blocked.may_be_a_symptom();
                 let verdict =
                     if has_cause { Box::pin(self.verdict_after_failure()).await } else { None };
+                // An outdated file may be the reason.
+                of_record.iter().for_each(|warning| observer.notify(Notice::Warning(warning)));
                 observer.notify(Notice::Blocked(&blocked.diagnostics(), verdict.as_ref()));
                 return Err(blocked.into());
             }
@@ -208,6 +249,12 @@ impl Session {
         let other =
             self.password_tag()?.and_then(|it| backup_password::warning(it, &found.observed));
         found.plan.warnings.extend(other);
+        let of_record = of_record.into_iter().map(|it| Warning::Record { reason: Box::new(it) });
+        found.plan.warnings.splice(..0, of_record);
+        if !found.plan.steps.is_empty() {
+            let secrets = Secrets::of(&loaded.spec);
+            found.plan.steps.iter_mut().for_each(|it| secrets.hide_in_finding(&mut it.finding));
+        }
         // They would distract from a repair.
         if matches!(procedure.plain(), Procedure::BringUp | Procedure::Upgrade(_)) {
             found.plan.warnings.extend(fitness_warnings(&loaded.spec, &found.observed));
@@ -227,12 +274,39 @@ impl Session {
         verdict::after_failure(&self.fleet, &self.loaded.spec).await
     }
 
-    /// Sends the newest trust bundle to reachable nodes, and renews certificates that are past a
-    /// third of their lifetime. The run continues if that fails.
-    pub(super) async fn update_trust(&self, observer: &dyn Observer) -> Result<(), SiteError> {
+    /// Learns what another copy of the site has done, as far as these answers of the nodes show it.
+    /// Returns whether the site has changed.
+    pub(crate) async fn follow_trust(
+        &self,
+        statuses: &Statuses,
+        root_keys: Option<&Path>,
+    ) -> Result<bool, SiteError> {
+        let (Some(site), Some(calls)) = (&self.site, &self.trust) else { return Ok(false) };
+        let own = site.bundle()?.0.generation;
+        let bundles = calls.distinct_bundles(statuses, |generation| generation != own).await;
+        if !bundles.is_empty() {
+            site.merge_bundles(bundles, root_keys, SystemTime::now())?;
+        }
+        Ok(site.learn_keys(calls, statuses).await? || site.bundle()?.0.generation != own)
+    }
+
+    /// Does the same thoroughly, before a change of trust.
+    pub(super) async fn catch_up(&self, root_keys: Option<&Path>) -> Result<(), WorkflowError> {
         let (Some(site), Some(calls)) = (&self.site, &self.trust) else { return Ok(()) };
+        super::catch_up(site, calls, root_keys).await
+    }
+
+    /// Sends the newest trust bundle to reachable nodes, and renews certificates that are past a
+    /// third of their lifetime. The run continues if that fails. Returns whether the site has learnt
+    /// from the nodes, so that more of them may answer now.
+    pub(super) async fn update_trust(&self, observer: &dyn Observer) -> Result<bool, SiteError> {
+        let (Some(site), Some(calls)) = (&self.site, &self.trust) else { return Ok(false) };
+        let mut statuses = calls.statuses().await;
+        let has_learnt = Box::pin(self.follow_trust(&statuses, None)).await?;
+        if has_learnt {
+            statuses = calls.statuses().await;
+        }
         let (bundle, signed) = site.bundle()?;
-        let statuses = calls.statuses().await;
         let due = due(site, &statuses, SystemTime::now())?;
         let mut pushed = calls.push(statuses, bundle.generation, &signed.to_json()).await;
         pushed.retain(|(_, answer)| {
@@ -243,7 +317,7 @@ impl Session {
             renew_all(site, calls, due, RenewalMode::WhenDue, SystemTime::now()).await;
         renewed.retain(|(_, answer)| !matches!(answer, Ok(Renewed::NotDue(_))));
         observer.notify(Notice::Renewed(&renewed));
-        Ok(())
+        Ok(has_learnt)
     }
 }
 

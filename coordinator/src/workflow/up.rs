@@ -54,9 +54,14 @@ pub(crate) async fn run_with<E: From<WorkflowError>>(
             return Ok(flow.interrupted());
         }
     }
+    if !flow.take_lease().await {
+        return Ok(flow.interrupted());
+    }
     // The times of the run do not include the installation and the answer.
     flow.caller.began = Instant::now();
-    Ok(flow.run(Procedure::BringUp).await?)
+    let outcome = flow.run(Procedure::BringUp).await;
+    flow.release_lease().await;
+    Ok(outcome?)
 }
 
 async fn survey(session: &Session, observer: &dyn Observer) -> Result<(), WorkflowError> {

@@ -197,7 +197,7 @@ fn two_runs(lab: &Lab, report: &mut dyn FnMut(&str)) -> Row {
     let spec = lab.specify(THIRD);
     let other = lab.second_host();
     let first = scene.start(&spec);
-    let second = Run::start(&other, &spec, &["apply"]);
+    let second = Run::start(&other, &spec, &["apply", "--take-over"]);
     let (first, second) = (first.end(), second.end());
     if first.code != Some(0) && second.code != Some(0) {
         (scene.report)("  neither run succeeded");

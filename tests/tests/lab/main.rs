@@ -55,6 +55,7 @@ mod settings;
 mod soak;
 mod sources;
 mod survey;
+mod team;
 mod tenants;
 mod topologies;
 mod trust;

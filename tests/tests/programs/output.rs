@@ -21,6 +21,7 @@ const LINES: &[(&str, i32)] = &[
     ("spec new --control-planes 192.0.2.11", 0),
     ("spec check", 0),
     ("spec import missing.yaml", 3),
+    ("spec get", 1),
     ("spec schema", 0),
     ("spec explain spec.nodes", 0),
     ("up -f missing.yaml", 3),

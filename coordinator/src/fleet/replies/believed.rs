@@ -6,6 +6,7 @@
 
 use quorate_proto::diagnosis::{Evidence, Objects, SurveyReply};
 use quorate_proto::drill::Sample;
+use quorate_proto::team::{Answer, TeamState};
 use quorate_proto::{
     CertificateFacts, ClusterSettings, EtcdPki, Event, Facts, Finding, InForce, InstalledAgent,
     KubernetesFacts, LogLine, NodeSettings, ServedCertificate,
@@ -201,3 +202,4 @@ macro_rules! believed_whole {
 }
 
 believed_whole!(Finding, Event, SurveyReply, Vec<LogLine>, InstalledAgent, Objects, Sample);
+believed_whole!(TeamState, Answer);

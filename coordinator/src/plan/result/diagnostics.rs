@@ -159,7 +159,7 @@ impl Diagnose for Warning {
             )
             .on(node)
             .hint("run `timedatectl status` on the node, and let it synchronise its clock"),
-            Self::Withheld { reason, .. } => Diagnostic::clone(reason),
+            Self::Withheld { reason, .. } | Self::Record { reason } => Diagnostic::clone(reason),
         }
     }
 }

@@ -5,11 +5,13 @@ use std::sync::Arc;
 use askama::Template;
 use axum::Extension;
 use axum::extract::{Query, State};
+use quorate_proto::team::SharedRun;
 
 use super::drills::Drill;
 use super::{Frame, Page, Paged, blocking, render};
 use crate::run::driver::now_ms;
 use crate::ui::duration;
+use crate::ui::runs_text::took_elsewhere;
 use crate::web::App;
 use crate::web::links::Visitor;
 use crate::web::parts::{Age, Pager, Text, clean};
@@ -25,6 +27,7 @@ struct Runs {
     frame: Frame,
     rows: Vec<Row>,
     pager: Pager,
+    others: Vec<Other>,
     drills: Vec<Drill>,
     unreadable: Vec<String>,
     first_run: Text,
@@ -33,6 +36,13 @@ struct Runs {
 
 struct Row {
     run: Summary,
+    started: Age,
+    took: String,
+}
+
+/// A run of another state directory.
+struct Other {
+    run: SharedRun,
     started: Age,
     took: String,
 }
@@ -50,6 +60,12 @@ pub(in crate::web) async fn runs(
             took: duration(run.took_ms),
             run,
         };
+        let other = |run: SharedRun| Other {
+            started: Age::of(run.started_ms, now_ms),
+            took: took_elsewhere(&run),
+            run,
+        };
+        let others = app.live.current_look().and_then(|look| look.other_runs.clone());
         let (drills, unreadable) = history.drills(&frame.cluster);
         render(
             &app,
@@ -57,6 +73,7 @@ pub(in crate::web) async fn runs(
                 frame,
                 rows: history.list(pager.skip, SIZE)?.0.into_iter().map(row).collect(),
                 pager,
+                others: others.into_iter().flatten().take(SIZE).map(other).collect(),
                 drills: drills.iter().take(DRILLS).map(|it| Drill::of(it, now_ms)).collect(),
                 unreadable: unreadable.iter().map(|it| clean(it)).collect(),
                 first_run: Text::of("No runs yet. `quorate apply` records the first."),

@@ -1,26 +1,35 @@
 //! The specification that was last applied to each cluster, in `applied/` of the state folder.
 //!
-//! The service works from it, so that it never sees a pending edit. A removal or a join applies one
-//! part of an edited file, and is stored as that part alone.
+//! The service and repairs work from it, so that they never see a pending edit. A removal or a join
+//! applies one part of an edited file, and is stored as that part alone. The cluster's record has the
+//! same document, and `team` keeps both equal.
 
+mod edits;
+mod history;
+mod recording;
 mod source;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use quorate_proto::{NodeName, stored};
+pub(super) use history::{Author, Departed};
+use quorate_proto::{Diagnostic, NodeName, stored};
+pub(super) use recording::Recording;
 use serde::{Deserialize, Serialize};
 pub(super) use source::note_folder;
 
+use self::history::History;
 use self::source::Source;
 use super::{Problem, WorkflowError};
+use crate::plan::{Plan, Warning};
 use crate::procedure::{Procedure, Recovery};
 use crate::site::{SiteError, folder};
 use crate::spec::Loaded;
+use crate::spec::secrets::is_of_addon;
 
 const FOLDER: &str = "applied";
 
@@ -33,6 +42,8 @@ pub struct Applied {
     /// The nodes that were removed since.
     pub removed: BTreeSet<NodeName>,
     joined: Option<Joined>,
+    #[serde(default)]
+    history: History,
 }
 
 /// The nodes that `quorate serve --join` or `node rejoin` has joined since, and a file that
@@ -80,25 +91,49 @@ impl Applied {
         Ok(loaded)
     }
 
+    /// Returns the specification of a complete apply of a file.
+    pub(super) fn of(loaded: &Loaded) -> Self {
+        Self::whole(Source::read(loaded), History::default())
+    }
+
+    fn whole(source: Source, history: History) -> Self {
+        Self { source, is_outdated: false, removed: BTreeSet::new(), joined: None, history }
+    }
+
     /// Returns whether this is the specification of a file, and of the files that it refers to.
     pub(super) fn is_of(&self, loaded: &Loaded) -> bool {
         self.removed.is_empty()
             && self.joined.is_none()
-            && Source::of(loaded).is_ok_and(|source| source.as_ref() == Some(&self.source))
+            && self.source.is_like(&Source::read(loaded))
     }
 
-    /// Stores that a node has joined again as an edited file describes it.
-    pub(super) fn follow(
-        state: &Path,
-        file: &Loaded,
-        node: &NodeName,
-    ) -> Result<(), WorkflowError> {
-        let Some(source) = Source::of(file)? else { return Ok(()) };
-        let joined = Joined { workers: [node.clone()].into(), source };
-        Ok(Change(Effect::Joined(joined)).complete(state, &file.spec.name)?)
+    /// Returns its text without secrets, and where those were.
+    pub(crate) fn text(&self) -> (String, BTreeSet<String>) {
+        let Source { text, omitted, .. } = self.source.shareable();
+        (text, omitted)
     }
 
-    fn write(&self, state: &Path, cluster: &str) -> Result<(), SiteError> {
+    /// Returns the nodes that have joined since.
+    pub(crate) fn joined(&self) -> BTreeSet<NodeName> {
+        self.joined.as_ref().map(|it| it.workers.clone()).unwrap_or_default()
+    }
+
+    /// Returns a setting whose secret this copy lacks, because it comes from the record. Add-ons do
+    /// not count, nor the network plugin's manifest unless `with_files`.
+    pub(crate) fn lacks(&self, with_files: bool) -> Option<&str> {
+        let mut omitted = self.source.omitted.iter().map(String::as_str);
+        omitted.find(|path| !is_of_addon(path) && (with_files || !path.starts_with("file ")))
+    }
+
+    /// Returns the warning of a plan that its file undoes the change of another operator.
+    pub(crate) fn undone_in(plan: &Plan) -> Option<&Diagnostic> {
+        plan.warnings.iter().find_map(|warning| {
+            let Warning::Record { reason } = warning else { return None };
+            (reason.kind == Self::UNDOES).then_some(&**reason)
+        })
+    }
+
+    pub(super) fn write(&self, state: &Path, cluster: &str) -> Result<(), SiteError> {
         folder::make_private(&state.join(FOLDER))?;
         folder::write_private(&path(state, cluster), &format!("{:#}\n", stored::document(self)))
     }
@@ -108,9 +143,18 @@ fn path(state: &Path, cluster: &str) -> PathBuf {
     state.join(FOLDER).join(format!("{cluster}.json"))
 }
 
+/// Returns whether the steps of a procedure bring the cluster to another specification.
+fn affects(procedure: &Procedure) -> bool {
+    procedure.applies_specification()
+        || matches!(
+            procedure.plain(),
+            Procedure::Upgrade(_) | Procedure::Recover(Recovery::ControlPlane)
+        )
+}
+
 /// The effect of a complete run on the applied specification.
 #[derive(Debug)]
-pub(super) struct Change(Effect);
+struct Change(Effect);
 
 #[derive(Debug)]
 enum Effect {
@@ -122,7 +166,7 @@ enum Effect {
 impl Change {
     /// Prepares for a run that is about to start. The files are read now, because a person may edit
     /// them during the run. `has_steps` says whether the run changes anything.
-    pub(super) fn begin(
+    fn begin(
         state: &Path,
         loaded: &Loaded,
         procedure: &Procedure,
@@ -139,17 +183,15 @@ impl Change {
         if *plain == Procedure::Destroy && path(state, cluster).exists() {
             folder::remove(&path(state, cluster))?;
         }
-        let is_whole = procedure.applies_specification();
-        let is_part =
-            matches!(plain, Procedure::Upgrade(_) | Procedure::Recover(Recovery::ControlPlane));
-        if !is_whole && !is_part {
+        if !affects(procedure) {
             return Ok(None);
         }
+        let is_whole = procedure.applies_specification();
         let source = Source::of(loaded);
         // The service reports a file that it cannot read, and a complete run replaces that.
         if let Ok(Some(former)) = Applied::read(state, cluster)
             && has_steps
-            && !matches!(&source, Ok(Some(source)) if *source == former.source)
+            && !matches!(&source, Ok(Some(source)) if source.is_like(&former.source))
         {
             Applied { is_outdated: true, ..former }.write(state, cluster)?;
         }
@@ -157,16 +199,19 @@ impl Change {
     }
 
     /// Stores the effect, after the run has satisfied all its steps.
-    pub(super) fn complete(self, state: &Path, cluster: &str) -> Result<(), SiteError> {
+    fn complete(self, state: &Path, cluster: &str, by: Author) -> Result<(), SiteError> {
         let applied = match self.0 {
             Effect::Whole(source) => {
-                Applied { source, is_outdated: false, removed: BTreeSet::new(), joined: None }
+                let previous = Applied::read(state, cluster).ok().flatten();
+                let history = Applied::history_with(previous, &source, by);
+                Applied::whole(source, history)
             }
             Effect::Removed(node) => {
                 let Some(mut applied) = Applied::read(state, cluster)? else { return Ok(()) };
                 if let Some(joined) = &mut applied.joined {
                     joined.workers.remove(&node);
                 }
+                applied.note_removal(&node, &by);
                 applied.removed.insert(node);
                 applied
             }

@@ -1,7 +1,7 @@
 //! The text of a specification together with the files that it refers to. Those of add-ons are
 //! left out: they may be secret, and the service installs none.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder};
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 use crate::site::replace_private;
 use crate::spec::bundle_index::INDEX;
-use crate::spec::{self, Addons, ClusterSpec, Loaded, Plugin, Variant};
+use crate::spec::{self, Addons, ClusterSpec, Loaded, Plugin, Variant, secrets};
 use crate::workflow::Problem;
 
 /// Replaces the credentials of a registry. No action of the service needs them.
@@ -40,11 +40,14 @@ pub(in crate::workflow) fn note_folder(file: &Path, loaded: &Loaded) {
 /// All that is needed to read a specification again.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Source {
-    text: String,
+    pub(super) text: String,
     /// The folder of the original. Keys for SSH stay there.
     folder: String,
     /// The contents in Base64, by their paths as the text has them.
-    files: BTreeMap<String, String>,
+    pub(super) files: BTreeMap<String, String>,
+    /// The settings and files whose secrets the cluster's record has left out.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) omitted: BTreeSet<String>,
 }
 
 impl Source {
@@ -54,6 +57,21 @@ impl Source {
     /// # Errors
     /// If the result would not be the same specification.
     pub(super) fn of(loaded: &Loaded) -> Result<Option<Self>, Problem> {
+        let source = Self::read(loaded);
+        let copy = source.load()?.spec;
+        if copy.version != loaded.spec.version {
+            return Ok(None);
+        }
+        if without_secrets(copy) != without_secrets(loaded.spec.clone()) {
+            return Err(Problem::failed(
+                "a file of the specification has changed since it was read",
+            ));
+        }
+        Ok(Some(source))
+    }
+
+    /// Reads the files of a specification as they are now.
+    pub(super) fn read(loaded: &Loaded) -> Self {
         let folders = FOLDERS.lock().unwrap_or_else(PoisonError::into_inner);
         let folder = folders.get(&loaded.sha256.to_string()).cloned().unwrap_or_default();
         drop(folders);
@@ -72,21 +90,46 @@ impl Source {
             };
             Some((path, BASE64_STANDARD.encode(content)))
         };
-        let source = Self {
+        Self {
             text: loaded.spec.text.clone(),
             files: paths.filter_map(content).collect(),
             folder: folder.to_string_lossy().into_owned(),
-        };
-        let copy = source.load()?.spec;
-        if copy.version != loaded.spec.version {
-            return Ok(None);
+            omitted: BTreeSet::new(),
         }
-        if without_secrets(copy) != without_secrets(loaded.spec.clone()) {
-            return Err(Problem::failed(
-                "a file of the specification has changed since it was read",
-            ));
+    }
+
+    /// Returns it without secrets, and without the directory on this machine.
+    pub(super) fn shareable(&self) -> Self {
+        let (text, mut omitted) = secrets::without_secrets(&self.text);
+        omitted.extend(self.omitted.iter().cloned());
+        let (document, mut files) = (spec::document(&text), self.files.clone());
+        // The checks reject secrets in all other files.
+        let manifest =
+            document.pointer("/spec/network/plugin/manifest/file").and_then(Value::as_str);
+        if let Some(path) = manifest
+            && let Some(content) = files.get_mut(path)
+            && let Ok(yaml) = BASE64_STANDARD.decode(&*content)
+            && let Some((rest, _)) =
+                secrets::manifest_without_secrets(&String::from_utf8_lossy(&yaml))
+            && omitted.insert(format!("file {path}"))
+        {
+            *content = BASE64_STANDARD.encode(rest);
         }
-        Ok(Some(source))
+        let text = if self.omitted.is_empty() { text } else { self.text.clone() };
+        Self { text, folder: String::new(), files, omitted }
+    }
+
+    /// Returns whether two are the same, as far as both have their secrets.
+    pub(super) fn is_like(&self, other: &Self) -> bool {
+        let is_equal =
+            |one: &Self, other: &Self| (&one.text, &one.files) == (&other.text, &other.files);
+        is_equal(self, other)
+            || is_equal(&self.shareable(), other)
+            || is_equal(self, &other.shareable())
+    }
+
+    pub(super) fn keep_folder_of(&mut self, local: &Self) {
+        self.folder.clone_from(&local.folder);
     }
 
     /// Reads the specification from a temporary copy of its files.

@@ -1,5 +1,7 @@
 //! The files that are stored with a specification.
 
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
 use tempfile::TempDir;
 
 use super::*;
@@ -45,7 +47,7 @@ fn later_edits_and_secrets_are_not_stored() {
     let change = Change::begin(&state, &loaded, &Procedure::BringUp, true).unwrap().unwrap();
     fs::write(outer.path().join("policy.yaml"), "kind: Edited\n").unwrap();
     fs::remove_file(outer.path().join("ca.crt")).unwrap();
-    change.complete(&state, cluster).unwrap();
+    change.complete(&state, cluster, Author::default()).unwrap();
 
     assert_eq!(Applied::clusters(&state).unwrap(), [cluster.as_str()]);
     let Loaded { spec, sha256, .. } =
@@ -66,4 +68,69 @@ fn file_that_changed_before_the_run_is_rejected() {
     fs::write(outer.path().join("policy.yaml"), "kind: Edited\n").unwrap();
     let begun = Change::begin(&outer.path().join("state"), &loaded, &Procedure::BringUp, true);
     assert!(matches!(begun, Err(WorkflowError::Problem(_))), "{begun:?}");
+}
+
+/// Returns the first record of a specification.
+pub(in crate::workflow) fn applied_of(loaded: &Loaded) -> Applied {
+    let mut applied = Applied::of(loaded);
+    applied.number_after(None, true, crate::run::driver::now_ms() / 1_000);
+    applied
+}
+
+#[test]
+fn only_a_return_to_a_previous_value_is_an_undo() {
+    let file = |pods: u32, zone: &str| {
+        let text = format!("{SPEC}  kubeadm: {{kubeletConfiguration: {{maxPods: {pods}}}}}\n");
+        let text = text.replace("roles:", &format!("zone: {zone}, roles:"));
+        crate::spec::parse(&text, "cluster.yaml", Path::new("")).unwrap()
+    };
+    let apply = |previous: Applied, loaded: &Loaded, operator: &str| {
+        let (source, operator) = (Source::read(loaded), operator.to_owned());
+        let by = Author { operator, ..Author::default() };
+        let mut next =
+            Applied::whole(source.clone(), Applied::history_with(Some(previous), &source, by));
+        next.number_after(None, true, 0);
+        next
+    };
+    let first = applied_of(&file(100, "a"));
+    let own = apply(apply(first.clone(), &file(101, "a"), "bob"), &file(102, "a"), "bob");
+    let (fresh, behind) = (own.shareable(), own.shareable().after(Some(&first)));
+    let undone = |applied: &Applied, pods, zone, operator| {
+        Vec::from_iter(
+            applied.undone_by(&file(pods, zone), operator).into_iter().map(|it| it.message),
+        )
+    };
+    let warning =
+        ["this file undoes what bob has applied: spec.kubeadm.kubeletConfiguration.maxPods"];
+    assert_eq!(undone(&fresh, 100, "b", "alice"), warning);
+    assert_eq!(undone(&behind, 101, "a", "bob"), warning, "another machine has the same name");
+    assert_eq!(undone(&fresh, 102, "b", "alice"), [""; 0]);
+    assert_eq!(undone(&fresh, 103, "a", "alice"), [""; 0]);
+    assert_eq!(undone(&fresh, 100, "a", "bob"), [""; 0], "a pipeline reverts its own change");
+    assert_eq!(undone(&own, 100, "a", "alice"), [""; 0], "it has applied that change itself");
+}
+
+#[test]
+fn record_has_no_planted_secret() {
+    let (outer, _) = with_files();
+    let at = |path: &str| outer.path().join("work").join(path);
+    let text = fs::read_to_string(at("cluster.yaml")).unwrap();
+    let text = text
+        .replace("plugin: none", "plugin: {manifest: {file: key.yaml}}")
+        .replace("kubeadm: {", "kubeadm: {extraArgs: {apiServer: {oidc-client-secret: hunter2}}, ")
+        .replace("addons: [", "addons: [{name: a, chart: 'oci://r.example/a', version: 1.0.0, values: {token: hunter2}}, ");
+    fs::write(at("cluster.yaml"), text + "# password: hunter2\n").unwrap();
+    let secret = "{apiVersion: v1, kind: Secret, metadata: {name: key}, stringData: {a: hunter2}}";
+    fs::write(at("key.yaml"), secret).unwrap();
+    let terminal = Terminal::new(&Console { format: Output::Plain, hints: Hints::default() });
+    let loaded = crate::workflow::load(&at("cluster.yaml"), Variant::AsWritten, &terminal).unwrap();
+
+    let (own, shared) = (applied_of(&loaded), applied_of(&loaded).shareable());
+    let files = shared.source.files.values().map(|it| BASE64_STANDARD.decode(it).unwrap());
+    let all = String::from_utf8(files.flatten().collect()).unwrap()
+        + &serde_json::to_string(&shared).unwrap();
+    assert!(!all.contains("hunter2") && !all.contains("private key"), "{all}");
+    assert_eq!((own.lacks(true), own.digest()), (None, shared.digest()));
+    assert_eq!(shared.lacks(false), Some("spec.kubeadm.extraArgs.apiServer.oidc-client-secret"));
+    assert!(shared.is_of(&loaded) && shared.load().is_ok());
 }

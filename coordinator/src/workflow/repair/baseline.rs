@@ -2,6 +2,7 @@
 
 use quorate_proto::NodeName;
 
+use crate::workflow::team::Shared;
 use crate::workflow::{Applied, Problem, Session, WorkflowError};
 
 /// The cluster as it was applied last, whatever cluster.yaml has now.
@@ -12,19 +13,34 @@ pub(crate) struct Baseline {
     pub(super) is_applied: bool,
     /// Whether cluster.yaml has no pending edit.
     pub(super) is_file: bool,
+    pub(super) shared: Shared,
 }
 
 impl Baseline {
-    pub(super) fn of(file: &Session) -> Result<Self, WorkflowError> {
-        let applied = Applied::read(&file.paths.state, &file.loaded.spec.name)?;
-        let applied = applied.filter(|it| !it.is_outdated);
+    pub(super) async fn of(file: &Session) -> Result<Self, WorkflowError> {
+        let shared = Box::pin(file.shared(None)).await;
+        // With the API down, the receipts still show whether this copy or the file is the newest.
+        let applied = match shared.is_current() {
+            Some(false) => {
+                Some(Applied::of(&file.loaded)).filter(|it| shared.confirms(it) == Some(true))
+            }
+            Some(true) | None => shared.applied.clone(),
+        };
+        let applied = applied
+            .filter(|it| !it.is_outdated && (it.lacks(true).is_none() || it.is_of(&file.loaded)));
         let (is_applied, mut loaded) = (applied.is_some(), file.loaded.clone());
         let edited = applied.filter(|it| !it.is_of(&file.loaded));
         if let Some(applied) = &edited {
             loaded = applied.load()?;
             loaded.spec.registries.credentials.clone_from(&file.loaded.spec.registries.credentials);
+            // Another operator's keys are not on this machine.
+            for node in &mut loaded.spec.nodes {
+                if let Some(own) = file.loaded.spec.node(&node.name) {
+                    node.ssh.identity_file.clone_from(&own.ssh.identity_file);
+                }
+            }
         }
-        Ok(Self { session: file.with(loaded)?, is_applied, is_file: edited.is_none() })
+        Ok(Self { session: file.with(loaded)?, is_applied, is_file: edited.is_none(), shared })
     }
 
     /// Takes the addresses and the login of a node from cluster.yaml. Returns whether it has moved.

@@ -91,7 +91,7 @@ impl Workflow for RepairRequest {
         progress: &mut Progress,
         _: &dyn Observer,
     ) -> Result<RepairCourse, WorkflowError> {
-        let baseline = Baseline::of(session)?;
+        let baseline = Baseline::of(session).await?;
         let spec = &baseline.session.loaded.spec;
         if let Some(unknown) = self.nodes.iter().find(|node| spec.node(node).is_none()) {
             let unknown = Problem::invalid(format!("cluster {} has no node {unknown}", spec.name));
@@ -247,5 +247,6 @@ async fn watch(baseline: &Baseline, flow: &Flow<'_, Progress>) {
     if baseline.is_applied && baseline.is_file {
         let Session { fleet, loaded, .. } = &baseline.session;
         flow.notify(Notice::NotWatched(&watch_for_drift(fleet, &loaded.spec).await));
+        baseline.session.confirm(&baseline.shared).await;
     }
 }

@@ -16,8 +16,9 @@ use crate::plan::Observed;
 use crate::procedure::{Procedure, Repair, RepairWork};
 use crate::run::Outcome;
 use crate::spec::{ClusterSpec, Role};
+use crate::workflow::applied::Recording;
 use crate::workflow::install::InstallRequest;
-use crate::workflow::{Applied, Flow, Notice, Observer, Session, Workflow, WorkflowError};
+use crate::workflow::{Flow, Notice, Observer, Session, Workflow, WorkflowError};
 
 /// Without reports, Kubernetes marks a node as NotReady after 50 s.
 const NOT_READY_WITHIN: Duration = Duration::from_secs(90);
@@ -223,7 +224,7 @@ impl Workflow for RejoinRequest {
         progress: &mut Progress,
         _: &dyn Observer,
     ) -> Result<RejoinCourse, WorkflowError> {
-        let (mut baseline, mut moved) = (Baseline::of(session)?, BTreeSet::new());
+        let (mut baseline, mut moved) = (Baseline::of(session).await?, BTreeSet::new());
         for node in &self.nodes {
             moved.extend(baseline.follow(session, node)?.then(|| node.clone()));
         }
@@ -266,14 +267,17 @@ impl Workflow for RejoinRequest {
             if outcome != Outcome::Satisfied {
                 return Ok(outcome);
             }
-            if moved.contains(node) {
-                Applied::follow(&flow.session.paths.state, &flow.session.loaded, node)?;
+            if moved.contains(node)
+                && let Some(recording) = Recording::of_move(&flow.session.loaded, node)?
+            {
+                let (file, observer) = (flow.session, flow.caller.observer);
+                Box::pin(recording.complete(file, &file.observe().await, observer)).await;
             }
             flow.progress.rejoined.insert(node.clone());
             flow.save()?;
             flow.notify(Notice::Result(&format!("node {node} has rejoined cluster {}", spec.name)));
         }
-        super::watch(&Baseline::of(flow.session)?, flow).await;
+        super::watch(&Baseline::of(flow.session).await?, flow).await;
         Ok(Outcome::Satisfied)
     }
 }

@@ -1,0 +1,221 @@
+//! The lease of a cluster: one command at a time changes it, from whichever machine.
+//!
+//! It is a courtesy. While the API is down a command starts without it, and the terms on the nodes
+//! keep two runs safe.
+
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+use std::time::Duration;
+
+use quorate_proto::team::{Answer, Change, Holder, SharedRun};
+use quorate_proto::{NodeName, RunId, Sha256};
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::planes::Planes;
+use super::{machine, who};
+use crate::procedure::Title;
+use crate::run::driver::now_ms;
+use crate::store::StoredRun;
+use crate::workflow::{Caller, Notice, Problem, Session};
+
+const RENEWAL: Duration = Duration::from_secs(5);
+const POLL: Duration = Duration::from_secs(1);
+/// How long a waiting command takes an outage of the API for the work of the holder.
+const OUTAGE: Duration = Duration::from_mins(3);
+
+/// What each renewal sends.
+#[derive(Clone)]
+struct Claim {
+    planes: Planes,
+    holder: Holder,
+    /// The last two: the end of one is known when the next starts.
+    runs: Vec<SharedRun>,
+}
+
+impl Claim {
+    fn hold(&self, takes_over: bool, has_news: bool) -> Change {
+        let runs = if has_news { self.runs.clone() } else { Vec::new() };
+        Change::Hold { holder: self.holder.clone(), takes_over, runs }
+    }
+}
+
+/// The lease, or the wish for it while the API is down. It expires after it is dropped.
+pub(in crate::workflow) struct Lease {
+    claim: watch::Sender<Claim>,
+    /// The last answer since this command has had the lease.
+    answer: watch::Receiver<Option<Answer>>,
+    renewals: JoinHandle<()>,
+    pub(in crate::workflow) has_waited: bool,
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        self.renewals.abort();
+    }
+}
+
+impl Lease {
+    /// Takes the lease, after its holder has ended; `None` after an interruption. The caller has the
+    /// lock of the state directory.
+    pub(in crate::workflow) async fn take(session: &Session, caller: &Caller<'_>) -> Option<Self> {
+        caller.unless_interrupted(Box::pin(Self::wait(session, caller))).await
+    }
+
+    async fn wait(session: &Session, caller: &Caller<'_>) -> Self {
+        let mut claim = claim_of(session, false);
+        let (mut shown, mut held_at) = (String::new(), None::<Instant>);
+        loop {
+            claim.holder.since_ms = now_ms();
+            let mut answer = claim.planes.change(&claim.hold(false, false)).await;
+            if let (Ok(Answer::HeldBy(other)), true) = (&answer, session.takes_over) {
+                caller.observer.notify(Notice::Note(&format!("taking over: {}", doing(other))));
+                answer = claim.planes.change(&claim.hold(true, false)).await;
+            }
+            match (answer, held_at) {
+                (Ok(Answer::HeldBy(other)), _) => {
+                    let note = waiting(&other);
+                    if note != shown {
+                        caller.observer.notify(Notice::Note(&note));
+                    }
+                    (shown, held_at) = (note, Some(Instant::now()));
+                    sleep(POLL).await;
+                }
+                (Err(Some(_)), Some(at)) if at.elapsed() < OUTAGE => {
+                    while claim.planes.read_any().await.is_err() && at.elapsed() < OUTAGE {
+                        sleep(POLL).await;
+                    }
+                    // The holder could not renew meanwhile.
+                    sleep(2 * RENEWAL).await;
+                }
+                (answer, _) => return Self::keep(claim, answer.ok(), held_at.is_some()),
+            }
+        }
+    }
+
+    /// Takes the lease for the service, which does not wait; `None` if it is held.
+    pub(in crate::workflow) async fn of_service(session: &Session) -> Option<Self> {
+        let claim = claim_of(session, true);
+        match claim.planes.change(&claim.hold(false, false)).await {
+            Ok(Answer::HeldBy(_)) => None,
+            answer => Some(Self::keep(claim, answer.ok(), false)),
+        }
+    }
+
+    fn keep(claim: Claim, first: Option<Answer>, has_waited: bool) -> Self {
+        let ((claim, claims), (answers, answer)) = (watch::channel(claim), watch::channel(first));
+        Self { claim, answer, renewals: tokio::spawn(renew(claims, answers)), has_waited }
+    }
+
+    /// Requires that no other command has taken the lease from this one.
+    pub(in crate::workflow) fn check(&self) -> Result<(), Problem> {
+        let Some(Answer::HeldBy(other)) = self.answer.borrow().clone() else { return Ok(()) };
+        let lost = Problem::blocked("another command has taken over the cluster");
+        Err(lost.because(doing(&other)).hint("run the same command again, which waits for it"))
+    }
+
+    /// Returns a future that ends when a person waits for the lease, or has taken it.
+    pub(in crate::workflow) fn wanted(&self) -> impl Future<Output = ()> + use<> {
+        let mut answer = self.answer.clone();
+        async move {
+            let is_wanted =
+                |it: &Option<Answer>| matches!(it, Some(Answer::Wanted | Answer::HeldBy(_)));
+            if answer.wait_for(is_wanted).await.is_err() {
+                std::future::pending::<()>().await;
+            }
+        }
+    }
+
+    /// Tells the other operators of a run. `stored` are the runs of the state directory.
+    pub(in crate::workflow) fn announce(
+        &self,
+        session: &Session,
+        (run, title): (&RunId, &Title),
+        reboots: Option<NodeName>,
+        stored: &[StoredRun],
+    ) {
+        self.claim.send_modify(|claim| {
+            // The session has newer credentials, and perhaps other control planes.
+            claim.planes = Planes::of(session, None);
+            claim.holder.command.clone_from(&title.command);
+            let mut new = SharedRun::of(run.clone(), &claim.holder, now_ms());
+            new.purpose.clone_from(&title.purpose);
+            new.reboots = reboots.filter(|_| claim.holder.is_service);
+            claim.runs = Vec::from_iter(claim.runs.pop().map(|it| ended(it, stored)));
+            claim.runs.push(new);
+        });
+    }
+
+    /// Records the end of the last run, and frees the lease.
+    pub(in crate::workflow) async fn release(self, stored: &[StoredRun]) {
+        self.renewals.abort();
+        let Claim { planes, holder, runs } = self.claim.borrow().clone();
+        let runs = runs.into_iter().map(|it| ended(it, stored)).collect();
+        // It expires anyway.
+        timeout(RENEWAL, planes.change(&Change::Release { id: holder.id, runs })).await.ok();
+    }
+}
+
+async fn renew(mut claims: watch::Receiver<Claim>, answers: watch::Sender<Option<Answer>>) {
+    let mut has_news = false;
+    loop {
+        match timeout(RENEWAL, claims.changed()).await {
+            Ok(Err(_ended)) => return,
+            changed => has_news |= changed.is_ok(),
+        }
+        let claim = claims.borrow_and_update().clone();
+        match claim.planes.change(&claim.hold(false, has_news)).await {
+            // A command that has started without the lease has not lost it.
+            Ok(Answer::HeldBy(_)) if answers.borrow().is_none() => has_news = false,
+            Ok(answer) => {
+                has_news = false;
+                answers.send_replace(Some(answer));
+            }
+            Err(Some(_)) => {}
+            Err(None) => return,
+        }
+    }
+}
+
+fn ended(mut run: SharedRun, stored: &[StoredRun]) -> SharedRun {
+    if let Some(own) = stored.iter().find(|it| it.id == run.run) {
+        (run.ended_ms, run.outcome) =
+            (own.ended_ms, own.outcome.as_ref().map(|it| it.kind().to_owned()));
+    }
+    run
+}
+
+fn claim_of(session: &Session, is_service: bool) -> Claim {
+    let mut holder = Holder::default();
+    (holder.id, holder.machine) = (lock_id(&session.paths.state), machine());
+    (holder.since_ms, holder.is_service) = (now_ms(), is_service);
+    Claim { planes: Planes::of(session, None), holder, runs: Vec::new() }
+}
+
+/// Identifies the lock file of a state directory, but no copy of it. The process that has this lock
+/// knows that a holder with the same ID is dead, so a repeated command does not wait.
+fn lock_id(state: &Path) -> String {
+    let file =
+        state.join("apply.lock").metadata().map(|it| (it.dev(), it.ino(), it.created().ok()));
+    let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id");
+    let boot = boot.unwrap_or_else(|_| machine());
+    // The filter for secrets would hide a whole digest.
+    Sha256::of(format!("{boot}{file:?}").as_bytes()).as_str().chars().take(24).collect()
+}
+
+fn doing(holder: &Holder) -> String {
+    let who = who(&holder.operator, &holder.machine);
+    let who = if holder.is_service { format!("the service of {who}") } else { who };
+    match holder.command.as_str() {
+        "" => format!("{who} is starting a command"),
+        command => format!("{who} is running \"{command}\""),
+    }
+}
+
+fn waiting(holder: &Holder) -> String {
+    if holder.is_service {
+        return format!("waiting for the service to stop its run: {}", doing(holder));
+    }
+    format!("waiting: {}; Ctrl-C stops waiting, and --take-over ends that run", doing(holder))
+}
