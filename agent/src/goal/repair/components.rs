@@ -91,6 +91,11 @@ pub(super) async fn restart(
     work.progress.doing(ActivityKind::Own, format!("restarting {component}"));
     if is_pod(component, node) {
         kill(host, component, node).await?;
+        // Without its member the API server hangs, and the kubelet waits minutes for it before it
+        // starts a static pod. The restart of the member interrupts it anyway.
+        if component == Component::Etcd && !is_in_use(host, Component::ApiServer, node).await? {
+            kill(host, Component::ApiServer, node).await?;
+        }
         // It delays the start of a pod that has crashed by up to five minutes, until it restarts.
         restart_service(host, Component::Kubelet).await?;
     } else {
