@@ -1,6 +1,6 @@
 //! One diagnosis of a repair, and what follows from it: a remedy, a wait, or the end.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorate_proto::NodeName;
@@ -49,12 +49,27 @@ pub(super) struct Patience {
     treated: BTreeSet<String>,
     /// The findings from before any remedy.
     original: BTreeSet<String>,
+    /// Since when each finding has been in every diagnosis.
+    seen: BTreeMap<String, Instant>,
 }
 
 impl Patience {
     pub(super) fn after(first: &Examination) -> Self {
         let (treated, original) = (BTreeSet::new(), first.texts.clone());
-        Self { began: Instant::now(), acted: None, treated, original }
+        Self { began: Instant::now(), acted: None, treated, original, seen: BTreeMap::new() }
+    }
+
+    pub(super) fn note(&mut self, examination: &Examination) {
+        let since = |text| self.seen.get(text).copied().unwrap_or_else(Instant::now);
+        self.seen = examination.texts.iter().map(|text| (text.clone(), since(text))).collect();
+    }
+
+    /// Returns whether a finding is certain, or has lasted. On a busy machine they come and go, which
+    /// must not keep a repair waiting.
+    fn confirms(&self, case: &Case) -> bool {
+        case.finding.confidence == Confidence::High
+            || self.seen.get(&case.finding.text).is_some_and(|since| since.elapsed() > CONFIRMED)
+            || self.acted.unwrap_or(self.began).elapsed() > LASTS
     }
 
     /// Notes that a remedy has just been carried out.
@@ -73,7 +88,8 @@ impl Patience {
             Confidence::Medium => self.original.contains(&case.finding.text),
             Confidence::Low => false,
         };
-        self.is_settled() || (is_own_fault && !self.treated.contains(&case.finding.text))
+        let has_lasted = self.is_settled() && (is_own_fault || self.confirms(case));
+        has_lasted || (is_own_fault && !self.treated.contains(&case.finding.text))
     }
 }
 
@@ -109,7 +125,8 @@ impl Examination {
         if !diagnosis.exists && observed.unreachable().next().is_none() {
             return Err(Blocked::NoCluster.into());
         }
-        let selected = Vec::from_iter(cases.iter().filter_map(|it| selected(it, &request.nodes)));
+        let own = cases.iter().filter(|case| !is_of_others(&case.subject, &observed));
+        let selected = Vec::from_iter(own.filter_map(|it| selected(it, &request.nodes)));
         let report = RepairReport {
             cluster: spec.name.clone(),
             verified: selected.is_empty() && diagnosis.is_complete,
@@ -147,7 +164,8 @@ impl Examination {
             match choose(case, &situation, &baseline.session, &request.options()).await {
                 Ok(choice) => this.prescribe(case, choice, waited),
                 Err(referral) => {
-                    if case.finding.confidence < Confidence::High && waited < CONFIRMED {
+                    let is_certain = case.finding.confidence == Confidence::High;
+                    if !is_certain && !patience.is_some_and(|it| it.confirms(case)) {
                         this.awaited.get_or_insert_with(|| headline(case));
                     }
                     this.report.manual.push(referral);
@@ -188,6 +206,14 @@ impl Examination {
             Vec::new(),
         ));
     }
+}
+
+/// Returns whether a subject is a pod of a Deployment that others have put into kube-system. `doctor`
+/// names it, but it is not quorate's to restart, and decides no run.
+fn is_of_others(subject: &str, observed: &Observed) -> bool {
+    let of_pod = subject.strip_prefix("kube-system/").and_then(|pod| pod.rsplitn(3, '-').nth(2));
+    let mut troubled = observed.all_facts().flat_map(|it| &it.kubernetes.troubled_workloads);
+    of_pod.is_some_and(|name| troubled.any(|it| it.starts_with(&format!("Deployment {name}:"))))
 }
 
 /// Returns the part of a case that concerns these nodes.
@@ -248,7 +274,7 @@ async fn choose(
     }
     let needs_spec = !situation.is_applied && case.remedies().any(|it| it == Remedy::Settings);
     let reason = if needs_spec {
-        "the last change of the cluster is unfinished, or was not made from this state directory"
+        "the last change of the cluster is unfinished, or is not recorded"
     } else {
         case.finding.cause.row().manual
     };

@@ -112,6 +112,7 @@ impl Workflow for RepairRequest {
         let (mut patience, mut now) = (Patience::after(&first), first);
         let mut awaited = None;
         loop {
+            patience.note(&now);
             if let Some((prescription, choice, keys)) = now.next.take() {
                 if !consented.iter().any(|it| prescription.is_part_of(it)) {
                     let answer =
