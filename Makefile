@@ -49,8 +49,10 @@ demo-down: ## ends the demo's nodes and its page, and removes their state
 lab: agent-deb ## one story on real nodes: STORY=settings; KEEP=1 leaves the nodes (root, Debian)
 	$(LAB_ENV) tests/lab/play $(STORY)
 
-lab-test: agent-deb ## kubeadm judges our configuration, and real nodes play the stories; ALL=1 every one (root, Debian)
+lab-test: agent-deb ## kubeadm and kubectl judge our files, and real nodes play the stories; ALL=1 every one (root, Debian)
 	tests/lab/validate
+	$(LAB_COMMAND) prepare
+	tests/kubectl/ask "$$($(LAB_COMMAND) bin kubectl)"
 	$(LAB_ENV) tests/lab/play
 
 packages: ## quorate and quorate-agent as .deb and .rpm, in target/packages (Rust and Go)
