@@ -72,7 +72,12 @@ impl Capability {
     pub const REPAIR: Self =
         Self::new("repair", "0.3.0", "`quorate repair` and `quorate node rejoin`");
 
+    /// Also keeps the CRDs and the volume claims of a chart, and undoes its failed revisions.
+    pub const CHART_PREVIEW: Self =
+        Self::new("chart-preview", "0.3.0", "the deletions of a chart in a plan");
+
     const ALL: &[Self] = &[
+        Self::CHART_PREVIEW,
         Self::REPAIR,
         Self::ETCD_SEAL,
         Self::REMOVAL_RECORD,

@@ -82,6 +82,11 @@ impl Drift {
         Self { what, found, wanted, in_use: false, foreign: false }
     }
 
+    /// Creates the line that stands for the deletions of a chart, if these are unknown.
+    pub fn unlisted_deletions(why: &str) -> Self {
+        Self::new("objects that the chart no longer has", format!("not listed ({why})"), "deleted")
+    }
+
     /// Hides both values if the name of the part suggests a secret, for texts that are passed on.
     pub fn without_secrets(self) -> Self {
         if !names_secret(&self.what) {

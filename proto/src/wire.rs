@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::event::Event;
 use crate::finding::Finding;
 pub use crate::generated::node;
-use crate::goal::Invalid;
+use crate::goal::{Addon, AddonContent, ClusterGoal, Invalid};
 use crate::id::{NodeName, OperationId, Term};
 use crate::role::Right;
 use crate::secret::{JoinMaterial, Secret};
@@ -40,6 +40,9 @@ pub enum Command {
     Claim(Term),
     /// Starts an operation, or attaches to it.
     Ensure(Box<OperationRequest>),
+    /// Returns what the operation for a chart would delete and replace, and changes nothing. It is
+    /// sent like that operation, and its only event is `Ended`.
+    PreviewChart { addon: Box<Addon>, content: AddonContent },
     /// Returns the admin kubeconfig of the cluster.
     Kubeconfig,
     /// Returns the names of the files in the node's own repository of backups.
@@ -67,6 +70,9 @@ impl Command {
         match self {
             Self::Claim(term) => term.validate(),
             Self::Ensure(order) => order.validate(),
+            Self::PreviewChart { addon, .. } => {
+                Goal::Cluster(ClusterGoal::AddonInstalled(addon.clone())).validate()
+            }
             Self::Watch(goals) => {
                 Goal::validate_count(goals.len())?;
                 goals.iter().try_for_each(Goal::validate)
@@ -86,6 +92,7 @@ impl Command {
         match self {
             Self::Claim(_) => Right::Claim,
             Self::Ensure(order) => Right::of_order(&order.goal),
+            Self::PreviewChart { .. } => Right::Ensure,
             Self::Kubeconfig => Right::Kubeconfig,
             Self::ListRepository | Self::ReadRepository { .. } => Right::Repository,
             Self::Watch(_) => Right::Watch,

@@ -34,6 +34,21 @@ pub struct Addon {
     pub operands: Vec<ObjectId>,
 }
 
+impl Addon {
+    /// The input with the name and the version of a chart, such as `cilium 1.20.5`.
+    pub const CHART: &str = "chart";
+
+    /// Returns an input by its name.
+    pub fn input(&self, name: &str) -> Option<&str> {
+        self.values.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
+    }
+
+    /// Returns whether the files of its chart are sent with the operation.
+    pub fn has_local_chart(&self) -> bool {
+        matches!(self.source, AddonSource::Chart(Chart { origin: ChartOrigin::Sent(_), .. }))
+    }
+}
+
 /// When an add-on is installed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -88,12 +103,24 @@ impl ObjectId {
         })
     }
 
-    /// Returns the items of a document that is a list, or else the document.
-    pub fn unlisted(document: Value) -> Vec<Value> {
-        let is_list =
-            document.get("kind").and_then(Value::as_str).is_some_and(|it| it.ends_with("List"));
-        let items = document.get("items").and_then(Value::as_array).filter(|_| is_list).cloned();
-        items.unwrap_or_else(|| vec![document])
+    /// Returns the items of a document that is a list, or else the document. As for kubectl, a list
+    /// is whatever has `items`, and those of a typed list need no kind.
+    pub fn unlisted(mut document: Value) -> Vec<Value> {
+        let Some(items) = document.get_mut("items").filter(|it| it.is_array() || it.is_null())
+        else {
+            return vec![document];
+        };
+        let mut items = if let Value::Array(items) = items.take() { items } else { Vec::new() };
+        let kind = document.get("kind").and_then(Value::as_str).unwrap_or_default();
+        for item in items.iter_mut().filter_map(Value::as_object_mut) {
+            if !item.contains_key("kind") && !item.contains_key("apiVersion") {
+                item.insert("kind".to_owned(), kind.trim_end_matches("List").into());
+                item.extend(
+                    document.get("apiVersion").map(|it| ("apiVersion".to_owned(), it.clone())),
+                );
+            }
+        }
+        items
     }
 }
 
