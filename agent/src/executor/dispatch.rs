@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use futures_util::{FutureExt as _, StreamExt as _, stream};
-use quorate_proto::Refusal;
 use quorate_proto::audit::FrontEndChange;
 use quorate_proto::diagnosis::Fsync;
 use quorate_proto::team::Reading;
 use quorate_proto::wire::Command;
 use quorate_proto::wire::node::{Document, SignedCommand};
+use quorate_proto::{Event, Refusal};
 use quorate_trust::BundleError;
 
 use crate::backup;
@@ -20,7 +20,7 @@ use crate::executor::audit::AuditError;
 use crate::executor::operators::{Operators, VerifyError};
 use crate::executor::worker::{RequestError, Worker};
 use crate::executor::{drift, team};
-use crate::goal::agent_package;
+use crate::goal::{agent_package, preview_chart};
 use crate::host::HostError;
 use crate::host::redacted;
 use crate::kubeadm::etcd_folder;
@@ -168,6 +168,11 @@ impl Dispatcher {
                     }
                     Err(error) => one(rejected(error)),
                 }
+            }
+            Command::PreviewChart { addon, content } => {
+                tracing::info!(%operator, %address, addon = %addon.name, "preview requested");
+                let finding = preview_chart(&**worker.host(), &addon, &content).boxed().await;
+                one(Reply::Event(Event::Ended { finding, failure: None }))
             }
             Command::Kubeconfig => {
                 tracing::info!(%operator, %address, "admin kubeconfig requested");

@@ -33,16 +33,33 @@ pub(super) async fn fetch(
     }
     let name = url.rsplit('/').next().unwrap_or(url);
     work.progress.doing(ActivityKind::Images, format!("fetching {name}"));
+    let unit = Unit::new(Profile::Client, curl(host, url, &path).await?.within(DEADLINE));
+    download::patiently(host, work, ActivityKind::Images, || host.run_unit(&unit, work.progress))
+        .await?;
+    verified(host, url, sha256, path).await
+}
+
+/// Does the same outside of an operation, to this path: in one attempt, within a minute.
+pub(super) async fn fetch_now(
+    host: &dyn Host,
+    url: &str,
+    sha256: &Sha256,
+    path: String,
+) -> Result<String> {
+    host.output_of(&curl(host, url, &path).await?.within(Duration::from_secs(60))).await?;
+    verified(host, url, sha256, path).await
+}
+
+async fn curl(host: &dyn Host, url: &str, path: &str) -> Result<Command> {
     let mut args = vec!["--fail", "--silent", "--show-error", "--location", "--proto"];
     args.extend(["=http,https,file", "--proto-redir", "=http,https", "--connect-timeout", "10"]);
     // curl stops if it receives nothing for a minute.
     args.extend(["--speed-limit", "1", "--speed-time", "60", "--create-dirs"]);
-    args.extend(["--output", &path, "--url", url]);
-    let mut command = Command::new("curl", &args).within(DEADLINE);
-    command.env = proxy::variables(host).await?;
-    let unit = Unit::new(Profile::Client, command);
-    download::patiently(host, work, ActivityKind::Images, || host.run_unit(&unit, work.progress))
-        .await?;
+    args.extend(["--output", path, "--url", url]);
+    Ok(Command { env: proxy::variables(host).await?, ..Command::new("curl", &args) })
+}
+
+async fn verified(host: &dyn Host, url: &str, sha256: &Sha256, path: String) -> Result<String> {
     let found = host.sha256(&path).await?;
     if found.as_ref() == Some(sha256) {
         return Ok(path);

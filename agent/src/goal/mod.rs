@@ -26,6 +26,7 @@ use async_trait::async_trait;
 use quorate_proto::goal::{ClusterGoal, KubeadmGoal, RuntimeGoal};
 use quorate_proto::{Drift, Finding, Goal};
 
+pub(crate) use self::addon::preview::preview as preview_chart;
 pub(crate) use self::host::agent::package as agent_package;
 pub use crate::host::work::Work;
 use crate::host::{Host, HostError, Result};

@@ -55,7 +55,12 @@ impl Source<'_> {
     async fn attempt(&self, kinds: &mut Kinds, id: &ObjectId, json: &str) -> Result<Finding> {
         let not_yet =
             |what: String, found: &str| Finding::from_drifts([Drift::new(what, found, "")]);
-        let Some(at) = kinds.locate(id).await? else {
+        let located = match kinds.locate(id).await {
+            // The pods of an aggregated API are starting.
+            Err(HostError::NotYet(why)) => return Ok(not_yet(id.to_string(), &why)),
+            located => located?,
+        };
+        let Some(at) = located else {
             let kind = format!("the kind {} of {}", id.kind, id.api_version);
             return Ok(not_yet(kind, "no CustomResourceDefinition has it"));
         };

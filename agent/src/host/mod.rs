@@ -136,8 +136,8 @@ pub trait Commands: Send + Sync {
     fn remembered_files(&self) -> &str {
         REMEMBERED_FILES
     }
-    /// Returns the standard output of a command in parts, as fast as they are read. It has neither
-    /// input nor deadline, and is killed when the stream is dropped. A status other than 0 is the
+    /// Returns the standard output of a command in parts, as fast as they are read. It has no
+    /// deadline, and is killed when the stream is dropped. A status other than 0 is the
     /// last item.
     async fn stream(&self, command: &Command) -> Result<BoxStream<'static, Result<Vec<u8>>>> {
         Ok(stream::iter([self.output_of(command).await.map(String::into_bytes)]).boxed())

@@ -50,6 +50,9 @@ impl Kinds {
             };
             let resources = match listed {
                 Err(kube::Error::Api(status)) if status.code == 404 => Vec::new(),
+                Err(kube::Error::Api(status)) if status.code == 503 && !group.is_empty() => {
+                    return Err(HostError::NotYet(format!("{} is unavailable", id.api_version)));
+                }
                 listed => listed?.resources,
             };
             self.known.insert(id.api_version.clone(), resources);

@@ -1,6 +1,8 @@
 //! Pods, and their states.
 
-use k8s_openapi::api::core::v1::{Pod, Toleration, Volume};
+use std::net::IpAddr;
+
+use k8s_openapi::api::core::v1::{Pod, PodSpec, Toleration, Volume};
 use kube::api::{EvictParams, ListParams};
 use kube::{Api, ResourceExt as _};
 use quorate_proto::NodeName;
@@ -64,8 +66,24 @@ pub(crate) fn is_of_daemon_set(pod: &Pod) -> bool {
 
 /// Returns whether a pod writes the network configuration of its node.
 pub(crate) fn is_network_plugin(pod: &Pod) -> bool {
-    let mut paths = volumes(pod).flat_map(|it| &it.host_path);
-    is_of_daemon_set(pod) && paths.any(|it| it.path == "/etc/cni/net.d")
+    is_of_daemon_set(pod) && pod.spec.as_ref().is_some_and(writes_network_configuration)
+}
+
+pub(crate) fn writes_network_configuration(pod: &PodSpec) -> bool {
+    let containers = || pod.containers.iter().chain(pod.init_containers.iter().flatten());
+    pod.volumes.iter().flatten().any(|Volume { name, host_path, .. }| {
+        let path = host_path.as_ref().map_or("", |it| it.path.trim_end_matches('/'));
+        let mounts = containers().flat_map(|it| it.volume_mounts.iter().flatten());
+        let only_read = mounts.filter(|it| it.name == *name).map(|it| it.read_only == Some(true));
+        ["/etc/cni", "/etc/cni/net.d"].contains(&path) && only_read.min() != Some(true)
+    })
+}
+
+/// Returns the addresses that a pod has from the network plugin.
+pub(crate) fn own_addresses(pod: &Pod) -> Vec<IpAddr> {
+    let has_own = pod.spec.iter().all(|it| it.host_network != Some(true)) && !has_ended(pod);
+    let all = pod.status.iter().filter(|_| has_own).flat_map(|it| it.pod_ips.iter().flatten());
+    all.filter_map(|it| it.ip.parse().ok()).collect()
 }
 
 pub(crate) fn tolerations(pod: &Pod) -> impl Iterator<Item = &Toleration> {

@@ -10,11 +10,25 @@ use kube::api::{ListParams, ObjectMeta, Patch};
 use serde_json::Value;
 
 use super::watch::Watched;
-use super::{SYSTEM, by_quorate, config_maps, list, namespaced};
+use super::{SYSTEM, all, by_quorate, config_maps, list, namespaced, pods};
 use crate::host::{Host, Result};
 
 /// The ConfigMap with the name of the network's manifest, its digest, and its workloads.
 pub(crate) const NETWORK_RECORD: &str = "quorate-network";
+/// The Deployment that creates Calico's DaemonSet.
+pub(crate) const CALICO_OPERATOR: &str = "tigera-operator";
+/// Parts of the names of DaemonSets that only add to the configuration of a network plugin.
+const CHAINED: [&str; 9] = [
+    "consul",
+    "dynamic-networks",
+    "istio",
+    "kuma",
+    "linkerd",
+    "multus",
+    "spiderpool",
+    "sriov",
+    "whereabouts",
+];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
@@ -120,6 +134,12 @@ pub(crate) struct Workload {
     pub desired: usize,
     pub updated: usize,
     pub ready: usize,
+    /// Those that have been ready for `min_ready_s`.
+    pub available: usize,
+    /// The pods of a Deployment that have an earlier template.
+    pub former: usize,
+    /// Whether a Deployment has exceeded its progress deadline.
+    pub is_overdue: bool,
 }
 
 /// The API omits a number that is zero.
@@ -146,7 +166,7 @@ impl From<DaemonSet> for Workload {
         };
         Self {
             kind: Kind::DaemonSet,
-            is_observed: status.observed_generation == metadata.generation,
+            is_observed: status.observed_generation >= metadata.generation,
             metadata,
             selector: spec.selector,
             template: spec.template,
@@ -155,6 +175,9 @@ impl From<DaemonSet> for Workload {
             desired,
             updated: count(status.updated_number_scheduled),
             ready: count(status.number_ready),
+            available: count(status.number_available),
+            former: 0,
+            is_overdue: false,
         }
     }
 }
@@ -165,7 +188,7 @@ impl From<Deployment> for Workload {
         let is_paused = spec.paused == Some(true);
         Self {
             kind: Kind::Deployment,
-            is_observed: status.observed_generation == metadata.generation,
+            is_observed: status.observed_generation >= metadata.generation,
             metadata,
             selector: spec.selector,
             template: spec.template,
@@ -174,6 +197,13 @@ impl From<Deployment> for Workload {
             desired: count(spec.replicas.unwrap_or(1)),
             updated: count(status.updated_replicas),
             ready: count(status.ready_replicas),
+            available: count(status.available_replicas),
+            former: count(status.replicas).saturating_sub(count(status.updated_replicas)),
+            is_overdue: status
+                .conditions
+                .iter()
+                .flatten()
+                .any(|it| it.reason.as_deref() == Some("ProgressDeadlineExceeded")),
         }
     }
 }
@@ -194,7 +224,22 @@ pub(crate) async fn other_network(host: &dyn Host, own: &[Id]) -> Result<Option<
             return Ok(Some(former));
         }
     }
-    Ok(None)
+    let plugins = list(all::<DaemonSet>(host).await?, ListParams::default(), plugin).await?;
+    let operates_calico = own.iter().any(|it| it.name == CALICO_OPERATOR);
+    let is_own = |it: &Id| own.contains(it) || (operates_calico && it.namespace == "calico-system");
+    // Plugins that run together already are chained, or are being migrated.
+    Ok(plugins.first().filter(|_| !plugins.iter().any(is_own)).cloned())
+}
+
+/// Returns the ID of a DaemonSet if its pods are a network plugin, whoever has installed it.
+fn plugin(set: DaemonSet) -> Option<Id> {
+    let Workload { kind, metadata, template, desired, .. } = set.into();
+    let (name, pod) = (metadata.name?, template.spec?);
+    let runs = desired > 0 && metadata.deletion_timestamp.is_none();
+    // Weave Net mounts all of /etc.
+    let configures = pods::writes_network_configuration(&pod) || name == "weave-net";
+    let is_plugin = runs && configures && !CHAINED.iter().any(|it| name.contains(it));
+    is_plugin.then_some(Id { kind, namespace: metadata.namespace?, name })
 }
 
 /// Returns the workloads that quorate installs. Only these decide a run.

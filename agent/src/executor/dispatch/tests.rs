@@ -3,9 +3,9 @@
 use std::time::{Duration, SystemTime};
 
 use quorate_proto::audit::{AuditEvent, Entry};
-use quorate_proto::goal::{ClusterGoal, HostGoal, NodeRemoval, Sysctls};
+use quorate_proto::goal::{AddonContent, ClusterGoal, HostGoal, NodeRemoval, Sysctls};
 use quorate_proto::wire::{OperationRequest, Statement};
-use quorate_proto::{Event, Finding, Goal, NodeName, OperationId, RunId, Term};
+use quorate_proto::{Finding, Goal, NodeName, OperationId, RunId, Term};
 use quorate_trust::{Credentials, Denial, Denied, Role, RootKeys, Roots, SiteId, TrustBundle};
 
 use super::*;
@@ -218,4 +218,20 @@ async fn enrolment_changes_operators_immediately() {
     let replies = node.command(&before).await;
     assert!(matches!(&replies[..], [Reply::Refused(Refusal::Denied(_))]), "{replies:?}");
     assert_eq!(node.command(&after).await, [Reply::Recorded]);
+}
+
+#[tokio::test]
+async fn only_an_operator_gets_a_preview() {
+    let node = Node::new().await;
+    let addon = serde_json::json!({
+        "name": "web", "namespace": "shop", "source": {"manifests": []}, "values": [],
+        "stage": "last", "timeout_s": 1, "wait": true, "operands": [],
+    });
+    let addon = serde_json::from_value(addon).unwrap();
+    let command = Command::PreviewChart { addon, content: AddonContent::default() };
+    let signed = |role| fake::sign(&fake::alice(&node.roots, role), command.clone());
+    let denied = node.command(&signed(Role::Viewer)).await;
+    assert!(matches!(denied[..], [Reply::Refused(Refusal::Denied(_))]), "{denied:?}");
+    let answered = node.command(&signed(Role::Operator)).await;
+    assert!(matches!(answered[..], [Reply::Event(Event::Ended { .. })]), "{answered:?}");
 }

@@ -74,7 +74,9 @@ fn timeout(goal: &Goal) -> Duration {
         Kind::PodNetwork,
         Kind::Network,
         Kind::Addons,
+        Kind::AddonInstalled,
         Kind::AddonReady,
+        Kind::AddonRemoved,
     ];
     if lists.contains(&goal.kind()) { LIST_TIMEOUT } else { CHECK_TIMEOUT }
 }

@@ -1,52 +1,24 @@
-//! Installs the chart of an add-on with Helm, and reads the state of its release.
+//! Installs the chart of an add-on with Helm, and compares its release with the record.
 
 use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
-use k8s_openapi::api::core::v1::Secret;
-use kube::api::{ApiResource, DeleteParams, DynamicObject, ListParams};
+use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::core::PartialObjectMeta;
 use kube::{Api, ResourceExt as _};
 use quorate_proto::goal::{Addon, AddonContent, Chart, ChartOrigin, ObjectId};
-use quorate_proto::{ActivityKind, Drift, Sha256};
+use quorate_proto::{ActivityKind, Drift};
 
+use super::failed;
 use super::helm::{self, FOLDER};
-use super::installed::workload;
+use super::present::{self, Present};
 use super::record::Record;
+use super::release::{INPUTS, MARK, Release, Revision};
 use crate::goal::{Work, archive};
 use crate::host::{ApiServer, Host, HostError, Result};
-use crate::kubernetes::{list, namespaced, unless_gone};
-
-/// A label with the revision that quorate makes. Later revisions of others inherit its value.
-const MARK: &str = "quorate.dev/revision";
-
-/// The newest revision of a release. Helm stores each in a Secret, whose labels have its state.
-pub(super) struct Release {
-    secret: String,
-    revision: u32,
-    status: String,
-    is_own: bool,
-}
-
-impl Release {
-    pub(super) async fn read(host: &dyn Host, name: &str, namespace: &str) -> Result<Option<Self>> {
-        let secrets = namespaced::<PartialObjectMeta<Secret>>(host, namespace).await?;
-        let selection = ListParams::default().labels(&format!("owner=helm,name={name}"));
-        let all = list(secrets, selection, |secret| {
-            let revision = secret.labels().get("version")?.parse().ok()?;
-            let status = secret.labels().get("status")?.clone();
-            let is_own = secret.labels().get(MARK) == secret.labels().get("version");
-            Some(Self { secret: secret.name_any(), revision, status, is_own })
-        });
-        Ok(all.await?.into_iter().max_by_key(|release| release.revision))
-    }
-
-    fn is_pending(&self) -> bool {
-        self.status.starts_with("pending-")
-    }
-}
+use crate::kubernetes::list;
 
 /// Returns how the release differs from the one that quorate has made.
 pub(super) async fn differences(
@@ -58,29 +30,48 @@ pub(super) async fn differences(
     let Addon { name, namespace, .. } = addon;
     let what = format!("release {name} in {namespace}");
     let release = Release::read(host, name, namespace).await?;
-    if let Some(Release { status, .. }) =
-        release.as_ref().filter(|it| it.is_pending() && !it.is_own)
+    let is_own = |it: &Revision| {
+        it.is_own
+            || (it.status == "pending-rollback" && record.is_some_and(|it| it.is_rolling_back))
+    };
+    if let Some(Revision { status, .. }) =
+        release.newest().filter(|it| it.is_pending() && !is_own(it))
     {
         return Err(HostError::Refused(format!(
             "the {what} is {status}, by a Helm that quorate has not started: wait for it, or run \
              `helm rollback --namespace {namespace} {name}`"
         )));
     }
-    if record.is_some_and(|record| record.is_changing) {
-        return Ok(Vec::new());
+    let mut drifts = Vec::new();
+    if let Some(revision) = release.of_others(record) {
+        let found = format!("revision {}, by others", revision.number);
+        drifts.push(Drift::new(&what, found, WANTED).foreign());
+        let found = release.stored(host, revision).await?.chart();
+        let wanted = addon.input(Addon::CHART).unwrap_or("that of cluster.yaml");
+        let found = found.as_deref().unwrap_or("unknown");
+        drifts.push(Drift::new("chart of the release", found, wanted).foreign());
     }
-    let Some(release) = release else {
-        return Ok(Vec::from_iter(record.map(|_| Drift::new(what, "missing", "deployed"))));
+    drifts
+        .extend(Box::pin(failed::remains(host, &release, addon)).await?.iter().map(Present::fate));
+    let Some(record) = record.filter(|record| !record.is_changing && drifts.is_empty()) else {
+        return Ok(drifts);
     };
-    let Some(record) = record.filter(|record| record.revision == Some(release.revision)) else {
-        let found = format!("revision {}, by others", release.revision);
-        return Ok(vec![Drift::new(what, found, WANTED).foreign()]);
-    };
-    let is_deployed = release.status == "deployed";
-    let mut drifts =
-        Vec::from_iter((!is_deployed).then(|| Drift::new(what, release.status, "deployed")));
-    for id in record.objects.iter().filter_map(|id| workload(id, namespace)) {
-        if id.get(host).await?.is_none() {
+    match release.live().last() {
+        None => return Ok(vec![Drift::new(what, "missing", "deployed")]),
+        Some(Revision { status, .. }) if status != "deployed" => {
+            drifts.push(Drift::new(what, status, "deployed"));
+        }
+        Some(_) => {}
+    }
+    let client = host.client(&ApiServer::Own).await?;
+    for id in &record.objects {
+        let Some(kind) = kinds().into_iter().find(|kind| kind.kind == id.kind) else { continue };
+        let api: Api<DynamicObject> = Api::namespaced_with(
+            client.clone(),
+            id.namespace.as_deref().unwrap_or(namespace),
+            &kind,
+        );
+        if api.get_metadata_opt(&id.name).await?.is_none() {
             drifts.push(Drift::new(id.to_string(), "missing", "present"));
         }
     }
@@ -91,34 +82,82 @@ pub(super) async fn differences(
 pub(super) async fn install(
     host: &dyn Host,
     work: &Work<'_>,
-    addon: &Addon,
-    chart: &Chart,
+    (addon, chart): (&Addon, &Chart),
     content: &AddonContent,
+    record: &mut Record,
 ) -> Result<u32> {
-    let Addon { name, namespace, .. } = addon;
     helm::install(host, work, &chart.helm).await?;
-    let newest = Release::read(host, name, namespace).await?;
-    let mut revision = newest.as_ref().map_or(1, |it| it.revision.saturating_add(1));
+    let release = failed::settled(host, &addon.name, record).await?;
+    let former = release.objects(host, release.live()).await?;
+    Box::pin(failed::undo(host, work, (addon, &chart.helm), record, (&release, &former))).await?;
+    let mut release = release.again(host).await?;
     // A change stays pending if its machine stops, and Helm would reject every further one.
-    if let Some(stopped) = newest.filter(|it| it.is_pending() && it.is_own) {
-        let secrets = namespaced::<Secret>(host, namespace).await?;
-        unless_gone(secrets.delete(&stopped.secret, &DeleteParams::default()).await)?;
-        revision = stopped.revision;
+    while let Some(stopped) = release.newest().filter(|it| it.is_pending() && it.is_own) {
+        release.forget_after(host, stopped.number.saturating_sub(1)).await?;
+        release = release.again(host).await?;
     }
-    // An interrupted operation may have left files of other inputs.
-    let folder = format!("{FOLDER}/{}", Sha256::of(format!("{:?}", addon.values).as_bytes()));
+    present::protect(host, &release, &former).await?;
+    Box::pin(upgrade(host, work, (addon, chart), content, release.next_number())).await?;
+
+    let release = release.again(host).await?;
+    let now = release.objects(host, release.live()).await?;
+    // Helm deletes only what its last deployed revision had.
+    let mut strays = present::find(host, &release, Vec::from_iter(&former), &now).await?;
+    strays.retain(|it| {
+        release.owns(&it.metadata) && !it.is_kept() && it.metadata.deletion_timestamp.is_none()
+    });
+    present::delete(host, work, &strays, Duration::from_secs(addon.timeout_s)).await?;
+    present::unprotect(host, &release, &former, &now).await?;
+    let lost = || format!("the release {} that Helm has made is missing", addon.name);
+    release.newest().map(|it| it.number).ok_or_else(|| HostError::NotYet(lost()))
+}
+
+async fn upgrade(
+    host: &dyn Host,
+    work: &Work<'_>,
+    (addon, chart): (&Addon, &Chart),
+    content: &AddonContent,
+    revision: u32,
+) -> Result<()> {
+    let (name, inputs) = (&addon.name, failed::digest(addon));
     let mut args = Vec::from(["upgrade", "--install", name].map(str::to_owned));
     let mut fetched = None;
+    if let ChartOrigin::Archive { url, sha256 } = &chart.origin {
+        args.push(fetched.insert(archive::fetch(host, work, url, sha256).await?).clone());
+    }
+    // An interrupted operation may have left files of other inputs.
+    args.extend(arguments(host, chart, content, &format!("{FOLDER}/{inputs}")).await?);
+    // The three-way merge keeps fields that others have set, and has no conflicts with them.
+    let flags = ["--create-namespace", "--reset-values", "--server-side=false", "--hide-notes"];
+    args.extend(flags.map(str::to_owned));
+    args.push(format!("--labels={MARK}={revision},{INPUTS}={inputs}"));
+    args.extend(chart.take_ownership.then(|| "--take-ownership".to_owned()));
+    work.progress.doing(ActivityKind::Own, format!("helm upgrade --install {name}"));
+    let limit = Duration::from_secs(addon.timeout_s);
+    let ran = helm::run(host, work, &chart.helm, &addon.namespace, args, limit).await;
+    if let Some(path) = fetched {
+        host.remove(&path).await?;
+    }
+    ran
+}
+
+/// Writes the files of an add-on to a folder, and returns Helm's arguments for its chart and its
+/// values. The caller fetches an archive.
+pub(super) async fn arguments(
+    host: &dyn Host,
+    chart: &Chart,
+    content: &AddonContent,
+    folder: &str,
+) -> Result<Vec<String>> {
+    let mut args = Vec::new();
     match &chart.origin {
         ChartOrigin::Remote { chart, repo, version } => {
             args.extend([chart.clone(), format!("--version={version}")]);
             args.extend(repo.iter().map(|repo| format!("--repo={repo}")));
         }
-        ChartOrigin::Archive { url, sha256 } => {
-            args.push(fetched.insert(archive::fetch(host, work, url, sha256).await?).clone());
-        }
+        ChartOrigin::Archive { .. } => {}
         ChartOrigin::Sent(path) => {
-            write_files(host, &folder, content).await?;
+            write_files(host, folder, content).await?;
             args.push(format!("{folder}/{path}"));
         }
     }
@@ -127,21 +166,7 @@ pub(super) async fn install(
         host.write(&path, values.expose().as_bytes(), 0o600).await?;
         args.push(format!("--values={path}"));
     }
-    // The three-way merge keeps fields that others have set, and has no conflicts with them.
-    let flags = ["--create-namespace", "--reset-values", "--server-side=false", "--hide-notes"];
-    args.extend(flags.map(str::to_owned));
-    args.push(format!("--labels={MARK}={revision}"));
-    args.extend(chart.take_ownership.then(|| "--take-ownership".to_owned()));
-    work.progress.doing(ActivityKind::Own, format!("helm upgrade --install {name}"));
-    let limit = Duration::from_secs(addon.timeout_s);
-    let ran = helm::run(host, work, &chart.helm, namespace, args, limit).await;
-    if let Some(path) = fetched {
-        host.remove(&path).await?;
-    }
-    ran?;
-    let release = Release::read(host, name, namespace).await?;
-    let lost = || HostError::NotYet(format!("the release {name} that Helm has made is missing"));
-    release.map(|release| release.revision).ok_or_else(lost)
+    Ok(args)
 }
 
 async fn write_files(host: &dyn Host, folder: &str, content: &AddonContent) -> Result<()> {
@@ -154,17 +179,20 @@ async fn write_files(host: &dyn Host, folder: &str, content: &AddonContent) -> R
     Ok(())
 }
 
-/// Returns the workloads of the release, by the marks that Helm gives to each of its objects.
-pub(super) async fn workloads(host: &dyn Host, addon: &Addon) -> Result<Vec<ObjectId>> {
-    let kinds = [
+fn kinds() -> [ApiResource; 3] {
+    [
         ApiResource::erase::<DaemonSet>(&()),
         ApiResource::erase::<Deployment>(&()),
         ApiResource::erase::<StatefulSet>(&()),
-    ];
+    ]
+}
+
+/// Returns the workloads of the release, by the marks that Helm gives to each of its objects.
+pub(super) async fn workloads(host: &dyn Host, addon: &Addon) -> Result<Vec<ObjectId>> {
     let marks = [("name", &addon.name), ("namespace", &addon.namespace)]
         .map(|(field, value)| (format!("meta.helm.sh/release-{field}"), value));
     let mut found = Vec::new();
-    for kind in kinds {
+    for kind in kinds() {
         let api: Api<PartialObjectMeta<DynamicObject>> =
             Api::all_with(host.client(&ApiServer::Own).await?, &kind);
         let selection = ListParams::default().labels("app.kubernetes.io/managed-by=Helm");

@@ -26,15 +26,7 @@ pub(super) async fn install(host: &dyn Host, work: &Work<'_>, helm: &Helm) -> Re
     if runs(host, helm).await? {
         return Ok(());
     }
-    let architecture = match host.machine().await?.architecture.as_str() {
-        "aarch64" | "arm64" => "arm64",
-        _ => "amd64",
-    };
-    let source = helm.archives.get(architecture).ok_or_else(|| {
-        HostError::Refused(format!(
-            "cluster.yaml has no Helm for {architecture}: add its digest to spec.helm.sha256"
-        ))
-    })?;
+    let source = source(host, helm).await?;
     let path = archive::fetch(host, work, &source.url, &digest(host, work, source).await?).await?;
     work.progress.doing(ActivityKind::Own, format!("unpacking Helm {}", helm.version));
     archive::unpack_programs(host, work, &path, &["helm"], helm.version).await?;
@@ -45,6 +37,37 @@ pub(super) async fn install(host: &dyn Host, work: &Work<'_>, helm: &Helm) -> Re
         "{} contains no Helm {} for this machine: correct spec.helm",
         source.url, helm.version
     )))
+}
+
+/// Returns the path of the program. If it is not installed, it is unpacked into a folder.
+pub(super) async fn borrow(
+    host: &dyn Host,
+    work: &Work<'_>,
+    helm: &Helm,
+    folder: &str,
+) -> Result<String> {
+    if runs(host, helm).await? {
+        return Ok(program(helm));
+    }
+    let source = source(host, helm).await?;
+    let sha256 = digest(host, work, source).await?;
+    let path = archive::fetch_now(host, &source.url, &sha256, format!("{folder}/helm.tgz")).await?;
+    let mut args = vec!["--extract", "--gzip", "--file", &path, "--directory", folder];
+    args.extend(["--no-same-owner", "--strip-components=1", "--wildcards", "*/helm"]);
+    host.output_of(&Command::new("tar", &args)).await?;
+    Ok(format!("{folder}/helm"))
+}
+
+async fn source<'a>(host: &dyn Host, helm: &'a Helm) -> Result<&'a HelmArchive> {
+    let architecture = match host.machine().await?.architecture.as_str() {
+        "aarch64" | "arm64" => "arm64",
+        _ => "amd64",
+    };
+    helm.archives.get(architecture).ok_or_else(|| {
+        HostError::Refused(format!(
+            "cluster.yaml has no Helm for {architecture}: add its digest to spec.helm.sha256"
+        ))
+    })
 }
 
 async fn runs(host: &dyn Host, helm: &Helm) -> Result<bool> {
@@ -69,7 +92,25 @@ async fn digest(host: &dyn Host, work: &Work<'_>, source: &HelmArchive) -> Resul
     })
 }
 
-/// Runs Helm as the cluster's administrator, without the repositories and plugins of root.
+/// Returns a command as the cluster's administrator, without the repositories and plugins of root.
+pub(super) async fn command(
+    host: &dyn Host,
+    program: &str,
+    namespace: &str,
+    args: Vec<String>,
+    folder: &str,
+) -> Result<Command> {
+    let mut command = Command { args, ..Command::new(program, &[]) };
+    command.args.push(format!("--kubeconfig={ADMIN_CONF}"));
+    command.args.push(format!("--namespace={namespace}"));
+    command.env = proxy::variables(host).await?;
+    for name in ["HELM_CACHE_HOME", "HELM_CONFIG_HOME", "HELM_DATA_HOME", "KUBECACHEDIR"] {
+        command.env.push((name.to_owned(), format!("{folder}/home")));
+    }
+    Ok(command)
+}
+
+/// Runs a command that changes a release.
 pub(super) async fn run(
     host: &dyn Host,
     work: &Work<'_>,
@@ -80,14 +121,9 @@ pub(super) async fn run(
 ) -> Result<()> {
     // The timeout applies to the hooks before a change, and again to those after it.
     let deadline = timeout.saturating_mul(2).saturating_add(BESIDE_HOOKS);
-    let mut command = Command { args, ..Command::new(&program(helm), &[]).within(deadline) };
-    command.args.push(format!("--kubeconfig={ADMIN_CONF}"));
-    command.args.push(format!("--namespace={namespace}"));
+    let mut command =
+        command(host, &program(helm), namespace, args, FOLDER).await?.within(deadline);
     command.args.push(format!("--timeout={}s", timeout.as_secs()));
-    command.env = proxy::variables(host).await?;
-    for name in ["HELM_CACHE_HOME", "HELM_CONFIG_HOME", "HELM_DATA_HOME", "KUBECACHEDIR"] {
-        command.env.push((name.to_owned(), format!("{FOLDER}/home")));
-    }
     let afterwards = Some(format!("/bin/rm -rf {FOLDER}"));
     host.run_unit(&Unit { afterwards, ..Unit::new(Profile::Client, command) }, work.progress).await
 }

@@ -9,7 +9,7 @@ use quorate_proto::{Drift, Finding};
 use serde_json::json;
 
 use super::record::Record;
-use super::{chart, manifests, ready};
+use super::{chart, manifests, plugin_edits, ready};
 use crate::goal::Work;
 use crate::host::{Host, HostError, Result};
 use crate::kubernetes::config_maps;
@@ -18,8 +18,7 @@ use crate::kubernetes::workloads::{self, Id, Kind, NETWORK_RECORD};
 pub(in crate::goal) async fn check(host: &dyn Host, addon: &Addon) -> Result<Finding> {
     let record = Record::read(host, &addon.name).await?;
     let record = record.as_ref();
-    let refusals = [other_place(addon, record), second_network(host, addon, record).await?];
-    if let Some(refused) = Finding::refused(refusals.into_iter().flatten()) {
+    if let Some(refused) = Finding::refused(other_place(addon, record)) {
         return Ok(refused);
     }
     let what = || format!("add-on {}", addon.name);
@@ -34,10 +33,19 @@ pub(in crate::goal) async fn check(host: &dyn Host, addon: &Addon) -> Result<Fin
         AddonSource::Manifests(objects) => {
             manifests::differences(host, addon, objects, record, changes).await?
         }
-        AddonSource::Chart(_) => [changes, chart::differences(host, addon, record).await?].concat(),
+        AddonSource::Chart(_) => {
+            [changes, Box::pin(chart::differences(host, addon, record)).await?].concat()
+        }
     });
     if drifts.is_empty() && addon.stage == AddonStage::Network && !is_network(host, addon).await? {
         drifts.push(Drift::new("the network plugin", "not recorded", &addon.name));
+    }
+    if !drifts.is_empty() && addon.stage == AddonStage::Network {
+        let mut reasons = Box::pin(plugin_edits::of_addon(host, addon)).await?;
+        reasons.extend(Box::pin(second_network(host, addon, record)).await?);
+        if let Some(refused) = Finding::refused(reasons) {
+            return Ok(refused);
+        }
     }
     let is_running = installed.is_some() || drifts.iter().any(|drift| drift.foreign);
     Ok(Finding::from_drifts(drifts.into_iter().map(|it| if is_running { it.in_use() } else { it })))
@@ -68,7 +76,8 @@ pub(in crate::goal) async fn apply(host: &dyn Host, work: &Work<'_>, addon: &Add
             (kept, None)
         }
         AddonSource::Chart(source) => {
-            let revision = Box::pin(chart::install(host, work, addon, source, content)).await?;
+            let revision =
+                Box::pin(chart::install(host, work, (addon, source), content, &mut record)).await?;
             (chart::workloads(host, addon).await?, Some(revision))
         }
     };
@@ -81,7 +90,7 @@ pub(in crate::goal) async fn apply(host: &dyn Host, work: &Work<'_>, addon: &Add
     record.write(host, &addon.name).await?;
     // The first pods of a new cluster may need nodes and add-ons that come later.
     if addon.wait && (is_running || addon.stage == AddonStage::Last) {
-        ready::wait(host, work, &addon.name, Duration::from_secs(addon.timeout_s)).await?;
+        ready::wait(host, work, &addon.name, Duration::from_secs(addon.timeout_s), true).await?;
     }
     Ok(())
 }
@@ -96,6 +105,7 @@ fn empty(addon: &Addon) -> Record {
         revision: None,
         is_of_others: false,
         is_changing: false,
+        is_rolling_back: false,
     }
 }
 
@@ -131,9 +141,6 @@ async fn second_network(
     addon: &Addon,
     record: Option<&Record>,
 ) -> Result<Option<String>> {
-    if addon.stage != AddonStage::Network || is_network(host, addon).await? {
-        return Ok(None);
-    }
     let mut own = record.map(|record| record.objects.clone()).unwrap_or_default();
     own.extend_from_slice(&addon.operands);
     match &addon.source {
@@ -145,7 +152,8 @@ async fn second_network(
     Ok(former.map(|former| {
         format!(
             "{former} belongs to the network of the cluster: it would run side by side with \
-             {}. Set the former plugin in spec.network.plugin; to change the network, delete \
+             {}. Set the former plugin in spec.network.plugin, or `none` if others have installed \
+             it; to change the network, delete \
              that DaemonSet first, which interrupts all pods",
             addon.name
         )

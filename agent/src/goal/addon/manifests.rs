@@ -20,8 +20,12 @@ use crate::kubernetes::{by_quorate, unless_gone};
 /// The annotation with the name of the add-on that has applied an object last.
 const OWNER: &str = "quorate.dev/addon";
 /// Their deletion would take data with it, also of others.
-const KEPT: [&str; 4] =
+pub(super) const KEPT: [&str; 4] =
     ["CustomResourceDefinition", "Namespace", "PersistentVolume", "PersistentVolumeClaim"];
+
+/// Most bytes of changed objects whose fields a check names. Each costs a dry run, and counts as at
+/// least a hundredth of this.
+const COMPARED_BYTES: usize = 400 << 10;
 
 /// Returns what `apply` and `prune` would do. `changes` are the differences of the inputs.
 pub(super) async fn differences(
@@ -32,7 +36,7 @@ pub(super) async fn differences(
     changes: Vec<Drift>,
 ) -> Result<Vec<Drift>> {
     let mut kinds = Kinds::new(host, &addon.namespace).await?;
-    let mut drifts = Vec::new();
+    let (mut drifts, mut compared) = (Vec::new(), 0);
     for object in objects {
         let what = object.id.to_string();
         let is_changed = changes.iter().any(|change| change.what == what);
@@ -49,7 +53,13 @@ pub(super) async fn differences(
                 drifts.push(Drift::new(what, "installed by others", AS_WRITTEN).foreign());
             }
             Some((located, _)) if is_changed => {
-                drifts.extend(Box::pin(changed_fields(&located, addon, object)).await?);
+                compared +=
+                    object.content.as_ref().map_or(0, String::len).max(COMPARED_BYTES / 100);
+                if compared > COMPARED_BYTES {
+                    drifts.push(Drift::new(what, "different", AS_WRITTEN));
+                } else {
+                    drifts.extend(Box::pin(changed_fields(&located, addon, object)).await?);
+                }
             }
             Some(_) => {}
         }
@@ -67,6 +77,10 @@ const AS_WRITTEN: &str = "as in the manifest";
 
 pub(super) fn deletion(id: &ObjectId) -> Drift {
     Drift::new(id.to_string(), "present", "deleted")
+}
+
+pub(super) fn retention(id: &ObjectId) -> Drift {
+    Drift::new(id.to_string(), "present", "kept, until you remove it with kubectl")
 }
 
 /// Returns the fields that an object changes. Every role may send any manifest for a check, so it

@@ -1,10 +1,16 @@
 //! Goals of add-ons. A record in the cluster has the inputs of each, so that every control plane
 //! can check it without Helm.
 
+mod calico;
 mod chart;
+mod failed;
 mod helm;
 pub(super) mod installed;
 mod manifests;
+pub(super) mod plugin_edits;
+mod present;
+pub(super) mod preview;
 pub(super) mod ready;
 mod record;
+mod release;
 pub(super) mod removed;

@@ -29,6 +29,9 @@ pub(super) struct Record {
     pub is_of_others: bool,
     /// A change has begun, and has not ended.
     pub is_changing: bool,
+    /// The same for a rollback, whose revision has no mark of quorate.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_rolling_back: bool,
 }
 
 fn config_map(name: &str) -> String {
@@ -61,7 +64,9 @@ impl Record {
         let mut drifts = Vec::new();
         for (name, wanted) in &addon.values {
             let found = former.remove(name);
-            if found.as_ref() != Some(wanted) {
+            // 0.2.0 has recorded only the files of a local chart.
+            let is_implied = found.is_none() && name == Addon::CHART && addon.has_local_chart();
+            if found.as_ref() != Some(wanted) && !is_implied {
                 drifts.push(Drift::new(name, found.as_deref().unwrap_or(UNSET), wanted));
             }
         }

@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 
 use super::rollout;
 use crate::goal::Work;
+use crate::goal::addon::plugin_edits;
 use crate::goal::merge::{self, Owner};
 use crate::goal::objects::Source;
 use crate::host::{Host, HostError, Result};
@@ -36,12 +37,15 @@ pub(super) async fn check(host: &dyn Host, manifest: &Manifest) -> Result<Findin
     if let Some(why) = second_network(host, &manifest.name, &objects).await? {
         return Ok(Finding::Refused { why });
     }
+    let all = documents(manifest)?;
+    let reasons =
+        Box::pin(plugin_edits::of_manifest(host, &manifest.name, "default", &all)).await?;
+    if let Some(refused) = Finding::refused(reasons) {
+        return Ok(refused);
+    }
     for object in &objects {
         let api = like(host, object).await?;
         let Some(found) = api.get_opt(&object.name_any()).await? else { continue };
-        if let Some(why) = other_backend(&manifest.name, &found, object) {
-            return Ok(Finding::Refused { why });
-        }
         drifts.extend(overwritten(&api, &found, object).await?.into_iter().map(Drift::in_use));
     }
     Ok(Finding::Drifted(drifts))
@@ -130,26 +134,12 @@ async fn second_network(
         format!(
             "DaemonSet {} belongs to the network of the cluster, and the manifest of {name} \
              does not have it: two networks would run side by side. Set the former plugin in \
-             spec.network.plugin; to change the network, delete that DaemonSet first, which \
+             spec.network.plugin, or `none` if others have installed it; to change the \
+             network, delete that DaemonSet first, which \
              interrupts all pods",
             former.name
         )
     }))
-}
-
-/// Returns the same for the backend in a ConfigMap of flannel.
-fn other_backend(name: &str, found: &DynamicObject, wanted: &DynamicObject) -> Option<String> {
-    let backend = |map: &DynamicObject| {
-        let network = map.data.get("data")?.get("net-conf.json")?.as_str()?;
-        serde_json::from_str::<Value>(network).ok()?.get("Backend").cloned()
-    };
-    let (found, wanted) = (backend(found)?, backend(wanted)?);
-    (found != wanted).then(|| {
-        format!(
-            "the backend of {name} is {found}, and {wanted} in cluster.yaml: nodes with different \
-             backends do not reach each other's pods. Set the former one in spec.network.plugin"
-        )
-    })
 }
 
 /// Returns the start of a digest. The filter for secrets would hide a whole digest like a key.

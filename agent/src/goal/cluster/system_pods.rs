@@ -38,12 +38,22 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>) -> Result<()> {
 
 /// Returns why a workload lacks more pods than there are nodes that are not Ready.
 pub(in crate::goal) fn shortcoming(workload: &Workload, not_ready: usize) -> Option<String> {
-    let Workload { kind, strategy, is_observed, desired, updated, ready, .. } = *workload;
-    if !is_observed || (updated + not_ready < desired && strategy != Strategy::Manual) {
-        return Some("not rolled out yet".to_owned());
+    let Workload { kind, strategy, is_observed, desired, updated, former, .. } = *workload;
+    let ready = if workload.min_ready_s == 0 { workload.ready } else { workload.available };
+    // During a surge, the ready pods may all be former ones.
+    let has_former = former > not_ready || (former > 0 && ready <= former);
+    let is_overdue = workload.is_overdue && not_ready == 0;
+    let is_rolling = updated + not_ready < desired || has_former || is_overdue;
+    if !is_observed || (is_rolling && strategy != Strategy::Manual) {
+        let why = if is_observed && is_overdue {
+            "past its progress deadline"
+        } else {
+            "not rolled out yet"
+        };
+        return Some(why.to_owned());
     }
     let is_down = kind == Kind::Deployment && ready == 0 && desired > 0;
-    (is_down || ready + not_ready < desired).then(|| format!("{ready} ready"))
+    (is_down || ready + not_ready < desired.max(updated)).then(|| format!("{ready} ready"))
 }
 
 #[cfg(test)]
@@ -77,6 +87,13 @@ mod tests {
             daemon_set(&set(5, 5, 1), 0).is_some(),
             "the status is older than the specification"
         );
+    }
+
+    #[test]
+    fn former_pod_is_not_ready_for_its_successor() {
+        let status = json!({"replicas": 2, "updatedReplicas": 1, "readyReplicas": 1});
+        let surging = json!({"spec": {"replicas": 1}, "status": status});
+        assert!(deployment(&surging, 0).is_some() && deployment(&surging, 1).is_some());
     }
 
     #[test]

@@ -65,6 +65,8 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> 
     restart_plugin(host, work, name, &object).await?;
     if has_stale_bridge(host, &object).await? {
         replace_bridge(host, work, name, &subnets(&object)).await?;
+    } else if !has_flannel {
+        Box::pin(renew_addresses(host, work, node)).await?;
     }
     host.remove(PENDING).await
 }
@@ -115,6 +117,53 @@ async fn restart_plugin(
         if pods::is_network_plugin(pod) && pod.creation_timestamp() < node.creation_timestamp() {
             restart(host, work, pod).await?;
         }
+    }
+    Ok(())
+}
+
+/// Restarts the pods whose address is outside of the Node's subnets: Cilium drops their endpoints,
+/// and Calico has released their addresses together with the former Node.
+async fn renew_addresses(host: &dyn Host, work: &Work<'_>, on: &KubeNode) -> Result<()> {
+    let (name, cluster) = (&on.node, &on.cluster);
+    let allocates = !cluster.custom.without_pod_subnet
+        && cluster.extra_args.controller_manager.get("allocate-node-cidrs") != Some("false");
+    if !allocates || own_pods(host, name).await?.iter().all(|it| pods::own_addresses(it).is_empty())
+    {
+        return Ok(());
+    }
+    let has_subnet = async || {
+        let is_complete = nodes::own(host, name).await?.is_some_and(|it| !subnets(&it).is_empty());
+        Ok(Finding::from_drifts((!is_complete).then(|| unregistered(name))))
+    };
+    wait::until(has_subnet, host, work, "the Node has its subnet", TIMEOUT).await?;
+    let node = nodes::own(host, name).await?.unwrap_or_default();
+    let (subnets, registered) = (subnets(&node), node.creation_timestamp());
+    let mut stale = own_pods(host, name).await?;
+    stale.retain(|pod| {
+        let is_foreign = |address: &IpAddr| !subnets.iter().any(|it| it.contains(address));
+        pod.creation_timestamp() < registered && pods::own_addresses(pod).iter().any(is_foreign)
+    });
+    if stale.is_empty() {
+        return Ok(());
+    }
+    // The former process of the plugin would give out the former addresses again.
+    let has_restarted = async || {
+        let is_late = |pod: &&Pod| {
+            let mut containers =
+                pod.status.iter().flat_map(|it| it.container_statuses.iter().flatten());
+            let is_former = containers.any(|it| {
+                it.state.as_ref().and_then(|it| it.running.as_ref()?.started_at.clone())
+                    < registered
+            });
+            pods::is_network_plugin(pod) && (is_former || !pods::is_serving(pod))
+        };
+        let all = own_pods(host, name).await?;
+        let late = all.iter().filter(is_late);
+        Ok(Finding::from_drifts(late.map(|it| Drift::new(full_name(it), "not ready", "ready"))))
+    };
+    wait::until(has_restarted, host, work, "the network plugin has restarted", TIMEOUT).await?;
+    for pod in &stale {
+        restart(host, work, pod).await?;
     }
     Ok(())
 }

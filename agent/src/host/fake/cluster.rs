@@ -19,6 +19,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use quorate_proto::{Divergence, EtcdFacts, EtcdMember};
 use serde_json::Value;
 
+pub(super) use self::objects::merge;
 use super::{State, failed, printed};
 use crate::host::{ApiAnswer, ApiMethod, ApiRequest, ApiServer, Command, HostError, Output};
 use crate::kubeadm::manifest;

@@ -6,8 +6,9 @@ use std::process::{ExitStatus, Stdio};
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
+use quorate_proto::Secret;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::process::Child;
+use tokio::process::{Child, ChildStdin};
 use tokio::time;
 
 use crate::host::command::last_lines;
@@ -48,10 +49,12 @@ pub(super) fn stream(command: &Command, path: &str) -> Result<BoxStream<'static,
         source,
     };
     let (mut child, group) = spawn(command, path).map_err(|error| failed(command, error))?;
-    let stderr = child.stderr.take();
+    let (stdin, stderr, input) = (child.stdin.take(), child.stderr.take(), command.stdin.clone());
     let errors = tokio::spawn(async move {
         let mut errors = Vec::new();
-        collect(stderr, &mut errors).await.ok();
+        let ((), collected) =
+            tokio::join!(feed(stdin, input.as_ref()), collect(stderr, &mut errors));
+        collected.ok();
         text(&errors)
     });
     let running = (command.clone(), child, group, errors);
@@ -98,17 +101,19 @@ async fn finish(
     stderr: &mut Vec<u8>,
 ) -> std::io::Result<ExitStatus> {
     let (stdin, out, err) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
-    let feed = async {
-        if let (Some(mut stdin), Some(input)) = (stdin, &command.stdin) {
-            // A program may exit before it has read all input. Its status shows whether that is an
-            // error.
-            stdin.write_all(input.expose().as_bytes()).await.ok();
-        }
-    };
+    let feed = feed(stdin, command.stdin.as_ref());
     let (_, out, err, status) =
         tokio::join!(feed, collect(out, stdout), collect(err, stderr), child.wait());
     out.and(err)?;
     status
+}
+
+async fn feed(stdin: Option<ChildStdin>, input: Option<&Secret>) {
+    if let (Some(mut stdin), Some(input)) = (stdin, input) {
+        // A program may exit before it has read all input. Its status shows whether that is an
+        // error.
+        stdin.write_all(input.expose().as_bytes()).await.ok();
+    }
 }
 
 async fn collect(from: Option<impl AsyncRead + Unpin>, into: &mut Vec<u8>) -> std::io::Result<()> {

@@ -11,7 +11,7 @@ use super::*;
 const WEB: &str = "/apis/apps/v1/namespaces/shop/deployments/web";
 const SETTINGS: &str = "/api/v1/namespaces/shop/configmaps/settings";
 const PASSWORD: &str = "/api/v1/namespaces/shop/secrets/password";
-const REVISION: &str = "/api/v1/namespaces/shop/secrets/sh.helm.release.v1.web.v";
+pub(super) const REVISION: &str = "/api/v1/namespaces/shop/secrets/sh.helm.release.v1.web.v";
 
 pub(super) fn goals() -> Vec<Goal> {
     let ready = AddonReadiness { name: "web".to_owned(), timeout_s: 60 };
@@ -28,7 +28,7 @@ fn addon(source: AddonSource, values: Vec<(String, String)>) -> Addon {
     Addon { name, namespace, source, values, stage, timeout_s: 60, wait: true, operands }
 }
 
-fn chart(replicas: &str) -> Addon {
+pub(super) fn chart(replicas: &str) -> Addon {
     let origin = ChartOrigin::Sent("chart".to_owned());
     let chart = Chart { helm: helm(), origin, take_ownership: false };
     addon(AddonSource::Chart(chart), vec![("values.replicas".to_owned(), replicas.to_owned())])
@@ -37,7 +37,12 @@ fn chart(replicas: &str) -> Addon {
 fn manifests(objects: &[(&str, &str, Value)]) -> Addon {
     let (mut all, mut values) = (Vec::new(), Vec::new());
     for (kind, name, data) in objects {
-        let api_version = if *kind == "Widget" { "example.org/v1" } else { "v1" }.to_owned();
+        let api_version = match *kind {
+            "Widget" => "example.org/v1",
+            "StatefulSet" => "apps/v1",
+            _ => "v1",
+        }
+        .to_owned();
         let json = json!({"apiVersion": api_version, "kind": kind, "metadata": {"name": name}, "data": data});
         let (kind, name) = ((*kind).to_owned(), (*name).to_owned());
         let id = ObjectId { api_version, kind, namespace: None, name };
@@ -51,16 +56,16 @@ fn settings(colour: &str) -> (&str, &str, Value) {
     ("ConfigMap", "settings", json!({"colour": colour}))
 }
 
-fn installed(addon: Addon) -> Goal {
+pub(super) fn installed(addon: Addon) -> Goal {
     Goal::Cluster(ClusterGoal::AddonInstalled(Box::new(addon)))
 }
 
-fn removed() -> Goal {
+pub(super) fn removed() -> Goal {
     let removal = AddonRemoval { name: "web".to_owned(), helm: helm(), timeout_s: 60 };
     Goal::Cluster(ClusterGoal::AddonRemoved(removal))
 }
 
-fn with_values(values: &str) -> JoinMaterial {
+pub(super) fn with_values(values: &str) -> JoinMaterial {
     let secret = |text: &str| Secret::new(text.to_owned());
     let password = r#"{"apiVersion":"v1","kind":"Secret","metadata":{"name":"password"}}"#;
     let content = AddonContent {
@@ -71,9 +76,14 @@ fn with_values(values: &str) -> JoinMaterial {
     JoinMaterial { addons: [("web".to_owned(), content)].into(), ..sample::material() }
 }
 
-async fn cluster() -> FakeHost {
+pub(super) async fn cluster() -> FakeHost {
     let host = initialised().await;
-    let kinds = [("ConfigMap", true), ("Secret", true), ("PersistentVolume", false)];
+    let kinds = [
+        ("ConfigMap", true),
+        ("Secret", true),
+        ("PersistentVolume", false),
+        ("PersistentVolumeClaim", true),
+    ];
     let resources = kinds.map(|(kind, namespaced)| {
         let name = format!("{}s", kind.to_lowercase());
         json!({"kind": kind, "name": name, "namespaced": namespaced})
@@ -82,11 +92,11 @@ async fn cluster() -> FakeHost {
     host
 }
 
-async fn install(addon: Addon, host: &FakeHost) {
+pub(super) async fn install(addon: Addon, host: &FakeHost) {
     bring_up(&[installed(addon)], host, &with_values("")).await;
 }
 
-async fn drifts(addon: Addon, host: &FakeHost) -> Vec<Drift> {
+pub(super) async fn drifts(addon: Addon, host: &FakeHost) -> Vec<Drift> {
     let finding = check(&installed(addon), host).await;
     let Finding::Drifted(drifts) = finding else { panic!("{finding:?}") };
     drifts
@@ -219,6 +229,61 @@ async fn unknown_kind_is_awaited() {
     assert!(matches!(&waited, Err(HostError::WaitTimeout(why)) if why.contains("Widget")));
 }
 
+#[tokio::test(start_paused = true)]
+async fn starting_aggregated_api_is_awaited() {
+    let host = cluster().await;
+    let addon = manifests(&[("Widget", "one", Value::Null)]);
+    edit(&host, "/apis/example.org/v1", |it| it["kind"] = "Status".into());
+    let (progress, material) = (Progress::new(mpsc::unbounded_channel().0), with_values(""));
+    let AddonSource::Manifests(objects) = &addon.source else { panic!() };
+    let source = crate::goal::objects::Source {
+        name: "web",
+        namespace: "shop",
+        mark: None,
+        limit: std::time::Duration::from_secs(1),
+    };
+    let work = Work { progress: &progress, material: Some(&material) };
+    let waited = source.apply(&host, &work, &[(&objects[0].id, "{}")]).await;
+    assert!(matches!(&waited, Err(HostError::WaitTimeout(why)) if why.contains("unavailable")));
+}
+
+#[tokio::test]
+async fn large_change_has_few_dry_runs() {
+    let (host, names) = (cluster().await, Vec::from_iter((0..32).map(|it| format!("part-{it}"))));
+    let edition = |text: &str| {
+        let data = json!({"text": text.repeat(90_000)});
+        let mut addon = manifests(&Vec::from_iter(
+            names.iter().map(|it| ("ConfigMap", it.as_str(), data.clone())),
+        ));
+        addon.values.iter_mut().for_each(|(_, digest)| *digest = text.to_owned());
+        addon
+    };
+    install(edition("1"), &host).await;
+    let before = host.state().cluster.shared().requests;
+    assert_eq!(drifts(edition("2"), &host).await.len(), 32);
+    assert!(host.state().cluster.shared().requests - before < 64);
+}
+
+#[tokio::test]
+async fn pod_of_a_failed_roll_out_is_replaced() {
+    let host = cluster().await;
+    let pod = |name: &str| format!("/api/v1/namespaces/shop/pods/{name}");
+    edit(&host, "/apis/apps/v1/namespaces/shop/statefulsets/db", |it| {
+        let status = json!({"replicas": 3, "currentRevision": "old", "updateRevision": "new"});
+        *it = json!({"spec": {"replicas": 3}, "status": status});
+    });
+    for revision in ["old", "failed", "new"] {
+        let owners = json!([{"kind": "StatefulSet", "name": "db"}]);
+        let metadata =
+            json!({"labels": {"controller-revision-hash": revision}, "ownerReferences": owners});
+        edit(&host, &pod(revision), |it| it["metadata"] = metadata);
+    }
+    let goal = installed(manifests(&[("StatefulSet", "db", Value::Null)]));
+    apply(&goal, &host, &with_values("")).await.unwrap_err();
+    let exists = ["old", "failed", "new"].map(|it| !object(&host, &pod(it)).is_null());
+    assert_eq!(exists, [true, false, true]);
+}
+
 #[tokio::test]
 async fn second_place_and_second_network_are_refused() {
     let host = cluster().await;
@@ -241,5 +306,9 @@ async fn record_of_version_1_is_read() {
     edit(&host, "/api/v1/namespaces/kube-system/configmaps/quorate-addon-web", |it| {
         it["data"]["record"] = stored.into();
     });
+    // It has no input with the version of a local chart.
+    let mut titled = chart("1");
+    titled.values.push((Addon::CHART.to_owned(), "web 1.0.0".to_owned()));
+    assert_satisfied(&installed(titled), &host).await;
     assert_satisfied(&installed(chart("1")), &host).await;
 }

@@ -83,3 +83,28 @@ async fn deleted_node_registers_with_a_new_bridge() {
         assert!(!host.state().files.contains_key(BRIDGE));
     }
 }
+
+#[tokio::test]
+async fn pods_outside_of_the_new_subnet_restart() {
+    let ((host, _), goal) = (joined(Entry::Worker).await, of_worker(KubeadmGoal::NodeRegistered));
+    host.state().put("/run/quorate/registered-again", "");
+    edit(&host, "/api/v1/nodes/worker-1", |it| {
+        it["metadata"]["creationTimestamp"] = "2026-03-02T12:00:00Z".into();
+    });
+    for (name, address, is_on_host) in [
+        ("outside", "10.244.3.7", false),
+        ("inside", "10.244.9.7", false),
+        ("host", "10.77.0.21", true),
+    ] {
+        edit(&host, &format!("/api/v1/namespaces/shop/pods/{name}"), |it| {
+            let spec = json!({"nodeName": "worker-1", "hostNetwork": is_on_host});
+            *it = json!({"spec": spec, "status": {"podIPs": [{"ip": address}]}});
+        });
+    }
+    let (sender, mut events) = mpsc::unbounded_channel();
+    let work = Work { progress: &Progress::new(sender), material: None };
+    of(&goal).apply(&host, &work).await.unwrap();
+    let texts = std::iter::from_fn(|| events.try_recv().ok()).map(|it| format!("{it:?}"));
+    let restarts = Vec::from_iter(texts.filter(|it| it.contains("restarting pod")));
+    assert!(matches!(&restarts[..], [only] if only.contains("shop/outside")), "{restarts:?}");
+}

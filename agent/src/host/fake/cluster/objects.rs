@@ -92,7 +92,7 @@ pub(super) fn table_of_nodes(shared: &Shared, nodes: &Value) -> Value {
 fn discovery(path: &str) -> Option<Value> {
     let kinds: &[&str] = match path {
         "/api/v1" => &["ConfigMap", "Namespace", "Secret", "Service", "ServiceAccount"],
-        "/apis/apps/v1" => &["DaemonSet", "Deployment"],
+        "/apis/apps/v1" => &["DaemonSet", "Deployment", "StatefulSet"],
         "/apis/rbac.authorization.k8s.io/v1" => &["ClusterRole", "ClusterRoleBinding"],
         _ => return None,
     };
@@ -114,7 +114,7 @@ pub(super) fn has_full_budget(shared: &Shared) -> bool {
 }
 
 /// Applies a merge patch (RFC 7386).
-pub(super) fn merge(object: &mut Value, patch: &Value) {
+pub(in crate::host::fake) fn merge(object: &mut Value, patch: &Value) {
     let Value::Object(fields) = patch else {
         *object = patch.clone();
         return;
@@ -145,6 +145,7 @@ fn is_list(path: &str) -> bool {
         "statefulsets",
         "clusterrolebindings",
         "poddisruptionbudgets",
+        "tigerastatuses",
     ];
     path.rsplit('/').next().is_some_and(|last| lists.contains(&last))
 }

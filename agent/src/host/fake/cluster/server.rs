@@ -55,6 +55,9 @@ pub(super) fn get(state: &State, path: &str) -> ApiAnswer {
         shared.throttled -= 1;
         return status(429, "too many requests");
     }
+    if shared.objects.get(path).is_some_and(|it| it["kind"] == "Status") {
+        return status(503, "the server is currently unable to handle the request");
+    }
     if query.contains("watch=true") || (shared.pages_expire && query.contains("continue=")) {
         return status(410, "the version is too old");
     }
