@@ -9,14 +9,12 @@ use std::process::Command;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use quorate_proto::goal::{Addon, AddonContent, ChartOrigin, HelmArchive};
-use serde_json::Value;
-use serde_saphyr::{DuplicateKeyPolicy, Options};
 
 use super::create::Parts;
 use super::programs::{fetch, files, make_folder, run, write};
 use super::{BundleError, HELM, chart_path, failed};
 use crate::spec::needs::images_of_manifests;
-use crate::spec::{Architecture, images_in};
+use crate::spec::{Architecture, images_in, manifest_documents};
 
 /// Adds Helm and the charts to the bundle, and returns the images of all add-ons.
 pub(super) fn collect(parts: &Parts<'_>) -> Result<BTreeSet<String>, BundleError> {
@@ -107,15 +105,7 @@ fn rendered_images(
 
 /// Returns `None` if a document cannot be read.
 fn images_of_documents(rendered: &str) -> Option<BTreeSet<String>> {
-    // Charts repeat keys, which Kubernetes accepts. One document at a time stays within the limits
-    // of the parser.
-    let read = |text| {
-        let mut options = Options::default();
-        options.duplicate_keys = DuplicateKeyPolicy::LastWins;
-        serde_saphyr::from_multiple_with_options::<Value>(text, options).ok()
-    };
-    let documents: Option<Vec<_>> = rendered.split("\n---\n").map(read).collect();
-    Some(documents?.iter().flatten().flat_map(images_in).collect())
+    Some(manifest_documents(rendered).ok()?.iter().flat_map(images_in).collect())
 }
 
 #[cfg(test)]

@@ -46,6 +46,7 @@ use parser::foreign::Foreign;
 pub use parser::problem::{Problem, Problems, Severity};
 pub(crate) use parser::problem::{first_few, plural};
 use parser::report::Report;
+pub(crate) use parser::yaml::kubectl::documents as manifest_documents;
 pub(crate) use parser::yaml::value as document;
 use parser::{companion, file, normal, schema};
 use quorate_proto::{Sha256, Version};
@@ -228,7 +229,8 @@ fn cluster(
         plugin: &plugin,
         endpoint: &serving.endpoint,
         kubeadm: &kubeadm,
-        nodes: all.iter().filter(|node| node.has_kubelet()).count(),
+        machines: &all,
+        is_node_local: serving.load_balancer.as_ref().is_some_and(|it| it.node_local.is_some()),
         folder,
     };
     let addons = addons::addons(file, &around, report);

@@ -4,6 +4,8 @@ mod chart;
 mod helm;
 mod manifests;
 pub(in crate::spec) mod network;
+mod plugin_values;
+mod values;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -18,7 +20,7 @@ use serde_json::Value;
 use super::images;
 use super::kubeadm::Kubeadm;
 use super::version::is_label;
-use crate::spec::model::cluster::{Network, Plugin};
+use crate::spec::model::cluster::{Network, NodeSpec, Plugin};
 use crate::spec::parser::file;
 use crate::spec::parser::report::Report;
 
@@ -46,6 +48,10 @@ impl Addons {
         self.installed.iter().map(|(addon, _)| addon)
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.installed.is_empty() && self.uninstalled.is_empty()
+    }
+
     pub(crate) fn contents(&self) -> BTreeMap<String, AddonContent> {
         self.installed.iter().map(|(it, content)| (it.name.clone(), content.clone())).collect()
     }
@@ -66,8 +72,9 @@ pub(in crate::spec) struct Around<'a> {
     pub(in crate::spec) plugin: &'a Plugin,
     pub(in crate::spec) endpoint: &'a Endpoint,
     pub(in crate::spec) kubeadm: &'a Kubeadm,
-    /// The number of nodes with a kubelet.
-    pub(in crate::spec) nodes: usize,
+    pub(in crate::spec) machines: &'a [&'a NodeSpec],
+    /// Whether only the /etc/hosts of nodes has the name of the endpoint.
+    pub(in crate::spec) is_node_local: bool,
     pub(in crate::spec) folder: &'a Path,
 }
 
@@ -119,7 +126,7 @@ pub(in crate::spec) fn addons(
         }
         let namespace = namespace(entry, report);
         let read = match (&entry.file.chart, entry.file.manifests.is_empty()) {
-            (Some(_), true) => chart::read(entry, &addons.helm, around.folder, report),
+            (Some(_), true) => chart::read(entry, is_network, &addons.helm, around, report),
             (None, false) => manifests::read(entry, &namespace, &mut objects, around, report),
             (Some(_), false) | (None, true) => {
                 let hint = "write either `manifests: [FILE]` or `chart`; both make two add-ons";
@@ -143,6 +150,7 @@ pub(in crate::spec) fn addons(
         let hint = "write the name of an entry of spec.addons";
         report.error("spec.network.plugin.addon", format!("there is no add-on {name}"), hint);
     }
+    network::order_definitions(&mut addons, report);
     check_size(&addons, report);
     addons
 }

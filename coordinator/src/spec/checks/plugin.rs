@@ -15,7 +15,7 @@ use crate::spec::model::cluster::Plugin;
 use crate::spec::parser::companion::{LARGEST_MANIFEST, read};
 use crate::spec::parser::file::{self, FlannelBackend, PluginName, PluginSettings};
 use crate::spec::parser::report::Report;
-use crate::spec::parser::yaml;
+use crate::spec::parser::yaml::{self, kubectl};
 
 const PATH: &str = "spec.network.plugin";
 const FLANNEL: &str = include_str!("../../../../packaging/flannel.yaml");
@@ -185,7 +185,8 @@ fn own(
     let hint = "write the path of the manifest, relative to this file";
     let yaml = report.parsed(&path, read(&around.folder.join(name), LARGEST_MANIFEST), hint)?;
     let hint = "use a YAML file of Kubernetes objects, as for `kubectl apply -f`";
-    let documents = report.parsed(&path, yaml::documents(&yaml), hint)?;
+    let documents = kubectl::documents(&yaml).map_err(|error| format!("{name}: {error}"));
+    let documents = report.parsed(&path, documents, hint)?;
     let object = |value: &Value| ["apiVersion", "kind"].iter().all(|f| value.get(f).is_some());
     if documents.is_empty() || !documents.iter().all(object) {
         let message = format!("{name} contains something other than Kubernetes objects");
@@ -195,6 +196,7 @@ fn own(
     manifest::check(&documents, around.pods, around.kubeadm, &path, report);
     let stem = Path::new(name).file_stem().and_then(|stem| stem.to_str());
     let name = stem.filter(|stem| is_label(stem)).unwrap_or("network").to_owned();
+    let yaml = kubectl::for_agents(yaml, &documents);
     let manifest = Manifest { name, sha256: Sha256::of(yaml.as_bytes()), yaml };
     Some(Plugin::Manifest {
         manifest,

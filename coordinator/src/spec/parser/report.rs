@@ -91,6 +91,11 @@ impl Report {
         format!("{path}{}", self.tree.innermost(path).find(matches).unwrap_or_default())
     }
 
+    /// Returns the value at a path as the file has it, with its quotes.
+    pub(in crate::spec) fn written(&self, path: &str) -> &str {
+        self.source.text.get(self.tree.locate(path)).unwrap_or_default()
+    }
+
     /// Returns the value or the default, which is recorded.
     pub(in crate::spec) fn or<T: Display>(
         &mut self,

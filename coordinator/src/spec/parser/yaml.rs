@@ -1,6 +1,7 @@
 //! Reads and writes YAML. The only module that uses the YAML library.
 
 pub(in crate::spec) mod ansible;
+pub(in crate::spec) mod kubectl;
 
 use std::fmt;
 use std::ops::Range;

@@ -146,3 +146,42 @@ fn addons_are_checked() {
     let twice = listed(&format!("{{name: a, {widgets}}}, {{name: b, {widgets}}}"));
     assert_eq!(parsed(&twice).unwrap_err().0[0].path, "spec.addons[1].manifests[0]");
 }
+
+#[test]
+fn unquoted_octal_value_is_a_warning() {
+    let text = |mode: &str| listed(&format!("{{name: web, chart: web, values: {{a: [{mode}]}}}}"));
+    let warning = only_problem(&text("0400"));
+    assert!(warning.path == "spec.addons[0].values.a[0]" && warning.hint.ends_with(": 256"));
+    assert_eq!(parsed(&text("'0400'")).unwrap().warnings, []);
+}
+
+#[test]
+fn archive_shows_its_version_and_its_size() {
+    let noise = (0..25_000_u32).map(|it| Sha256::of(&it.to_be_bytes()).to_string());
+    for (template, warnings) in [(String::new(), 0), (String::from_iter(noise), 1)] {
+        let packed = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+        let mut archive = tar::Builder::new(packed);
+        for (path, text) in [FILES[2], ("web/templates/a.yaml", &template)] {
+            let mut header = tar::Header::new_gnu();
+            header.set_size(text.len().try_into().unwrap());
+            archive.append_data(&mut header, path, text.as_bytes()).unwrap();
+        }
+        let folder = tempfile::tempdir().unwrap();
+        let packed = archive.into_inner().unwrap().finish().unwrap();
+        fs::write(folder.path().join("web.tgz"), packed).unwrap();
+        let loaded = parse(&listed("{name: web, chart: web.tgz}"), "", folder.path()).unwrap();
+        assert_eq!(input(loaded.spec.addons.goals().next().unwrap(), "chart"), "web 1.0.0");
+        assert_eq!(loaded.warnings.len(), warnings);
+    }
+}
+
+#[test]
+fn agents_learn_the_plugin_values_of_files() {
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join("v.yaml"), "{ipam: {mode: multi-pool}, key: hunter2}").unwrap();
+    let text = swapped("{flannel: {}}", "{cilium: {valuesFiles: [v.yaml]}}");
+    let addons = parse(&text, "", folder.path()).unwrap().spec.addons;
+    let cilium = addons.goals().next().unwrap();
+    assert_eq!(input(cilium, "values.ipam.mode"), "multi-pool");
+    assert!(!json!(cilium).to_string().contains("hunter2"));
+}

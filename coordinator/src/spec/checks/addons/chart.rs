@@ -1,38 +1,51 @@
-//! Reads the chart and the values of an add-on.
+//! Reads the chart of an add-on.
 
+use std::fs;
+use std::io::{self, Read as _, Write as _};
 use std::path::Path;
-use std::{fs, io};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use flate2::Compression;
+use flate2::read::GzDecoder;
+use flate2::write::GzEncoder;
 use quorate_proto::Secret;
-use quorate_proto::goal::{AddonContent, AddonSource, Chart, ChartOrigin, Helm};
-use quorate_proto::redact::names_secret;
-use serde_json::Value;
+use quorate_proto::goal::{Addon, AddonContent, AddonSource, Chart, ChartOrigin, Helm};
 
-use super::{Entry, Read, digest, printable};
-use crate::spec::checks::api_server_files::is_secret_variable;
+use super::{Around, Entry, Read, digest, plugin_values, printable, values};
 use crate::spec::checks::packages;
 use crate::spec::parser::companion::{self, LARGEST_MANIFEST, ReadError};
 use crate::spec::parser::report::Report;
-use crate::spec::parser::yaml;
+use crate::spec::parser::yaml::kubectl;
 
 /// A local chart is sent in one message, and each of its files is in the record of the add-on.
 const MOST_FILES: usize = 2000;
-/// A plan shows the digest of a longer value.
-const LONGEST_VALUE: usize = 200;
+/// Helm stores a release in one Secret, compressed and in Base64.
+const LARGEST_RELEASE: usize = (1 << 20) / 4 * 3;
+/// Helm's limit for the content of an archive.
+const LARGEST_UNPACKED: u64 = 100 << 20;
 
 type Inputs = Vec<(String, String)>;
+type Files = Vec<(String, Vec<u8>)>;
 
-pub(super) fn read(entry: &Entry, helm: &Helm, folder: &Path, report: &mut Report) -> Option<Read> {
+pub(super) fn read(
+    entry: &Entry,
+    is_network: bool,
+    helm: &Helm,
+    around: &Around<'_>,
+    report: &mut Report,
+) -> Option<Read> {
     let (mut inputs, mut content) = (Vec::new(), AddonContent::default());
     let chart = entry.file.chart.as_deref()?;
     let origin = if entry.file.repo.is_some() || chart.contains("://") {
         remote(entry, chart, &mut inputs, report)
     } else {
-        local(entry, &folder.join(chart), &mut inputs, &mut content, report)
+        local(entry, &around.folder.join(chart), &mut inputs, &mut content, report)
     };
-    values(entry, folder, &mut inputs, &mut content, report);
+    let values = values::read(entry, is_network, around.folder, &mut inputs, &mut content, report);
+    if let Some((_, chart)) = inputs.iter().find(|(name, _)| is_network && name == Addon::CHART) {
+        plugin_values::check(chart, &values, around, report);
+    }
     let take_ownership = entry.file.take_ownership == Some(true);
     let chart = Chart { helm: helm.clone(), origin: origin?, take_ownership };
     Some(Read { source: AddonSource::Chart(chart), inputs, content })
@@ -65,7 +78,7 @@ fn remote(
     };
     // A mirror has the same chart, so its address is no input.
     let name = chart.rsplit('/').next().unwrap_or(chart);
-    inputs.push(("chart".to_owned(), format!("{name} {version}")));
+    inputs.push((Addon::CHART.to_owned(), format!("{name} {version}")));
     Some(ChartOrigin::Remote { chart: chart.to_owned(), repo: entry.file.repo.clone(), version })
 }
 
@@ -91,6 +104,15 @@ fn local(
     if !files.iter().any(is_chart) {
         report.error(&entry.at("chart"), format!("{} is not a chart", path.display()), HINT);
     }
+    let unpacked = files.first().filter(|_| !path.is_dir()).and_then(|(_, it)| unpacked(it).ok());
+    let own = unpacked.as_ref().unwrap_or(&files);
+    inputs.extend(title(own).map(|title| (Addon::CHART.to_owned(), title)));
+    if is_too_large(own) {
+        let message =
+            "Helm cannot store a release of this chart: with its templates, it exceeds 1 MiB";
+        let hint = "install its CRDs as an add-on with manifests; `helm template` prints them";
+        report.warn(&entry.at("chart"), message, hint);
+    }
     for (name, bytes) in files {
         inputs.push((printable(&name), digest(&bytes)));
         content.files.insert(name, Secret::new(STANDARD.encode(bytes)));
@@ -99,7 +121,7 @@ fn local(
 }
 
 /// Adds a file, or all files below a folder. Helm applies its .helmignore later.
-fn collect(path: &Path, name: &str, files: &mut Vec<(String, Vec<u8>)>) -> Result<(), ReadError> {
+fn collect(path: &Path, name: &str, files: &mut Files) -> Result<(), ReadError> {
     let failed = |source| ReadError::Io { path: path.display().to_string(), source };
     if files.len() >= MOST_FILES {
         return Err(failed(io::Error::other(format!("a chart may have {MOST_FILES} files"))));
@@ -121,66 +143,40 @@ fn collect(path: &Path, name: &str, files: &mut Vec<(String, Vec<u8>)>) -> Resul
     Ok(())
 }
 
-/// Helm reads and merges the values itself, so that they mean what they mean on its command line.
-fn values(
-    entry: &Entry,
-    folder: &Path,
-    inputs: &mut Inputs,
-    content: &mut AddonContent,
-    report: &mut Report,
-) {
-    const HINT: &str = "write the path of a YAML file with values, relative to this file";
-    content.values.extend(entry.derived.iter().map(|values| Secret::new(values.to_string())));
-    for (at, name) in entry.file.values_files.iter().enumerate() {
-        let path = entry.at(&format!("valuesFiles[{at}]"));
-        let text = companion::read(&folder.join(name), LARGEST_MANIFEST);
-        let Some(text) = report.parsed(&path, text, HINT) else { continue };
-        let documents = yaml::documents(&text).map_err(|error| format!("{name}: {error}"));
-        if report.parsed(&path, documents, HINT).iter().flatten().any(|it| !it.is_object()) {
-            report.error(&path, format!("{name} is not a mapping of values"), HINT);
-        }
-        inputs.push((format!("valuesFiles[{at}]"), digest(text.as_bytes())));
-        content.values.push(Secret::new(text));
+fn unpacked(archive: &[u8]) -> io::Result<Files> {
+    let mut archive = tar::Archive::new(GzDecoder::new(archive).take(LARGEST_UNPACKED));
+    let mut files = Vec::new();
+    for entry in archive.entries()? {
+        let (mut entry, mut bytes) = (entry?, Vec::new());
+        entry.read_to_end(&mut bytes)?;
+        files.push((entry.path()?.display().to_string(), bytes));
     }
-    let own = Value::Object(entry.file.values.clone());
-    if let Some(name) = secret_in(&own) {
-        let hint = "move it to a file in valuesFiles, which no plan, record or support bundle has";
-        report.warn(&entry.at("values"), format!("{name:?} seems to be a secret"), hint);
-    }
-    content.values.push(Secret::new(own.to_string()));
-    let mut leaves = Vec::new();
-    for values in entry.derived.iter().chain([&own]) {
-        flatten("values", values, &mut leaves);
-    }
-    inputs.extend(std::collections::BTreeMap::from_iter(leaves));
+    Ok(files)
 }
 
-/// Returns the name of a value or a variable that is a secret, and not the name of a Secret.
-fn secret_in(value: &Value) -> Option<&str> {
-    let is_secret = |(name, text): &(&str, &str)| {
-        let lower = name.to_lowercase();
-        let refers = lower.starts_with("existing") || lower.ends_with("name");
-        !refers && is_secret_variable(name, text)
-    };
-    let fields = || value.as_object().into_iter().flatten();
-    let variable = value["name"].as_str().zip(value["value"].as_str());
-    let texts = fields().filter_map(|(name, it)| Some((name.as_str(), it.as_str()?)));
-    let mut below = fields().map(|(_, it)| it).chain(value.as_array().into_iter().flatten());
-    texts
-        .chain(variable)
-        .find(is_secret)
-        .map(|(name, _)| name)
-        .or_else(|| below.find_map(secret_in))
+/// Returns the files whose path below the chart's folder starts with a text.
+fn below<'a>(files: &'a Files, start: &'a str) -> impl Iterator<Item = &'a [u8]> {
+    let is_below = move |path: &str| path.split_once('/').is_some_and(|it| it.1.starts_with(start));
+    files.iter().filter(move |(path, _)| is_below(path)).map(|(_, bytes)| bytes.as_slice())
 }
 
-fn flatten(path: &str, value: &Value, leaves: &mut Inputs) {
-    if let Some(fields) = value.as_object().filter(|it| !it.is_empty() || path == "values") {
-        for (name, value) in fields {
-            flatten(&format!("{path}.{name}"), value, leaves);
-        }
-        return;
-    }
-    let text = value.to_string();
-    let is_shown = text.len() <= LONGEST_VALUE && !names_secret(path) && printable(&text) == text;
-    leaves.push((printable(path), if is_shown { text } else { digest(text.as_bytes()) }));
+/// Returns the name and the version in Chart.yaml.
+fn title(files: &Files) -> Option<String> {
+    let text = String::from_utf8_lossy(below(files, "Chart.yaml").next()?);
+    let chart = kubectl::documents(&text).ok()?.pop()?;
+    let [name, version] = ["name", "version"].map(|field| chart.get(field)?.as_str());
+    Some(printable(&format!("{} {}", name?, version?)))
+}
+
+/// Returns whether the templates, their output and the CRDs alone exceed a release.
+fn is_too_large(files: &Files) -> bool {
+    let stored = below(files, "templates/").chain(below(files, "crds/"));
+    let mut release = Vec::from_iter(stored.flat_map(|it| STANDARD.encode(it).into_bytes()));
+    release.extend(below(files, "templates/").flatten());
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
+    release.len() > LARGEST_RELEASE
+        && encoder
+            .write_all(&release)
+            .and_then(|()| encoder.finish())
+            .is_ok_and(|it| it.len() > LARGEST_RELEASE)
 }

@@ -12,7 +12,7 @@ use super::{Around, Entry, Read, digest, printable};
 use crate::spec::checks::manifest;
 use crate::spec::parser::companion::{self, LARGEST_MANIFEST};
 use crate::spec::parser::report::Report;
-use crate::spec::parser::yaml;
+use crate::spec::parser::yaml::kubectl;
 
 const HINT: &str = "use YAML files of Kubernetes objects, as for `kubectl apply -f`";
 
@@ -87,7 +87,8 @@ fn documents(source: &Path, path: &str, report: &mut Report) -> Option<Vec<Value
         files(source).map_err(|error| format!("cannot read {}: {error}", source.display()));
     for file in report.parsed(path, listed, hint)? {
         let text = report.parsed(path, companion::read(&file, LARGEST_MANIFEST), hint)?;
-        let read = yaml::documents(&text).map_err(|error| format!("{}: {error}", file.display()));
+        let read =
+            kubectl::documents(&text).map_err(|error| format!("{}: {error}", file.display()));
         objects.extend(report.parsed(path, read, HINT)?.into_iter().flat_map(ObjectId::unlisted));
     }
     if objects.is_empty() {
@@ -103,7 +104,8 @@ fn files(source: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files =
         fs::read_dir(source)?.map(|it| Ok(it?.path())).collect::<io::Result<Vec<_>>>()?;
     files.retain(|it| {
-        it.extension().is_some_and(|end| ["yaml", "yml", "json"].iter().any(|it| end == *it))
+        !it.is_dir()
+            && it.extension().is_some_and(|end| ["yaml", "yml", "json"].iter().any(|it| end == *it))
     });
     files.sort();
     Ok(files)

@@ -1,11 +1,10 @@
 //! Cilium and Calico as charts, with the values that follow from the specification.
 
 use quorate_proto::Version;
-use quorate_proto::goal::ObjectId;
+use quorate_proto::goal::{self, AddonSource, AddonStage, ObjectId};
 use serde_json::{Value, json};
 
-use super::{Around, Entry};
-use crate::spec::checks::manifest;
+use super::{Addons, Around, Entry};
 use crate::spec::parser::file::addons::{Addon, PluginChart};
 use crate::spec::parser::file::{self, Plugin, PluginName, PluginSettings};
 use crate::spec::parser::report::Report;
@@ -15,7 +14,7 @@ pub(in crate::spec) struct Published {
     name: &'static str,
     namespace: &'static str,
     repo: &'static str,
-    chart: &'static str,
+    pub(super) chart: &'static str,
     pub(in crate::spec) version: &'static str,
     /// The newest minor version of Kubernetes with which upstream tests this version.
     pub(in crate::spec) newest_minor: u16,
@@ -39,6 +38,8 @@ pub(in crate::spec) const CALICO: Published = Published {
 };
 /// From this release on, the definitions of Calico's resources are a chart of their own.
 const SEPARATE_DEFINITIONS: Version = Version { major: 3, minor: 32, patch: 0 };
+/// From this release on, they exceed the Secret in which Helm stores a release.
+const LARGE_DEFINITIONS: Version = Version { major: 3, minor: 33, patch: 0 };
 
 /// Returns the add-ons that `spec.network.plugin` stands for.
 pub(super) fn entries(spec: &file::Spec, around: &Around<'_>, report: &mut Report) -> Vec<Entry> {
@@ -77,19 +78,7 @@ fn entry(published: &Published, file: &PluginChart, derived: Value, report: &mut
 }
 
 fn cilium(file: &PluginChart, around: &Around<'_>, report: &mut Report) -> Vec<Entry> {
-    if file.values.get("ipam").is_none() {
-        manifest::needs_node_subnets("Cilium", around.kubeadm, report);
-    }
-    let replacement = file.values.get("kubeProxyReplacement");
-    if around.kubeadm.kube_proxy == Some(false)
-        && replacement.is_some_and(|it| it == false || it == "false")
-    {
-        report.warn(
-            "spec.network.plugin.cilium.values.kubeProxyReplacement",
-            "neither Cilium nor kube-proxy serves the Services",
-            "remove this value, or spec.kubeadm.kubeProxy",
-        );
-    }
+    let nodes = around.machines.iter().filter(|node| node.has_kubelet()).count();
     let pods = around.network.pod_subnet;
     let has = |is_ipv4: bool| pods.iter().any(|subnet| subnet.addr().is_ipv4() == is_ipv4);
     let values = json!({
@@ -106,18 +95,24 @@ fn cilium(file: &PluginChart, around: &Around<'_>, report: &mut Report) -> Vec<E
         "rollOutCiliumPods": true,
         "envoy": {"rollOutPods": true},
         // Two pods of the operator cannot share a node.
-        "operator": {"rollOutPods": true, "replicas": around.nodes.min(2)},
+        "operator": {"rollOutPods": true, "replicas": nodes.min(2)},
     });
     vec![entry(&CILIUM, file, values, report)]
 }
 
 fn calico(file: &PluginChart, around: &Around<'_>, report: &mut Report) -> Vec<Entry> {
     let mut main = entry(&CALICO, file, calico_values(around), report);
+    report.warn(
+        &main.path,
+        "Calico is experimental: quorate's tests have not run its pods",
+        "test a NetworkPolicy before you rely on it, or use cilium for a new cluster",
+    );
     let (namespace, api_version) = (Some("calico-system".to_owned()), "apps/v1".to_owned());
     let (kind, name) = ("DaemonSet".to_owned(), "calico-node".to_owned());
     main.operands.push(ObjectId { api_version, kind, namespace, name });
     let version = main.file.version.as_ref().and_then(|it| it.parse::<Version>().ok());
-    if main.file.repo.is_none() || version.is_none_or(|it| it < SEPARATE_DEFINITIONS) {
+    let has_chart = |version| (SEPARATE_DEFINITIONS..LARGE_DEFINITIONS).contains(&version);
+    if main.file.repo.is_none() || !version.is_some_and(has_chart) {
         return vec![main];
     }
     let Addon { namespace, repo, version, .. } = main.file.clone();
@@ -134,6 +129,37 @@ fn calico(file: &PluginChart, around: &Around<'_>, report: &mut Report) -> Vec<E
     };
     let path = main.path.clone();
     vec![Entry { path, file: definitions, derived: None, operands: Vec::new() }, main]
+}
+
+/// Moves the add-on with the manifests of Calico's definitions before Calico, and requires one for
+/// the releases that need it.
+pub(super) fn order_definitions(addons: &mut Addons, report: &mut Report) {
+    let version = |addon: &goal::Addon| {
+        let (chart, version) = addon.input(goal::Addon::CHART)?.split_once(' ')?;
+        let is_calico = addon.stage == AddonStage::Network && chart == CALICO.chart;
+        version.parse::<Version>().ok().filter(|_| is_calico && !addon.operands.is_empty())
+    };
+    let defines = |addon: &goal::Addon| {
+        let AddonSource::Manifests(objects) = &addon.source else { return false };
+        addon.stage == AddonStage::Bootstrap
+            && objects.iter().any(|it| it.id.name == "installations.operator.tigera.io")
+    };
+    let Some(version) = addons.goals().find_map(version) else { return };
+    let position = addons.goals().position(defines);
+    if let Some(earlier) = position.and_then(|at| addons.installed.get_mut(..=at)) {
+        earlier.rotate_right(1);
+    } else if version >= LARGE_DEFINITIONS {
+        report.error(
+            "spec.network.plugin.calico.version",
+            format!("the CRDs of Calico {version} are too large for a Helm release"),
+            format!(
+                "run `helm template crd.projectcalico.org.v1 --repo {} --version {version} > \
+                 calico-crds.yaml`, and add {{name: calico-definitions, manifests: \
+                 [calico-crds.yaml], bootstrap: true}} to spec.addons",
+                CALICO.repo
+            ),
+        );
+    }
 }
 
 fn calico_values(around: &Around<'_>) -> Value {
