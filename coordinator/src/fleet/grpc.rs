@@ -12,14 +12,15 @@ use arc_swap::ArcSwap;
 use async_trait::async_trait;
 use quorate_proto::diagnosis::{Evidence, Objects, Probes, SurveyReply, SurveyStep};
 use quorate_proto::drill::{Measurement, Sample};
+use quorate_proto::goal::{Addon, AddonContent};
 use quorate_proto::team::{Answer, Change, Reading, TeamState};
 use quorate_proto::wire::node::Document;
 use quorate_proto::wire::node::node_client::NodeClient;
 use quorate_proto::wire::node::team_client::TeamClient;
 use quorate_proto::wire::{Command, MESSAGE_BYTES, OperationRequest, Statement, WireError, node};
 use quorate_proto::{
-    ClusterSettings, Event, Facts, Finding, Goal, InstalledAgent, LogLine, LogRequest, NodeName,
-    Refusal, RepositoryFile, Secret, ServedCertificate, Sha256, Term, in_one_line,
+    ClusterSettings, Drift, Event, Facts, Finding, Goal, InstalledAgent, LogLine, LogRequest,
+    NodeName, Refusal, RepositoryFile, Secret, ServedCertificate, Sha256, Term, in_one_line,
 };
 use quorate_trust::{Contact, Credentials, SiteId, TrustError, explain};
 use tokio::sync::mpsc::{Sender, UnboundedSender};
@@ -45,6 +46,8 @@ const CHECK: Duration = Duration::from_secs(30);
 const EXAMINE: Duration = Duration::from_secs(9);
 /// A connection and the search for its MTU take up to 14 s.
 const SURVEY: Duration = Duration::from_secs(16);
+/// A control plane may have to fetch Helm and the chart, and has a minute for each.
+const PREVIEW: Duration = Duration::from_secs(150);
 /// Limits of an audit log. A line has a few kilobytes at most, and there are some thousands per
 /// year.
 const AUDIT_LINE: usize = 64 << 10;
@@ -180,6 +183,32 @@ impl Fleet for GrpcFleet {
             // The receiver was dropped; the operation continues on the node.
             if events.send(event).is_err() || last {
                 return Ok(());
+            }
+        }
+    }
+
+    async fn preview_chart(
+        &self,
+        node: &NodeName,
+        addon: &Addon,
+        content: AddonContent,
+    ) -> Result<Vec<Drift>, FleetError> {
+        let mut client = self.client_of(node, Knowledge::Cluster)?;
+        let request =
+            self.sign(node, Command::PreviewChart { addon: Box::new(addon.clone()), content })?;
+        let call = async {
+            let first = client.ensure(request).await?.into_inner().message().await?;
+            Ok(Response::new(first.unwrap_or_default()))
+        };
+        let event = within(node, "preview", PREVIEW, call).await?;
+        let Event::Ended { finding, .. } = self.read(node, "an event", &event.event_json)? else {
+            return Err(unreachable(node, "the preview has no result"));
+        };
+        match finding {
+            Finding::Satisfied => Ok(Vec::new()),
+            Finding::Drifted(drifts) => Ok(drifts),
+            Finding::Unknown { why } | Finding::Refused { why } => {
+                Err(FleetError::Refused { node: node.clone(), why })
             }
         }
     }

@@ -15,11 +15,12 @@ pub use grpc::GrpcFleet;
 pub use known::KnownKeys;
 use quorate_proto::diagnosis::{Evidence, Objects, Probes, SurveyReply, SurveyStep};
 use quorate_proto::drill::{Measurement, Sample};
+use quorate_proto::goal::{Addon, AddonContent};
 use quorate_proto::team::{Answer, Change, Reading, TeamState};
 use quorate_proto::wire::OperationRequest;
 use quorate_proto::{
-    ClusterSettings, Event, Facts, Finding, Goal, GoalId, InstalledAgent, LogLine, LogRequest,
-    NodeName, OperationId, RepositoryFile, Secret, ServedCertificate, Term,
+    ClusterSettings, Drift, Event, Facts, Finding, Goal, GoalId, InstalledAgent, LogLine,
+    LogRequest, NodeName, OperationId, RepositoryFile, Secret, ServedCertificate, Term,
 };
 use tokio::sync::mpsc::{Sender, UnboundedSender};
 pub use trust::{NodeTrust, Pushed, Statuses, TrustCalls};
@@ -39,6 +40,15 @@ pub trait Fleet: Send + Sync {
         order: OperationRequest,
         events: UnboundedSender<Event>,
     ) -> Result<(), FleetError>;
+    /// Returns what the installation of a chart would delete and replace in its release.
+    async fn preview_chart(
+        &self,
+        node: &NodeName,
+        _addon: &Addon,
+        _content: AddonContent,
+    ) -> Result<Vec<Drift>, FleetError> {
+        Err(unsupported(node))
+    }
     /// Returns the admin kubeconfig from a control plane.
     async fn kubeconfig(&self, node: &NodeName) -> Result<Secret, FleetError>;
     /// Returns the files in the node's own repository of backups. None refers to one that follows.

@@ -6,6 +6,7 @@
 //! problem of one node from stopping the others; `lint` judges the result.
 
 mod absence;
+mod addons;
 pub(crate) mod backup_password;
 mod blocked;
 mod builder;

@@ -1,5 +1,6 @@
 //! Determines which steps are pending, from the checks of all nodes.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use quorate_proto::goal::{ClusterGoal, Lifetime, Material};
@@ -11,7 +12,7 @@ use super::slots::taken_slots;
 use super::warnings::warnings;
 use super::withheld::{Confinement, Withheld};
 use super::{
-    Blocked, ConcurrencyGroup, DesiredSteps, Findings, Observed, Scope, Step, edges, hooks,
+    Blocked, ConcurrencyGroup, DesiredSteps, Findings, Observed, Scope, Step, addons, edges, hooks,
     rolling, scope, skew, unchecked,
 };
 
@@ -38,10 +39,20 @@ pub(crate) fn pending_apart(
     confinement: Confinement,
 ) -> Result<Plan, Blocked> {
     let findings = &*unchecked::until_packages(desired, findings);
+    // Only `apply` is there for add-ons.
+    let (findings, skipped) = if confinement == Confinement::Nodes {
+        addons::skip_unchangeable(desired, findings)
+    } else {
+        (Cow::Borrowed(findings), Vec::new())
+    };
+    let findings = &*findings;
     let mut withheld = Withheld::of(desired, &refusals(desired, findings), observed, confinement)?;
     for _ in 0..UNDETERMINED_NODES {
         match plan(desired, findings, observed, &withheld) {
-            Ok(plan) => return withheld.finish(plan),
+            Ok(mut plan) => {
+                plan.warnings.extend(skipped);
+                return withheld.finish(plan);
+            }
             Err(blocked) if confinement != Confinement::None && withheld.add(&blocked) => {}
             // A guard may only miss the steps that are withheld.
             Err(blocked) => return Err(withheld.whole().unwrap_or(blocked)),

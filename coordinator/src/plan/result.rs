@@ -151,6 +151,10 @@ pub enum Warning {
         node: NodeName,
         apart_ms: u64,
     },
+    AddonSkipped {
+        name: String,
+        why: String,
+    },
     /// A problem of one node withholds its steps, and those that need them. The others run, and the
     /// run ends as blocked.
     Withheld {

@@ -28,7 +28,7 @@ const OF_ALL_NODES: [Kind; 3] = [Kind::NodesReady, Kind::SystemPodsReady, Kind::
 pub(crate) enum Confinement {
     /// None: the procedure is only safe as a whole.
     None,
-    /// Those of a node. One of a drain or an add-on stops a change that should not stay half done.
+    /// Those of a node. One of a drain or of the network plugin stops a change that should not stay half done.
     Nodes,
     /// Also those of drains and add-ons, which withhold only the steps that need them.
     Steps,

@@ -48,7 +48,7 @@ pub use hand_over::HandOver;
 pub use join::Join;
 pub use maintain::Maintenance;
 use quorate_proto::Goal;
-use quorate_proto::goal::{ClusterGoal, Drain, Reset, Scheduling};
+use quorate_proto::goal::{ClusterGoal, Drain, Kind, Reset, Scheduling};
 use quorate_trust::Role;
 pub use remove::{Removal, Then};
 pub use repair::{Repair, RepairWork};
@@ -237,6 +237,21 @@ impl Procedure {
         !is_safe && !isolates && (!wrong.is_contained || self.applies_specification())
     }
 
+    /// Removes the steps by which an add-on could hold up a procedure that does not change it. The
+    /// installation of one waits for its workloads itself, and the network plugin always counts.
+    fn without_addons(&self, desired: DesiredSteps, spec: &ClusterSpec) -> DesiredSteps {
+        let plain = self.plain();
+        if *plain == Self::BringUp || spec.addons.is_empty() {
+            return desired;
+        }
+        // A new version of Kubernetes may need new versions of add-ons, and a backup may lack some.
+        let changes_addons = matches!(plain, Self::Upgrade(_) | Self::Recover(_));
+        restore_recovery::without(desired, |step| {
+            step.goal.kind() == Kind::AddonReady
+                || (!changes_addons && step.optional_addon().is_some())
+        })
+    }
+
     /// Lists every step, including satisfied ones.
     ///
     /// Returns the reason if a precondition fails or a manual decision is needed.
@@ -265,7 +280,7 @@ impl Procedure {
         if needs_etcd && !spec.manages_etcd() {
             return Err(Blocked::UnmanagedEtcd);
         }
-        let mut desired = self.of().steps(spec, observed)?;
+        let mut desired = self.without_addons(self.of().steps(spec, observed)?, spec);
         desired.warnings.extend(skew::check(spec, &desired.steps, observed)?);
         if self.confinement() == Confinement::None {
             desired.require_all_nodes()?;

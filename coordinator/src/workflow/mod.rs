@@ -20,6 +20,7 @@ mod notice;
 mod other_copy;
 mod own_run;
 mod precedence;
+mod preview;
 mod remove;
 pub(crate) mod repair;
 mod replace;

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
+use quorate_proto::goal::Kind;
 use quorate_proto::{Finding, Sha256, stored};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -132,8 +133,13 @@ impl SavedStep {
     fn of(PendingStep { step, finding }: &PendingStep) -> Self {
         let mut goal = serde_json::to_value(&step.goal).unwrap_or_default();
         remove_clock(&mut goal);
+        // What a preview has added depends on the role of who plans.
+        let is_previewed = finding.is_in_use() && step.goal.kind() == Kind::AddonInstalled;
         let differences = match finding {
-            Finding::Drifted(drifts) => drifts.iter().map(|it| it.what.clone()).collect(),
+            Finding::Drifted(drifts) => {
+                let checked = drifts.iter().filter(|it| it.in_use || !is_previewed);
+                checked.map(|it| it.what.clone()).collect()
+            }
             Finding::Satisfied | Finding::Unknown { .. } | Finding::Refused { .. } => {
                 BTreeSet::new()
             }

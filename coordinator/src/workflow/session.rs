@@ -246,6 +246,7 @@ impl Session {
             }
             (assessed, _) => assessed?,
         };
+        Box::pin(super::preview::complete(self, &mut found)).await;
         let other =
             self.password_tag()?.and_then(|it| backup_password::warning(it, &found.observed));
         found.plan.warnings.extend(other);

@@ -2,9 +2,13 @@
 
 use std::fs;
 
+use quorate::plan::Warning;
+use quorate::procedure::{AuthorityRotation, Procedure, Upgrade};
+use quorate::run::machine::Planner as _;
 use quorate::spec::{ClusterSpec, parse};
+use quorate_proto::Finding;
 
-use super::{applied, assert_order, in_use, missing, running_cluster};
+use super::{applied, assert_order, in_use, missing, only, running_cluster};
 
 const ADDONS: &str = "\
 apiVersion: quorate.dev/v1alpha1
@@ -57,5 +61,41 @@ fn changed_addon_follows_the_restarts_of_nodes() {
     let plan = applied(&with_addons(&world.spec), &observed, &differing).unwrap();
     for earlier in ["cp-3/static-pods", "worker-2/kubelet-started", "cp-1/addon-installed:cilium"] {
         assert_order(&plan, &[earlier, "cp-1/addon-installed:first"]);
+    }
+}
+
+#[test]
+fn only_apply_waits_for_unchanged_addons() {
+    let (world, observed) = running_cluster(3, 2);
+    let spec = with_addons(&world.spec);
+    let of_addons = |procedure: Procedure| {
+        let steps = procedure.desired_steps(&spec, &observed).unwrap().steps;
+        let ids = steps.into_iter().map(|step| step.id.to_string());
+        Vec::from_iter(ids.filter_map(|id| Some(id.strip_prefix("cp-1/addon-")?.to_owned())))
+    };
+    assert!(of_addons(Procedure::BringUp).contains(&"ready:first".to_owned()));
+    let rotation = Procedure::RotateAuthority(AuthorityRotation { before_s: i64::MAX });
+    assert_eq!(of_addons(rotation), ["installed:cilium"]);
+    assert_eq!(of_addons(Procedure::ChangeEndpoint), ["installed:cilium"]);
+    let upgrade = of_addons(Procedure::Upgrade(Upgrade::of(&spec)));
+    assert!(upgrade.len() == 5 && upgrade.iter().all(|it| !it.starts_with("ready")), "{upgrade:?}");
+}
+
+#[test]
+fn upgrade_skips_an_addon_that_it_cannot_change() {
+    let (world, observed) = running_cluster(3, 2);
+    let spec = with_addons(&world.spec);
+    let upgrade = Procedure::Upgrade(Upgrade::of(&spec));
+    let desired = upgrade.desired_steps(&spec, &observed).unwrap();
+    let why = || "it is busy".to_owned();
+    for finding in [Finding::Refused { why: why() }, Finding::Unknown { why: why() }] {
+        let planned = |step: &str| {
+            let differing = [(step, finding.clone())];
+            let findings = desired.steps.iter().map(|it| (it.id.clone(), only(&differing)(it)));
+            upgrade.pending(&desired, &findings.collect(), &observed)
+        };
+        let skipped = Warning::AddonSkipped { name: "first".to_owned(), why: why() };
+        assert!(planned("/addon-installed:first").unwrap().warnings.contains(&skipped));
+        planned("/addon-installed:cilium").unwrap_err();
     }
 }

@@ -159,6 +159,10 @@ impl Diagnose for Warning {
             )
             .on(node)
             .hint("run `timedatectl status` on the node, and let it synchronise its clock"),
+            Self::AddonSkipped { name, why } => {
+                Diagnostic::new("addon-skipped", format!("add-on {name} is left as it is: {why}"))
+                    .hint("run `quorate apply` afterwards")
+            }
             Self::Withheld { reason, .. } | Self::Record { reason } => Diagnostic::clone(reason),
         }
     }

@@ -1,7 +1,7 @@
 //! The network plugin, CoreDNS, kube-proxy, and the add-ons of cluster.yaml.
 
-use quorate_proto::StepId;
 use quorate_proto::goal::{Addon, AddonReadiness, AddonRemoval, AddonStage, ClusterGoal};
+use quorate_proto::{Capability, StepId};
 
 use super::{ClusterSteps, ControlPlanes};
 use crate::spec::Plugin;
@@ -52,6 +52,13 @@ impl ClusterSteps<'_> {
     }
 
     fn install_addon(&mut self, addon: &Addon, after: &[StepId]) -> StepId {
-        self.on_primary(ClusterGoal::AddonInstalled(Box::new(addon.clone())), after)
+        let mut addon = Box::new(addon.clone());
+        // An older agent would upgrade the release for an input that its record lacks.
+        if addon.has_local_chart()
+            && !self.observed.supports(&self.primary.name, Capability::CHART_PREVIEW)
+        {
+            addon.values.retain(|(name, _)| name != Addon::CHART);
+        }
+        self.on_primary(ClusterGoal::AddonInstalled(addon), after)
     }
 }
