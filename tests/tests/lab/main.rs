@@ -15,6 +15,7 @@ mod bring_up;
 mod ca_rotation;
 mod cases;
 mod certs;
+mod charts;
 mod cilium;
 mod cluster;
 mod company;

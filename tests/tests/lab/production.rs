@@ -1,6 +1,7 @@
 //! A hardened cluster with patches, pools and add-ons is edited, upgraded, and loses its settings again.
 //! `ONLY=edit,upgrade` plays some parts, on the running cluster if `KEEP=1` has kept one. Each part
-//! needs those before it. `ONLY=adopt` plays the adoption of another cluster.
+//! needs those before it. `ONLY=charts` alone has a small cluster, and `ONLY=adopt` plays the
+//! adoption of another one.
 //!
 //! Nodes share the kernel of this machine. So pools only have parameters of the network, which
 //! belong to each node, and no modules.
@@ -13,11 +14,13 @@ use std::time::Duration;
 use quorate_tests::lab::{FIRST, Lab, NEXT_MINOR, text};
 
 use crate::adopt::adopted;
+use crate::charts;
 use crate::cluster::{CONTROL_PLANES, Cluster, Part, WORKERS, is_selected, lab, until};
 
-const PARTS: [Part; 5] = [
+const PARTS: [Part; 6] = [
     ("hardened", cluster_is_hardened),
     ("settings", |cluster| has_settings(cluster, 0)),
+    ("charts", charts::release_survives_changes),
     ("edit", each_setting_is_edited),
     ("upgrade", settings_survive_an_upgrade),
     ("remove", removed_settings_are_undone),
@@ -78,7 +81,9 @@ fn hardened_cluster_keeps_its_settings() {
     }
     let of_machine = || SHARED.map(|name| fs::read_to_string(format!("/proc/sys/{name}")).unwrap());
     let before = of_machine();
-    let cluster = Cluster::kept().unwrap_or_else(brought_up);
+    let is_small = PARTS.iter().all(|(name, _)| is_selected(name) == (*name == "charts"));
+    let cluster =
+        Cluster::kept().unwrap_or_else(if is_small { charts::small_cluster } else { brought_up });
     for (name, play) in PARTS.into_iter().filter(|(name, _)| is_selected(name)) {
         println!("== {name}");
         play(&cluster);
