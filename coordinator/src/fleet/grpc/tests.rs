@@ -5,7 +5,7 @@ use std::path::Path;
 
 use quorate_proto::goal::{ClusterGoal, HostGoal};
 use quorate_proto::wire::node::node_server::{Node, NodeServer};
-use quorate_proto::{Drift, KubernetesFacts, Machine, OperationId, RunId};
+use quorate_proto::{KubernetesFacts, Machine, OperationId, RunId};
 use quorate_trust::{NodeKey, OperatorName, Role, Roots, SigningRequest, incoming, server_config};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc::unbounded_channel;

@@ -100,7 +100,7 @@ async fn forbidden_edit_of_calico_is_refused() {
     define_calico(&host);
     let (used, empty) = (json!({"cidr": "10.244.0.0/16"}), json!({"cidr": "10.245.0.0/16"}));
     edit(&host, INSTALLATION, |it| {
-        it["spec"] = json!({"calicoNetwork": {"ipPools": [used, empty]}})
+        it["spec"] = json!({"calicoNetwork": {"ipPools": [used, empty]}});
     });
     run_pod(&host, "10.244.1.7");
     let resized = json!({"cidr": "10.244.0.0/16", "blockSize": 24});
@@ -135,7 +135,7 @@ async fn calico_is_ready_by_its_own_status() {
     ] {
         let status = json!({"conditions": conditions(own, seen), "calicoVersion": version});
         edit(&host, INSTALLATION, |it| {
-            *it = json!({"metadata": {"generation": 2}, "status": status})
+            *it = json!({"metadata": {"generation": 2}, "status": status});
         });
         edit(&host, &format!("{TIGERA}/tigerastatuses/apiserver"), |it| {
             it["status"] = json!({"conditions": conditions(of_part, 1)});
