@@ -24,7 +24,7 @@ Cluster /apiServer/extraArgs/enable-admission-plugins "" | enable-admission-plug
 Cluster /apiServer/extraArgs/etcd-servers "https://10.63.0.1:2379" | 10.63.0.1
 Cluster /apiServer/extraEnvs [{"name":"GOGC","value":"73"}] | GOGC
 Cluster /apiServer/timeoutForControlPlane "9m" | 9m
-Cluster /controllerManager/extraArgs [{"name":"controllers","value":"-ttl"},{"name":"controllers","value":"*"}] | -ttl
+Cluster /controllerManager/extraArgs [{"name":"controllers","value":"-cronjob"},{"name":"controllers","value":"*"}] | -cronjob
 Cluster /scheduler/extraArgs [{"name":"vmodule"}] | vmodule: ""
 Cluster /scheduler/extraVolumes [{"name":"a","hostPath":"/srv/a","mountPath":"/a"}] | /srv/a
 Cluster /etcd/local/dataDir "/srv/etcd" | /srv/etcd
