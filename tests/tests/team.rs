@@ -20,7 +20,7 @@ async fn report(fleet: &Fleet, words: &str) -> Value {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn operators_share_what_was_applied() {
-    let fleet = Fleet::of(&program(), 4).await;
+    let fleet = Fleet::of(&program("quorate"), 4).await;
     let record = || fleet.cluster.shared().objects[RECORD].clone();
     let put = |record| fleet.cluster.shared().objects.insert(RECORD.to_owned(), record);
     let plan = async || fleet.quorate(0, "plan").await.output;
@@ -53,7 +53,7 @@ async fn operators_share_what_was_applied() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn second_copy_of_a_site_keeps_up() {
-    let fleet = Fleet::of(&program(), 3).await;
+    let fleet = Fleet::of(&program("quorate"), 3).await;
     for name in ["dave", "erin"] {
         fleet.quorate(0, &format!("operator issue {name} --role admin --out {name}.json")).await;
     }
@@ -93,7 +93,7 @@ const SECRET: &str = "{apiVersion: v1, kind: Secret, metadata: {name: s, namespa
 
 #[tokio::test(flavor = "multi_thread")]
 async fn planted_secrets_stay_on_this_machine() {
-    let fleet = Fleet::of(&program(), 3).await;
+    let fleet = Fleet::of(&program("quorate"), 3).await;
     for (name, text) in
         [("login", "u:sesame-login"), ("secret.yaml", SECRET), ("values.yaml", "key: sesame-file")]
     {

@@ -145,7 +145,7 @@ mod tests {
         let state = folder.path().join("state");
         enrol(&mut Store::open(&state).unwrap(), "cp-3", "10.0.0.13");
         let mut loaded =
-            crate::spec::parse(crate::cli::SPEC, "cluster.yaml", folder.path()).unwrap();
+            crate::spec::parse(SPEC, "cluster.yaml", folder.path()).unwrap();
         // No control plane is asked for the record.
         loaded.spec.nodes.clear();
         let paths = crate::workflow::Paths { state, credentials: None };

@@ -18,7 +18,7 @@ pub(super) enum SpecCommand {
     New(Box<new::NewArgs>),
     Import(Box<import::ImportArgs>),
     Check(check::CheckArgs),
-    Get(get::GetArgs),
+    Get(Box<get::GetArgs>),
     Explain(explain::ExplainArgs),
     Schema(SchemaArgs),
 }

@@ -42,7 +42,7 @@ impl Operator {
             (&cluster.lab.site, cluster.spec().with_file_name(format!("{name}.yaml")));
         let credentials = site.join(format!("{name}.json")).display().to_string();
         cluster.must(&["operator", "issue", name, "--role", role, "--out", &credentials]);
-        fs::write(&file, applied(cluster)["text"].as_str().unwrap()).unwrap();
+        fs::write(&file, applied_text(cluster)).unwrap();
         lab.site = site.join(name);
         Self { lab, file, credentials }
     }
@@ -75,13 +75,17 @@ fn applied(cluster: &Cluster) -> Value {
     serde_json::from_slice(&output.unwrap().stdout).unwrap()
 }
 
+fn applied_text(cluster: &Cluster) -> String {
+    applied(cluster).get("text").and_then(Value::as_str).unwrap().to_owned()
+}
+
 fn generation(cluster: &Cluster) -> u64 {
     applied(cluster).get("generation").and_then(Value::as_u64).unwrap()
 }
 
 /// Gives the owner of the site the applied file.
 fn pull(cluster: &Cluster) {
-    fs::write(cluster.spec(), applied(cluster)["text"].as_str().unwrap()).unwrap();
+    fs::write(cluster.spec(), applied_text(cluster)).unwrap();
 }
 
 /// Returns the second copy of the site.

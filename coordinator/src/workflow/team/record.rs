@@ -61,7 +61,7 @@ pub(super) fn open(
     fn read<T: serde::de::DeserializeOwned>(json: &[u8]) -> Result<T, String> {
         stored::read("it", json).map_err(|error| match error {
             stored::FormatError::Damaged { .. } => "it is damaged".to_owned(),
-            newer @ stored::FormatError::Version { .. } => quorate_proto::plain(&newer.to_string()),
+            newer @ stored::FormatError::Version { .. } => quorate_proto::plain(&newer.to_string()).into_owned(),
         })
     }
     let signed: SignedCommand = read(text.as_bytes())?;
