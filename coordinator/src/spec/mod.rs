@@ -115,6 +115,9 @@ pub(crate) fn parse_as(
         report.error("", format!("this is {}, not a cluster.yaml", other.title()), other.hint());
         return report.finish(None);
     }
+    if nodes::are_too_many(text, &mut report) {
+        return report.finish(None);
+    }
     let hint = "correct the YAML here or just before it; indent with spaces";
     let mut file: Option<file::File> = report.read(&schema::whole(), hint);
     let mut is_stop = false;

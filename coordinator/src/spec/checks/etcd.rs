@@ -225,7 +225,7 @@ fn version(external: &file::etcd::ExternalEtcd, report: &mut Report) -> Option<V
 /// Returns the number of nodes, with ranges expanded.
 fn count<'a>(entries: impl Iterator<Item = &'a file::Node>) -> usize {
     let names = entries.filter_map(|entry| entry.name.as_ref());
-    names.map(|name| ranges::names(name).map_or(1, |all| all.len())).sum()
+    names.map(|name| ranges::count(name)).sum()
 }
 
 /// Checks the number of nodes that run etcd, which `noun` describes.

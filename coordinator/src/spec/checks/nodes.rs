@@ -11,10 +11,40 @@ use super::ssh::{self, SshSpec};
 use super::{labels, pool};
 use crate::spec::model::cluster::{NodeSpec, Role};
 use crate::spec::parser::report::Report;
-use crate::spec::parser::{file, ranges};
+use crate::spec::parser::{file, ranges, yaml};
 
 /// The limit for the settings of all nodes, of which each node of a range has its own copy.
 const EXPANDED_MIB: usize = 64;
+
+const SPLIT: &str = "Kubernetes does not support larger clusters: create several clusters";
+/// Names that /etc/hosts gives to the loopback interface.
+const LOOPBACK: [&str; 6] = [
+    "ip6-localhost",
+    "ip6-loopback",
+    "localhost",
+    "localhost.localdomain",
+    "localhost4",
+    "localhost6",
+];
+
+fn too_many() -> String {
+    format!("there are more nodes than the limit of {NODES}")
+}
+
+/// Returns whether a large text has too many nodes, and reports that before all of it is read.
+pub(in crate::spec) fn are_too_many(text: &str, report: &mut Report) -> bool {
+    /// A shorter text is read in a moment.
+    const LARGE: usize = 128 << 10;
+    let (text, mut count) = (text.trim_start_matches('\u{feff}'), 0);
+    let exceeds = |name: &str| {
+        count += ranges::count(name);
+        count > NODES
+    };
+    let path = ["spec", "nodes", "", "name"];
+    let span = (text.len() > LARGE).then(|| yaml::scan::find(text, &path, exceeds)).flatten();
+    span.inspect(|span| report.error_at(span, "spec.nodes", &too_many(), SPLIT.to_owned()))
+        .is_some()
+}
 
 /// Expands ranges, and returns the nodes with the paths of their entries. Invalid entries are
 /// reported and skipped.
@@ -37,9 +67,7 @@ pub(in crate::spec) fn nodes(
     // A short file can have ranges of millions of nodes, so they are counted first.
     let count = |entry: &file::Node| entry.name.as_deref().map_or(1, ranges::count);
     if file.iter().map(count).sum::<usize>() > NODES {
-        let message = format!("there are more nodes than the limit of {NODES}");
-        let hint = "Kubernetes does not support larger clusters: create several clusters";
-        report.error("spec.nodes", message, hint);
+        report.error("spec.nodes", too_many(), SPLIT);
         return nodes;
     }
     let mut bytes = 0;
@@ -103,6 +131,15 @@ fn expand(
     let names = names.iter().map(parse).collect::<Result<Vec<_>, _>>();
     let rule = "use a lower-case host name, and set the host name of the machine to the same";
     let names = report.parsed(&name_path, names, rule);
+    let is_loopback = |name: &str| LOOPBACK.contains(&name) || name.ends_with(".localhost");
+    if let Some(name) = names.iter().flatten().find(|name| is_loopback(name.as_str())) {
+        let message = format!("{name} is the name of the loopback address on every machine");
+        report.error(
+            &name_path,
+            message,
+            "give the machine a host name of its own, and write that",
+        );
+    }
     let count = names.as_ref().map_or(1, Vec::len);
     let hint = if count == 1 {
         "write the IPv4 address at which other nodes reach this one, such as 10.0.0.11".to_owned()

@@ -2,6 +2,7 @@
 
 pub(in crate::spec) mod ansible;
 pub(in crate::spec) mod kubectl;
+pub(in crate::spec) mod scan;
 
 use std::fmt;
 use std::ops::Range;

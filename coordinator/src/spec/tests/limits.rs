@@ -61,6 +61,8 @@ fn ranges_are_measured_before_they_are_expanded() {
     let long = "x".repeat(100_000);
     for (nodes, path) in [
         (entry("w", "").repeat(50), "spec.nodes"),
+        // The end of the text is not read.
+        (entry("w", "").repeat(3000) + "]", "spec.nodes"),
         (entry(&long, ""), "spec.nodes[3].name"),
         (entry("w", &format!(", annotations: {{a: {long}}}")), "spec.nodes[3]"),
     ] {

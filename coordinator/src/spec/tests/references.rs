@@ -1,4 +1,4 @@
-//! Files of other tools, paths inside files, and settings that weaken the hardening.
+//! Files of other tools, paths inside files, and valid values that a cluster cannot have.
 
 use super::*;
 
@@ -110,4 +110,11 @@ fn patch_that_is_no_part_of_its_object_has_a_warning() {
         patch("target: corednsdeployment, patch: {spec: {tolerations: []}}"),
     ];
     assert_snapshot!(messages(Severity::Warning, &cases));
+}
+
+#[test]
+fn name_of_the_loopback_address_is_no_node() {
+    for name in ["localhost", "a.localhost"] {
+        assert_eq!(only_problem(&swapped("lb-1", name)).path, "spec.nodes[0].name");
+    }
 }

@@ -174,7 +174,9 @@ impl Reader<'_, '_> {
         let (before, after) = self.text.split_at_checked(self.at).unwrap_or_default();
         let line =
             [before.rsplit('\n').next(), after.lines().next()].map(Option::unwrap_or_default);
-        let hint = hint.or_else(|| cause_in(&line.concat()));
+        // A no-break space after a key shows only in a later line.
+        let earlier = || cause_in(before.lines().rfind(|line| line.contains(":\u{a0}"))?);
+        let hint = hint.or_else(|| cause_in(&line.concat())).or_else(earlier);
         Malformed { message, hint, span: self.at..self.at }
     }
 }

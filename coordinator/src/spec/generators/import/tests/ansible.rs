@@ -98,7 +98,10 @@ fn variable_is_ansibles_or_listed() {
                 if answer["first"] == *name && variable == "kube_pods_subnet" {
                     assert!(is_carried, "{context}");
                 }
-                *(if is_carried { &mut carried } else { &mut listed }) += 1;
+                // The generator's own variables have no field, and are always listed.
+                if variable.contains('_') {
+                    *(if is_carried { &mut carried } else { &mut listed }) += 1;
+                }
             }
         }
         assert_eq!(spec["nodes"].as_array().unwrap().len(), nodes, "{context}");
