@@ -30,7 +30,7 @@ async fn operators_share_what_was_applied() {
 
     let edited = file.replace("  nodes:\n", WINDOW);
     fs::write(fleet.path("ci.yaml"), &edited).unwrap();
-    assert!(!fleet.quorate(0, &format!("apply {CI}")).await.output.contains("warning"));
+    assert!(!fleet.quorate(0, &format!("apply {CI}")).await.output.contains("record"));
     let got = report(&fleet, "spec get").await;
     let expected = json!([2, "ci", true, edited]);
     assert_eq!(json!([got["generation"], got["operator"], got["current"], got["text"]]), expected);
@@ -70,7 +70,7 @@ async fn second_copy_of_a_site_keeps_up() {
 
 /// Each field and file that the checks allow to hold a secret has one.
 const PLANTED: &str = "  # previous password: sesame-comment
-  kubeadm: {extraArgs: {apiServer: {oidc-client-secret: sesame-argument}}}
+  kubeadm: {extraArgs: {apiServer: {oidc-required-claim: token=sesame-argument}}}
   registries: {r.example: {credentialsFile: login}}
   addons:
   - {name: keys, manifests: [secret.yaml]}

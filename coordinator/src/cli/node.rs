@@ -33,8 +33,10 @@ pub(super) enum NodeCommand {
     Replace(ReplaceArgs),
     Rejoin(RejoinArgs),
     /// Mark nodes as unschedulable
+    #[command(arg = super::cluster::take_over_arg())]
     Cordon(CordonArgs),
     /// Mark nodes as schedulable
+    #[command(arg = super::cluster::take_over_arg())]
     Uncordon(CordonArgs),
     Drain(DrainArgs),
     Maintain(MaintainArgs),

@@ -67,9 +67,20 @@ fn omit(value: &mut Value, name: &str, path: &str, found: &mut Vec<(String, Stri
     };
     let is_free = is_of_addon(path) && path.contains(".values.") && value.is_string();
     if is_secret(name, &text, is_free) || assigned(&text).next().is_some() {
+        *value = without_secret(&text).into();
         found.push((path.to_owned(), text));
-        *value = OMITTED.into();
     }
+}
+
+/// Keeps the rest of a URL or of `NAME=VALUE`, so that the setting stays valid.
+fn without_secret(text: &str) -> String {
+    let (masked, part) = (masked(text), assigned(text).next());
+    let shown = if let Some(part) = part.filter(|_| masked == text) {
+        text.split(part).next().unwrap_or_default().to_owned() + OMITTED
+    } else {
+        Vec::from_iter(masked.split('*').filter(|it| !it.is_empty())).join(OMITTED)
+    };
+    if shown.contains(OMITTED) && !text.contains('\n') { shown } else { OMITTED.to_owned() }
 }
 
 /// Saves the parsing of thousands of nodes.

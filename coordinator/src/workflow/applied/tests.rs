@@ -117,7 +117,7 @@ fn record_has_no_planted_secret() {
     let text = fs::read_to_string(at("cluster.yaml")).unwrap();
     let text = text
         .replace("plugin: none", "plugin: {manifest: {file: key.yaml}}")
-        .replace("kubeadm: {", "kubeadm: {extraArgs: {apiServer: {oidc-client-secret: hunter2}}, ")
+        .replace("kubeadm: {", "kubeadm: {extraArgs: {apiServer: {oidc-issuer-url: 'https://u:hunter2@id.example', oidc-client-id: k}}, ")
         .replace("addons: [", "addons: [{name: a, chart: 'oci://r.example/a', version: 1.0.0, values: {token: hunter2}}, ");
     fs::write(at("cluster.yaml"), text + "# password: hunter2\n").unwrap();
     let secret = "{apiVersion: v1, kind: Secret, metadata: {name: key}, stringData: {a: hunter2}}";
@@ -131,6 +131,6 @@ fn record_has_no_planted_secret() {
         + &serde_json::to_string(&shared).unwrap();
     assert!(!all.contains("hunter2") && !all.contains("private key"), "{all}");
     assert_eq!((own.lacks(true), own.digest()), (None, shared.digest()));
-    assert_eq!(shared.lacks(false), Some("spec.kubeadm.extraArgs.apiServer.oidc-client-secret"));
+    assert_eq!(shared.lacks(false), Some("spec.kubeadm.extraArgs.apiServer.oidc-issuer-url"));
     assert!(shared.is_of(&loaded) && shared.load().is_ok());
 }

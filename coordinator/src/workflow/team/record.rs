@@ -164,17 +164,6 @@ mod tests {
     fn record_of_version_1_is_read() {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/compat/team-1");
         let read = |name| std::fs::read_to_string(folder.join(name)).unwrap();
-        if !folder.join("record.json").exists() {
-            // FIXTURE
-            let (roots, policy) = site(); // FIXTURE
-            std::fs::write(folder.join("record.json"), sealed(&roots, Role::Operator, SPEC) + "\n")
-                .unwrap(); // FIXTURE
-            std::fs::write(
-                folder.join("bundle.json"),
-                serde_json::to_string(policy.bundle()).unwrap() + "\n",
-            )
-            .unwrap(); // FIXTURE
-        } // FIXTURE
         let policy = Policy::new(serde_json::from_str(&read("bundle.json")).unwrap());
         let applied = open(&read("record.json"), "lab", &policy, |_| true, SystemTime::now());
         assert_eq!(applied.unwrap().load().unwrap().spec.name, "lab");
