@@ -72,7 +72,7 @@ pub fn load(path: &Path) -> Result<Loaded, Problems> {
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Variant {
     AsWritten,
-    /// As written, with a warning if its Kubernetes is near its end of life at this second.
+    /// As written, with warnings of an experimental plugin, and of an end of life near this second.
     AsOf(i64),
     /// As if it had this version of Kubernetes.
     Version(Version),
@@ -146,10 +146,11 @@ pub(crate) fn parse_as(
         }
         let spec = cluster(&file, text, folder, &mut report).filter(|_| !report.has_errors())?;
         agents::check(&spec, file.spec.is_some_and(|it| it.bundle.is_some()), &mut report);
-        if let Variant::AsOf(now_s) = variant
-            && let Some(message) = end_of_life(spec.version, now_s)
-        {
-            report.warn("spec.kubernetes.version", message, releases::successor_hint(now_s));
+        if let Variant::AsOf(now_s) = variant {
+            if let Some(message) = end_of_life(spec.version, now_s) {
+                report.warn("spec.kubernetes.version", message, releases::successor_hint(now_s));
+            }
+            addons::network::warn_of_calico(&spec.addons, &mut report);
         }
         Some(spec)
     });

@@ -113,7 +113,7 @@ impl ObjectId {
         let mut items = if let Value::Array(items) = items.take() { items } else { Vec::new() };
         let kind = document.get("kind").and_then(Value::as_str).unwrap_or_default();
         for item in items.iter_mut().filter_map(Value::as_object_mut) {
-            if !item.contains_key("kind") && !item.contains_key("apiVersion") {
+            if kind != "List" && !item.contains_key("kind") && !item.contains_key("apiVersion") {
                 item.insert("kind".to_owned(), kind.trim_end_matches("List").into());
                 item.extend(
                     document.get("apiVersion").map(|it| ("apiVersion".to_owned(), it.clone())),

@@ -135,7 +135,11 @@ async fn renew_addresses(host: &dyn Host, work: &Work<'_>, on: &KubeNode) -> Res
         let is_complete = nodes::own(host, name).await?.is_some_and(|it| !subnets(&it).is_empty());
         Ok(Finding::from_drifts((!is_complete).then(|| unregistered(name))))
     };
-    wait::until(has_subnet, host, work, "the Node has its subnet", TIMEOUT).await?;
+    match wait::until(has_subnet, host, work, "the Node has its subnet", TIMEOUT).await {
+        // A patch may have turned the allocation off.
+        Err(HostError::WaitTimeout(_)) => return Ok(()),
+        waited => waited?,
+    }
     let node = nodes::own(host, name).await?.unwrap_or_default();
     let (subnets, registered) = (subnets(&node), node.creation_timestamp());
     let mut stale = own_pods(host, name).await?;

@@ -291,7 +291,12 @@ mod tests {
     #[test]
     fn version_is_the_newest_for_the_plugin() {
         for (plugin, version) in [("cilium", "v1.36.3"), ("calico", "v1.35.4")] {
-            let spec = cluster(&format!("--control-planes 10.0.0.1 --network {plugin}"));
+            let (text, warnings) =
+                new(&format!("--control-planes 10.0.0.1 --network {plugin}")).unwrap();
+            let experimental =
+                Vec::from_iter(warnings.iter().map(|it| it.message.contains("experimental")));
+            assert_eq!(experimental, vec![true; usize::from(plugin == "calico")]);
+            let spec = spec::parse(&text, "cluster.yaml", Path::new("")).unwrap().spec;
             assert_eq!(spec.plugin, Plugin::Addon(plugin.to_owned()));
             assert_eq!(spec.version.to_string(), version);
             assert!(!spec.text.contains("NetworkPolicy"));

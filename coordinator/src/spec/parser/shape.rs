@@ -124,9 +124,15 @@ impl Fit<'_> {
                 schema.get("additionalProperties").filter(|other| **other != Value::Bool(false));
             let absent = value.kind == Kind::Null && !required(schema).any(|name| name == key.name);
             match property(schema, &key.name).or(other) {
-                Some(inner_schema) if absent => {
+                Some(inner_schema) if absent && !path.ends_with(".values") => {
                     let field = property(schema, &key.name).map(|_| inner_schema);
                     object.extend(self.absent(key, &inner, field).map(|it| (key.name.clone(), it)));
+                }
+                // For Helm, null removes a default of the chart.
+                Some(_) if absent => {
+                    self.absent(key, &inner, None);
+                    let rest = self.after_colon(key).unwrap_or_default();
+                    object.extend(is_null(rest).then(|| (key.name.clone(), Value::Null)));
                 }
                 Some(inner_schema) => {
                     let value = self.value(value, inner_schema, &inner);
@@ -178,8 +184,6 @@ impl Fit<'_> {
             self.report.error(path, format!("`{name}` has no value"), without_colon(name));
             return None;
         }
-        let is_null =
-            |rest: &str| ["null", "Null", "NULL", "~", "*"].iter().any(|it| rest.starts_with(it));
         // A section whose lines are all comments means the same as an empty one.
         if rest.is_some_and(is_null) || field.is_some_and(|field| !is_optional(field)) {
             return None;
@@ -376,4 +380,9 @@ pub(in crate::spec) fn nearest<'a>(
     let (away, near) =
         known.map(|known| (levenshtein(&lower, &known.to_lowercase()), known)).min()?;
     (away <= 2 && !name.is_empty()).then(|| format!("did you mean `{near}`?"))
+}
+
+/// Returns whether the text after a colon starts with null, or with an alias of it.
+fn is_null(rest: &str) -> bool {
+    ["null", "Null", "NULL", "~", "*"].iter().any(|it| rest.starts_with(it))
 }

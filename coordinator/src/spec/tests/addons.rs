@@ -69,12 +69,12 @@ fn secret_in_values_is_a_warning() {
 
 #[test]
 fn values_reach_helm_as_written() {
-    let values = "{a: {b: '1', c: 1, d: null, e: \"x\\ny\"}, list: [{k: v}], empty: {}}";
+    let values = "{a: {b: '1', c: 1, d: null, e: \"x\\ny\"}, list: [{k: v}], empty: {}, none: ~}";
     let addons = parsed(&listed(&format!("{{name: web, chart: web, values: {values}}}")));
     let content = addons.unwrap().spec.addons.contents().remove("web").unwrap();
     let sent: Value = serde_json::from_str(content.values[0].expose()).unwrap();
     let a = json!({"b": "1", "c": 1, "d": null, "e": "x\ny"});
-    assert_eq!(sent, json!({"a": a, "list": [{"k": "v"}], "empty": {}}));
+    assert_eq!(sent, json!({"a": a, "list": [{"k": "v"}], "empty": {}, "none": null}));
     assert_eq!(
         Vec::from_iter(content.files.keys()),
         ["chart/Chart.yaml", "chart/templates/web.yaml"]

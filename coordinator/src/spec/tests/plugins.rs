@@ -4,16 +4,13 @@ use super::*;
 
 const NO_PROXY: &str = "  kubeadm: {kubeProxy: false}\n";
 
-/// Returns the problems of a text beside these files, except that Calico is experimental.
+/// Returns the problems of a text beside these files.
 fn problems(text: &str, files: &[(&str, &str)]) -> Vec<Problem> {
     let folder = tempfile::tempdir().unwrap();
     for (name, content) in files {
         fs::write(folder.path().join(name), content).unwrap();
     }
-    let mut all =
-        parse(text, "cluster.yaml", folder.path()).map_or_else(|it| it.0, |it| it.warnings);
-    all.retain(|it| !it.message.contains("experimental"));
-    all
+    parse(text, "cluster.yaml", folder.path()).map_or_else(|it| it.0, |it| it.warnings)
 }
 
 #[test]
@@ -81,11 +78,6 @@ fn chart_is_checked_as_any_addon() {
     let addon = "  addons: [{name: net, chart: 'oci://example.org/cilium', version: 1.20.5}]\n";
     let found = problems(&(swapped("{flannel: {}}", "{addon: net}") + addon), &[]);
     assert!(found[0].message.contains("10.0.0.0/8"), "{found:?}");
-}
-
-#[test]
-fn calico_is_experimental() {
-    assert!(only_problem(&swapped("{flannel: {}}", "calico")).message.contains("experimental"));
 }
 
 #[test]

@@ -90,6 +90,7 @@ async fn pods_outside_of_the_new_subnet_restart() {
     host.state().put("/run/quorate/registered-again", "");
     edit(&host, "/api/v1/nodes/worker-1", |it| {
         it["metadata"]["creationTimestamp"] = "2026-03-02T12:00:00Z".into();
+        it["spec"]["podCIDRs"] = json!(["10.244.9.0/24"]);
     });
     for (name, address, is_on_host) in [
         ("outside", "10.244.3.7", false),

@@ -32,9 +32,13 @@ fn lines(finding: &Finding) -> Vec<String> {
 }
 
 async fn previewed(addon: &Addon, values: &str, host: &FakeHost) -> Vec<String> {
-    let before = (host.state().files.clone(), host.state().cluster.shared().objects.clone());
+    let state = || {
+        let state = host.state();
+        (state.files.clone(), state.cluster.shared().objects.clone())
+    };
+    let before = state();
     let finding = preview_chart(host, addon, &with_values(values).addons["web"]).await;
-    assert!(before.0 == host.state().files && before.1 == host.state().cluster.shared().objects);
+    assert!(before == state());
     lines(&finding)
 }
 

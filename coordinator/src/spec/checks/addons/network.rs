@@ -102,11 +102,6 @@ fn cilium(file: &PluginChart, around: &Around<'_>, report: &mut Report) -> Vec<E
 
 fn calico(file: &PluginChart, around: &Around<'_>, report: &mut Report) -> Vec<Entry> {
     let mut main = entry(&CALICO, file, calico_values(around), report);
-    report.warn(
-        &main.path,
-        "Calico is experimental: quorate's tests have not run its pods",
-        "test a NetworkPolicy before you rely on it, or use cilium for a new cluster",
-    );
     let (namespace, api_version) = (Some("calico-system".to_owned()), "apps/v1".to_owned());
     let (kind, name) = ("DaemonSet".to_owned(), "calico-node".to_owned());
     main.operands.push(ObjectId { api_version, kind, namespace, name });
@@ -129,6 +124,16 @@ fn calico(file: &PluginChart, around: &Around<'_>, report: &mut Report) -> Vec<E
     };
     let path = main.path.clone();
     vec![Entry { path, file: definitions, derived: None, operands: Vec::new() }, main]
+}
+
+pub(in crate::spec) fn warn_of_calico(addons: &Addons, report: &mut Report) {
+    if addons.goals().any(|it| it.name == CALICO.name && !it.operands.is_empty()) {
+        report.warn(
+            "spec.network.plugin",
+            "Calico is experimental: quorate's tests have not run its pods",
+            "test a NetworkPolicy before you rely on it, or use cilium for a new cluster",
+        );
+    }
 }
 
 /// Moves the add-on with the manifests of Calico's definitions before Calico, and requires one for

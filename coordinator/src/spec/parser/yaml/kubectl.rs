@@ -117,11 +117,12 @@ impl<'a> Reader<'a> {
         while let Some(key) = self.next()? {
             let merges = key.scalar() == Some(("<<", ScalarStyle::Plain))
                 && key.tag().is_none_or(|tag| core_type(tag).is_some_and(|it| it == "merge"));
+            let written = key.scalar().map(|(text, _)| text.replace('_', "")).unwrap_or_default();
             let key = self.value(key, depth)?;
             let start = self.next()?.ok_or("this key has no value")?;
             let value = self.value(start, depth)?;
             if !merges {
-                fields.insert(key_text(key)?, value);
+                fields.insert(key_text(key, &written)?, value);
                 continue;
             }
             let merged = if let Value::Array(items) = value { items } else { vec![value] };
@@ -242,7 +243,17 @@ fn round_whole_numbers(value: &mut Value) {
     }
 }
 
-fn key_text(key: Value) -> Result<String, String> {
+fn key_text(key: Value, written: &str) -> Result<String, String> {
+    // kubectl prints a key that is no integer with Go's %g.
+    if key.is_number()
+        && integer(written).is_none()
+        && let Ok(number) = written.parse::<f32>()
+    {
+        let scientific = format!("{number:e}");
+        let (digits, exponent) = scientific.split_once('e').unwrap_or_default();
+        let exponent = exponent.parse::<i32>().ok().filter(|it| !(-4..6).contains(it));
+        return Ok(exponent.map_or_else(|| number.to_string(), |it| format!("{digits}e{it:+03}")));
+    }
     match key {
         Value::String(text) => Ok(text),
         Value::Bool(_) | Value::Number(_) => Ok(key.to_string()),
