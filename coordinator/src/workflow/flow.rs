@@ -129,7 +129,8 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
 
     /// Takes the lease of the cluster, after its holder has ended; `false` after an interruption.
     pub(super) async fn take_lease(&mut self) -> bool {
-        self.lease = Lease::take(self.session, &self.caller).await;
+        let span = info_span!("run", run = %self.holder.run);
+        self.lease = Lease::take(self.session, &self.caller).instrument(span).await;
         if self.lease.as_ref().is_some_and(|lease| lease.has_waited) {
             self.caller.began = Instant::now();
         }

@@ -78,12 +78,15 @@ impl Workflow for RotateRootsRequest {
     }
 
     async fn run(&self, _: (), flow: &mut Flow<'_, ()>) -> Result<Outcome, WorkflowError> {
-        Box::pin(flow.session.catch_up(self.root_keys.as_deref())).await?;
         let (run, began) = flow.next_run()?;
-        flow.record_run()?;
-        flow.announce(flow.session, &Title::rotation(&flow.session.loaded.spec.name), None);
-        let span = info_span!("run", %run);
-        rotate(&self.rotation(flow.session), flow, run, began).instrument(span).await
+        let (session, span) = (flow.session, info_span!("run", %run));
+        let whole = async {
+            Box::pin(session.catch_up(self.root_keys.as_deref())).await?;
+            flow.record_run()?;
+            flow.announce(session, &Title::rotation(&session.loaded.spec.name), None);
+            rotate(&self.rotation(session), flow, run, began).await
+        };
+        whole.instrument(span).await
     }
 }
 

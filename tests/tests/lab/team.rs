@@ -208,7 +208,7 @@ fn apply_of_the_previous_release_is_noticed(cluster: &Cluster) {
     let programs = PathBuf::from(cluster.lab.must("../compat/build", &["a067959a"]).trim());
     let mut old = Operator::new(cluster, "old", "operator");
     old.lab = old.lab.with_programs(&programs);
-    edit(&old.file, &[("roles: [worker]", "roles: [worker], labels: {team: shop}")]);
+    edit(&old.file, &[("name: worker-2,", "name: worker-2, labels: {team: shop},")]);
     old.exits(0, "apply");
     old.exits(0, "node uncordon worker-1");
     assert!(

@@ -12,6 +12,7 @@ use quorate_proto::{NodeName, RunId, Sha256};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
+use tracing::{Instrument as _, Span};
 
 use super::planes::Planes;
 use super::{machine, who};
@@ -32,6 +33,8 @@ struct Claim {
     holder: Holder,
     /// The last two: the end of one is known when the next starts.
     runs: Vec<SharedRun>,
+    /// Of the newest run, for the log.
+    span: Span,
 }
 
 impl Claim {
@@ -137,7 +140,7 @@ impl Lease {
     ) {
         self.claim.send_modify(|claim| {
             // The session has newer credentials, and perhaps other control planes.
-            claim.planes = Planes::of(session, None);
+            (claim.planes, claim.span) = (Planes::of(session, None), Span::current());
             claim.holder.command.clone_from(&title.command);
             let mut new = SharedRun::of(run.clone(), &claim.holder, now_ms());
             new.purpose.clone_from(&title.purpose);
@@ -150,10 +153,11 @@ impl Lease {
     /// Records the end of the last run, and frees the lease.
     pub(in crate::workflow) async fn release(self, stored: &[StoredRun]) {
         self.renewals.abort();
-        let Claim { planes, holder, runs } = self.claim.borrow().clone();
+        let Claim { planes, holder, runs, span } = self.claim.borrow().clone();
         let runs = runs.into_iter().map(|it| ended(it, stored)).collect();
         // It expires anyway.
-        timeout(RENEWAL, planes.change(&Change::Release { id: holder.id, runs })).await.ok();
+        let release = Change::Release { id: holder.id, runs };
+        timeout(RENEWAL, planes.change(&release)).instrument(span).await.ok();
     }
 }
 
@@ -165,7 +169,8 @@ async fn renew(mut claims: watch::Receiver<Claim>, answers: watch::Sender<Option
             changed => has_news |= changed.is_ok(),
         }
         let claim = claims.borrow_and_update().clone();
-        match claim.planes.change(&claim.hold(false, has_news)).await {
+        match claim.planes.change(&claim.hold(false, has_news)).instrument(claim.span.clone()).await
+        {
             // A command that has started without the lease has not lost it.
             Ok(Answer::HeldBy(_)) if answers.borrow().is_none() => has_news = false,
             Ok(answer) => {
@@ -190,7 +195,7 @@ fn claim_of(session: &Session, is_service: bool) -> Claim {
     let mut holder = Holder::default();
     (holder.id, holder.machine) = (lock_id(&session.paths.state), machine());
     (holder.since_ms, holder.is_service) = (now_ms(), is_service);
-    Claim { planes: Planes::of(session, None), holder, runs: Vec::new() }
+    Claim { planes: Planes::of(session, None), holder, runs: Vec::new(), span: Span::current() }
 }
 
 /// Identifies the lock file of a state directory, but no copy of it. The process that has this lock

@@ -11,7 +11,7 @@ use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use quorate_proto::wire::node::SignedCommand;
 use quorate_proto::{Role, in_one_line, stored};
-use quorate_trust::{CommandVerifier, Credentials, Policy, TrustBundle};
+use quorate_trust::{CommandVerifier, Credentials, Policy, TrustBundle, TrustError};
 use serde::{Deserialize, Serialize};
 
 use crate::workflow::{Applied, Session};
@@ -61,13 +61,19 @@ pub(super) fn open(
     fn read<T: serde::de::DeserializeOwned>(json: &[u8]) -> Result<T, String> {
         stored::read("it", json).map_err(|error| match error {
             stored::FormatError::Damaged { .. } => "it is damaged".to_owned(),
-            newer @ stored::FormatError::Version { .. } => quorate_proto::plain(&newer.to_string()).into_owned(),
+            newer @ stored::FormatError::Version { .. } => {
+                quorate_proto::plain(&newer.to_string()).into_owned()
+            }
         })
     }
     let signed: SignedCommand = read(text.as_bytes())?;
     let statement: Statement = read(signed.statement.as_bytes())?;
     let verifier = CommandVerifier::default();
-    let signer_at = |at| verifier.record_signer(policy, &signed, at).map_err(|it| in_one_line(&it));
+    let why = |error: TrustError| {
+        let is_edited = matches!(error, TrustError::Signature);
+        if is_edited { "its signature is wrong".to_owned() } else { in_one_line(&error) }
+    };
+    let signer_at = |at| verifier.record_signer(policy, &signed, at).map_err(why);
     let then = UNIX_EPOCH.checked_add(Duration::from_secs(statement.signed_s));
     let current = signer_at(now);
     let (operator, role) = current.clone().or_else(|_| signer_at(then.unwrap_or(now)))?;
