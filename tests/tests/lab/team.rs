@@ -234,6 +234,7 @@ fn admin_rebuilds_and_removes_a_node(cluster: &Cluster) {
 
     fs::write(&alice.file, file).unwrap();
     alice.exits(0, "node replace worker-1 worker-2 --yes");
+    assert_eq!(applied(cluster).get("current"), Some(&true.into()));
     let file = fs::read_to_string(&alice.file).unwrap();
     let others = file.lines().filter(|line| !line.contains("worker-1"));
     fs::write(&alice.file, String::from_iter(others.flat_map(|line| [line, "\n"]))).unwrap();

@@ -89,6 +89,16 @@ async fn killed_replacement_continues() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn replacement_is_stored_without_the_old_node() {
+    let (bench, request) = replacement();
+    bench.fleet.nodes().world.destroy(&request.old);
+    assert_eq!(bench.run(&request).await.unwrap(), Outcome::Satisfied);
+    let applied = workflow::Applied::read(&bench.path("state"), "lab").unwrap().unwrap();
+    let spec = applied.load().unwrap().spec;
+    assert!(spec.node(&request.old).is_none() && spec.node(&request.new).is_some());
+}
+
+#[tokio::test(start_paused = true)]
 async fn killed_replacement_of_lost_node_continues() {
     let prepare = || {
         let (bench, request) = replacement();

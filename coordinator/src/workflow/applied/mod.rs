@@ -158,7 +158,8 @@ struct Change(Effect);
 
 #[derive(Debug)]
 enum Effect {
-    Whole(Source),
+    /// With the node of the file that was replaced.
+    Whole(Source, Option<NodeName>),
     Removed(NodeName),
     Joined(Joined),
 }
@@ -195,16 +196,20 @@ impl Change {
         {
             Applied { is_outdated: true, ..former }.write(state, cluster)?;
         }
-        Ok(source?.filter(|_| is_whole).map(|source| Self(Effect::Whole(source))))
+        let replaced = if let Procedure::Replace(it) = plain { Some(&it.old) } else { None };
+        let replaced = replaced.filter(|old| loaded.spec.node(old).is_none()).cloned();
+        Ok(source?.filter(|_| is_whole).map(|source| Self(Effect::Whole(source, replaced))))
     }
 
     /// Stores the effect, after the run has satisfied all its steps.
     fn complete(self, state: &Path, cluster: &str, by: Author) -> Result<(), SiteError> {
         let applied = match self.0 {
-            Effect::Whole(source) => {
+            Effect::Whole(source, replaced) => {
                 let previous = Applied::read(state, cluster).ok().flatten();
-                let history = Applied::history_with(previous, &source, by);
-                Applied::whole(source, history)
+                let history = Applied::history_with(previous, &source, by.clone());
+                let mut applied = Applied::whole(source, history);
+                replaced.iter().for_each(|node| applied.note_removal(node, &by));
+                Applied { removed: replaced.into_iter().collect(), ..applied }
             }
             Effect::Removed(node) => {
                 let Some(mut applied) = Applied::read(state, cluster)? else { return Ok(()) };

@@ -53,7 +53,7 @@ impl Recording {
         observed: &Observed,
         observer: &dyn Observer,
     ) {
-        let is_complete = matches!(self.0, Change(Effect::Whole(_)));
+        let is_complete = matches!(self.0, Change(Effect::Whole(..)));
         let mut shared = session.shared(Some(observed)).await;
         if is_complete {
             shared.expect_own_apply();

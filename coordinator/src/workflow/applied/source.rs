@@ -58,7 +58,11 @@ impl Source {
     /// If the result would not be the same specification.
     pub(super) fn of(loaded: &Loaded) -> Result<Option<Self>, Problem> {
         let source = Self::read(loaded);
-        let copy = source.load()?.spec;
+        let mut copy = source.load()?.spec;
+        // The last run of a replacement is without the old node, which the file still has.
+        if copy.nodes.len() != loaded.spec.nodes.len() {
+            copy.nodes.retain(|node| loaded.spec.node(&node.name).is_some());
+        }
         if copy.version != loaded.spec.version {
             return Ok(None);
         }
