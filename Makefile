@@ -33,7 +33,7 @@ build: ## quorate and quorate-agent, quick to build, in target/debug
 test: ## unit tests, the simulation, and the programs over mutual TLS (Rust and a C compiler)
 	cargo test $(CARGO_FLAGS)
 
-check: fmt lint doc units rules ansible ## formatting, clippy, shellcheck, Biome, rustdoc, systemd units and alerting rules
+check: fmt lint doc units rules ansible ## formatting, clippy, shellcheck, Biome, Ruff, rustdoc, systemd units and alerting rules
 
 web-test: ## the page in Chromium, which it installs; LAB=1 against real nodes (Debian)
 	$(if $(LAB),$(MAKE) lab STORY=web,WEB_SCRIPT=check $(IN_CHROMIUM))
@@ -72,6 +72,7 @@ lint:
 	cargo clippy $(CARGO_FLAGS) --all-targets -- -D warnings
 	@if command -v shellcheck >/dev/null; then tests/lab/lint; else echo "shellcheck is not installed: the scripts are not checked"; fi
 	@if command -v npm >/dev/null; then tests/web/run lint; else echo "npm is not installed: JavaScript and CSS are not checked"; fi
+	tests/ansible/run lint
 
 doc: ## the documentation of the code with warnings as errors
 	RUSTDOCFLAGS="-D warnings" cargo doc $(CARGO_FLAGS) --no-deps --document-private-items

@@ -17,7 +17,7 @@ from typing import Any
 os.environ["ANSIBLE_INVENTORY_ANY_UNPARSED_IS_FAILED"] = "true"
 os.environ["ANSIBLE_DUPLICATE_YAML_DICT_KEY"] = "ignore"
 
-from ansible.cli.inventory import InventoryCLI  # noqa: E402
+from ansible.cli.inventory import InventoryCLI
 
 # Spellings that parsers disagree on. Each is valid wherever its format has a value.
 INI_VALUES = """true|True|FALSE|yes|None|null|007|00|0x1F|0o17|1_000|-3|+4|1.30|1e3|.5|1:30|10.0.0.1|v1.2
