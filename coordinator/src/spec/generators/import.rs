@@ -193,7 +193,11 @@ impl Import {
                         "{name} is {address}; write {name}=ADDRESS to choose another machine"
                     )),
                     None => {
-                        draft.nodes.add_machine(name.as_ref().map(|it| it.as_str()), &address, role);
+                        draft.nodes.add_machine(
+                            name.as_ref().map(|it| it.as_str()),
+                            &address,
+                            role,
+                        );
                     }
                 }
             }

@@ -30,10 +30,11 @@ pub(super) fn read(
         let path = entry.at(&format!("manifests[{at}]"));
         let documents = documents(&around.folder.join(name), &path, report)?;
         manifest::check(&documents, around.pods, around.kubeadm, &path, report);
-        for document in documents {
+        for (number, document) in (1..).zip(documents) {
             let Some(id) = ObjectId::of(&document) else {
-                let message =
-                    format!("an object in {name} lacks apiVersion, kind or metadata.name");
+                let message = format!(
+                    "object {number} in {name} lacks a text as apiVersion, kind or metadata.name"
+                );
                 report.error(&path, message, HINT);
                 return None;
             };

@@ -55,6 +55,14 @@ impl Plugin<'_> {
             }
             let name = format!("ipv{family}NativeRoutingCIDR");
             let routed = values.text(&name).and_then(|it| it.parse::<IpNet>().ok());
+            let is = |name: &str, text: &str| values.text(name).is_some_and(|it| it == text);
+            let masquerades = !is(&format!("enableIPv{family}Masquerade"), "false")
+                && !is("ipMasqAgent.enabled", "true");
+            if routed.is_none() && masquerades && is("routingMode", "native") && mode != "eni" {
+                let message =
+                    format!("Cilium does not start with routingMode native and without {name}");
+                self.warn("routingMode", message, format!("set {name} to podSubnet"));
+            }
             if let Some((routed, subnet)) = routed.zip(subnet).filter(|it| !it.0.contains(&it.1)) {
                 let message =
                     format!("{name} is {routed}, which does not contain podSubnet {subnet}");
@@ -75,6 +83,17 @@ impl Plugin<'_> {
         if let Some(pools) = self.values.get(&name) {
             for pool in subnets(pools) {
                 self.pool(&name, pool);
+            }
+            let mask = self.values.text(&format!("ipam.operator.clusterPoolIPv{family}MaskSize"));
+            let mask =
+                mask.and_then(|it| it.parse().ok()).unwrap_or(if family == 4 { 24 } else { 120 });
+            let parts =
+                |pool: &IpNet| Some(1_usize << u8::checked_sub(mask, pool.prefix_len())?.min(20));
+            let room: usize = subnets(pools).iter().filter_map(parts).sum();
+            let nodes = self.around.machines.iter().filter(|node| node.has_kubelet()).count();
+            if room < nodes {
+                let message = format!("{name} has a /{mask} for {room} of the {nodes} nodes");
+                self.warn(&name, message, "add a pool, or use a larger one");
             }
             return;
         }
@@ -103,6 +122,13 @@ impl Plugin<'_> {
         for pool in values.get(POOLS).and_then(Value::as_array).into_iter().flatten() {
             let Some(cidr) = subnets(&pool["cidr"]).pop() else { continue };
             self.pool(POOLS, cidr);
+            let sizes = if cidr.addr().is_ipv4() { 20..=32 } else { 116..=128 };
+            if let Some(size) = pool["blockSize"].as_u64().filter(|it| !sizes.contains(it)) {
+                let message =
+                    format!("Calico's operator rejects the blockSize {size} of the pool {cidr}");
+                let hint = format!("use one from {} to {}", sizes.start(), sizes.end());
+                self.report.error(&values.path(POOLS), message, hint);
+            }
             let default = if cidr.addr().is_ipv4() { "IPIP" } else { "None" };
             let encapsulation = pool["encapsulation"].as_str().unwrap_or(default);
             if lacks_bgp && !encapsulation.starts_with("VXLAN") {

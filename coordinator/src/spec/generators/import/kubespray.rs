@@ -105,6 +105,15 @@ fn translate(draft: &mut Draft, inventory: &Inventory) -> Result<(), Invalid> {
         let mut taken = Taken::new(bastion, &room);
         draft.set("/ssh/proxyJump", jump_host(bastion.name, &mut taken).into());
         losses.of_host(bastion.name, &taken);
+        if nodes.iter().all(|node| node.name != bastion.name) {
+            let names = bastion.layers.iter().flat_map(|layer| layer.keys()).map(String::as_str);
+            let is_own =
+                |name: &&str| !taken.asked.contains(name) && bastion.get(name) != first.get(name);
+            let own = BTreeSet::from_iter(names.filter(is_own));
+            draft
+                .not_carried_over
+                .extend(own.iter().map(|name| format!("{name} of {}", bastion.name)));
+        }
         // The jump host could not be its own.
         for node in &mut draft.nodes.all {
             if node.name.as_deref() == Some(bastion.name) {

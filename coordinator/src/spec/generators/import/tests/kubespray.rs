@@ -72,6 +72,12 @@ fn first_bastion_is_the_jump_host() {
 }
 
 #[test]
+fn key_of_the_bastion_is_listed() {
+    let found = of("[bastion]\nz ansible_host=203.0.113.7 ansible_ssh_private_key_file=jump\n", "");
+    assert_eq!(found.not_carried_over, ["ansible_ssh_private_key_file of z"]);
+}
+
+#[test]
 fn old_group_gets_the_variables_of_the_new() {
     let hosts = TWO.replace("kube_control_plane", "kube-master");
     let files = [
