@@ -144,8 +144,7 @@ mod tests {
         site(folder.path());
         let state = folder.path().join("state");
         enrol(&mut Store::open(&state).unwrap(), "cp-3", "10.0.0.13");
-        let mut loaded =
-            crate::spec::parse(SPEC, "cluster.yaml", folder.path()).unwrap();
+        let mut loaded = crate::spec::parse(SPEC, "cluster.yaml", folder.path()).unwrap();
         // No control plane is asked for the record.
         loaded.spec.nodes.clear();
         let paths = crate::workflow::Paths { state, credentials: None };
