@@ -202,10 +202,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn removal_with_credentials_is_refused() {
+    async fn change_of_trust_with_credentials_is_refused() {
         let folder = tempfile::tempdir().unwrap();
         issue(folder.path(), Role::Admin);
-        assert_snapshot!(refused(folder.path(), &["node", "remove", "cp-9"], &[]).await);
+        assert_snapshot!(refused(folder.path(), &["trust", "push"], &[]).await);
     }
 
     #[test]

@@ -14,7 +14,7 @@ fn runs_keep_their_steps_and_outcomes() {
     for release in RELEASES {
         let copy = release.site();
         let store = Site::open(&copy.path("state")).unwrap().store().unwrap();
-        let (then, now) = (release.output("degraded", "runs"), copy.report("runs"));
+        let (then, now) = (release.output("degraded", "runs"), copy.report("runs --local"));
         for (at, run) in store.runs().unwrap().iter().enumerate() {
             assert!(run.outcome.is_some(), "{release:?}: {run:?}");
             assert_eq!(store.events(&run.id).unwrap().iter().find(|it| it.read().is_none()), None);
