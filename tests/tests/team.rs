@@ -110,7 +110,7 @@ async fn planted_secrets_stay_on_this_machine() {
         let output = fleet.quorate(0, &format!("plan {words}")).await.output;
         // The warning of the check quotes its line, for the owner of the file.
         let start = ["cluster fleet", "{\"", "### "].iter().filter_map(|it| output.find(it)).min();
-        texts.push(output[start.unwrap()..].to_owned());
+        texts.push(output.split_at(start.unwrap()).1.to_owned());
     }
     texts.push(fs::read_to_string(fleet.path("plan.json")).unwrap());
     fleet.quorate(1, "doctor --bundle bundle.tgz").await;
@@ -119,8 +119,8 @@ async fn planted_secrets_stay_on_this_machine() {
     let digest = quorate_proto::Sha256::of(b"key: sesame-file");
     for text in texts {
         assert!(text.contains("shop"), "{text:.500}");
-        for secret in ["sesame", &digest.as_str()[..16]] {
-            let found = text.find(secret).map(|at| &text[at.saturating_sub(80)..at + 20]);
+        for secret in ["sesame", digest.as_str().split_at(16).0] {
+            let found = text.find(secret).map(|at| text.get(at.saturating_sub(80)..at + 6));
             assert_eq!(found, None);
         }
     }

@@ -202,13 +202,13 @@ impl Change {
     }
 
     /// Stores the effect, after the run has satisfied all its steps.
-    fn complete(self, state: &Path, cluster: &str, by: Author) -> Result<(), SiteError> {
+    fn complete(self, state: &Path, cluster: &str, by: &Author) -> Result<(), SiteError> {
         let applied = match self.0 {
             Effect::Whole(source, replaced) => {
                 let previous = Applied::read(state, cluster).ok().flatten();
                 let history = Applied::history_with(previous, &source, by.clone());
                 let mut applied = Applied::whole(source, history);
-                replaced.iter().for_each(|node| applied.note_removal(node, &by));
+                replaced.iter().for_each(|node| applied.note_removal(node, by));
                 Applied { removed: replaced.into_iter().collect(), ..applied }
             }
             Effect::Removed(node) => {
@@ -216,7 +216,7 @@ impl Change {
                 if let Some(joined) = &mut applied.joined {
                     joined.workers.remove(&node);
                 }
-                applied.note_removal(&node, &by);
+                applied.note_removal(&node, by);
                 applied.removed.insert(node);
                 applied
             }

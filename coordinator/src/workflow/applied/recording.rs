@@ -62,7 +62,7 @@ impl Recording {
             Ok(self.0.complete(
                 &session.paths.state,
                 &session.loaded.spec.name,
-                session.author(),
+                &session.author(),
             )?)
         });
         match stored {

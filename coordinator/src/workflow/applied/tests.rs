@@ -47,7 +47,7 @@ fn later_edits_and_secrets_are_not_stored() {
     let change = Change::begin(&state, &loaded, &Procedure::BringUp, true).unwrap().unwrap();
     fs::write(outer.path().join("policy.yaml"), "kind: Edited\n").unwrap();
     fs::remove_file(outer.path().join("ca.crt")).unwrap();
-    change.complete(&state, cluster, Author::default()).unwrap();
+    change.complete(&state, cluster, &Author::default()).unwrap();
 
     assert_eq!(Applied::clusters(&state).unwrap(), [cluster.as_str()]);
     let Loaded { spec, sha256, .. } =
