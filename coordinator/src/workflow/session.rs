@@ -107,10 +107,11 @@ impl Session {
 
     /// Opens the same cluster with another specification, such as one without a removed node.
     pub fn with(&self, loaded: Loaded) -> Result<Self, SiteError> {
-        match self.trust {
+        let session = match self.trust {
             Some(_) => Self::open(loaded, self.paths.clone()),
             None => Self::over(loaded, self.paths.clone(), Arc::clone(&self.fleet)),
-        }
+        };
+        Ok(Self { takes_over: self.takes_over, ..session? })
     }
 
     /// Opens it again with new credentials. Those of a session expire within a day.

@@ -51,7 +51,7 @@ impl GetArgs {
         if stamp.generation > 0 {
             let at = ui::utc_s(author.at_s.try_into().unwrap_or_default());
             let by = who(&author.operator, &author.machine);
-            notes.push(format!("generation {}, applied by {by} at {at}", stamp.generation));
+            notes.push(format!("generation {}, applied by {by} at {at} UTC", stamp.generation));
         }
         let lists = [
             (

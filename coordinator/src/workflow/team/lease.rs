@@ -142,7 +142,9 @@ impl Lease {
             // The session has newer credentials, and perhaps other control planes.
             (claim.planes, claim.span) = (Planes::of(session, None), Span::current());
             claim.holder.command.clone_from(&title.command);
-            let mut new = SharedRun::of(run.clone(), &claim.holder, now_ms());
+            // The first run includes its planning.
+            let started_ms = if claim.runs.is_empty() { claim.holder.since_ms } else { now_ms() };
+            let mut new = SharedRun::of(run.clone(), &claim.holder, started_ms);
             new.purpose.clone_from(&title.purpose);
             new.reboots = reboots.filter(|_| claim.holder.is_service);
             claim.runs = Vec::from_iter(claim.runs.pop().map(|it| ended(it, stored)));
