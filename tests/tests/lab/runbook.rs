@@ -1,6 +1,8 @@
 //! Runs the commands of a page in docs/runbooks, and compares what they print with the page.
 
 use std::fs;
+use std::os::unix::process::CommandExt as _;
+use std::path::PathBuf;
 use std::process::{Command, Output};
 use std::time::Instant;
 
@@ -8,28 +10,77 @@ use quorate_tests::lab::text;
 
 use crate::cluster::{CONTROL_PLANES, Cluster, WORKERS};
 
-/// The programs of the admin machine. Nodes have no SSH server.
-const PROGRAMS: &str = r#"
-quorate() { "$QUORATE_BIN/quorate" "$@"; }
-kubectl() { "$("$LAB" bin kubectl)" --kubeconfig "$QUORATE_STATE/kubeconfig" "$@"; }
-scp() { local to=${3#root@}; tar -c -C "$2" . | "$LAB" exec "${to%:*}" -- tar -x --one-top-level="${to#*:}"; }
+/// The user and the group of the operator on this machine.
+const NOBODY: u32 = 65_534;
+
+/// In a context, quorate asks before it changes a cluster, and only at a terminal.
+const CONFIRMED: &str = r#"
+quorate() {
+    if command quorate "$@" --help </dev/null | grep -e '-y, --yes' >/dev/null; then set -- "$@" --yes; fi
+    command quorate "$@"
+}
+"#;
+
+/// Gives the operator the programs, the site and a login to the nodes. It runs before each command,
+/// because the stories change the site as root.
+const HAND_OVER: &str = r#"
+mkdir -p "$OPERATOR"/{bin,safe}
+cp --update "$QUORATE_BIN/quorate" "$OPERATOR/bin/quorate"
+cp --update "$("$LAB" bin kubectl)" "$OPERATOR/bin/kubectl"
+cp "$SITE/../ssh/key" "$OPERATOR/key"
+sed "s,^IdentityFile .*,IdentityFile $OPERATOR/key," "$SITE/../ssh/config" >"$OPERATOR/ssh-config"
+chown -R "$ID:$ID" "$OPERATOR" "$SITE"
 "#;
 
 /// A page.
 pub(crate) struct Runbook {
     text: String,
-    /// Whether its commands run as a user without root, on the node `admin`.
+    /// Whether its commands run as alice on the node `admin`, instead of on this machine.
     is_of_user: bool,
 }
 
-/// Runs a command as that user, in the directory with her cluster.yaml.
+/// Runs a command as alice, in the directory with her cluster.yaml.
 pub(crate) fn as_user(cluster: &Cluster, command: &str) -> Output {
     let script = format!("set -eo pipefail; cd cluster; {command}");
     cluster.lab.in_node("admin", &["runuser", "--login", "alice", "--command", &script])
 }
 
+/// Returns the home directory of the operator on this machine, which ends with the lab.
+pub(crate) fn home(cluster: &Cluster) -> PathBuf {
+    cluster.lab.site.with_file_name("operator")
+}
+
+/// Runs a command on this machine without root, in a context as `quorate up` creates it.
+fn as_operator(cluster: &Cluster, command: &str) -> Output {
+    let (home, site) = (home(cluster), &cluster.lab.site);
+    let as_root = |script: &str| {
+        let mut shell = Command::new("bash");
+        shell.args(["-euc", script]).env("LAB", cluster.lab.command("lab").get_program());
+        shell.env("ID", NOBODY.to_string());
+        let output = shell.env("OPERATOR", &home).env("SITE", site).output().unwrap();
+        assert!(output.status.success(), "{script}: {}", text(&output));
+    };
+    let run = |command: &str| {
+        let mut shell = Command::new("bash");
+        let script = format!("ssh() {{ command ssh -F ~/ssh-config \"$@\"; }}\n{command}");
+        shell.args(["-c", &script]).uid(NOBODY).gid(NOBODY).current_dir(site).env_clear();
+        shell.env("PATH", format!("{}/bin:/usr/bin:/bin", home.display()));
+        shell.env("HOME", &home).env("KUBECONFIG", site.join("kubeconfig")).output().unwrap()
+    };
+    let is_new = !home.exists();
+    as_root(HAND_OVER);
+    if is_new {
+        let added = run(r#"quorate context add production -f cluster.yaml --state "$PWD""#);
+        assert!(added.status.success(), "{}", text(&added));
+    }
+    let output = run(command);
+    as_root(r#"chown -R 0:0 "$SITE""#);
+    output
+}
+
 /// A command, and the lines that the page shows of its output.
 struct Example<'a> {
+    /// The command with its prompt: `$` on the admin machine, `#` on a node.
     line: &'a str,
     shown: Vec<&'a str>,
 }
@@ -54,7 +105,7 @@ impl Runbook {
 
     /// Runs the commands that show the disaster. They may fail.
     pub(crate) fn be_sure(&self, cluster: &Cluster) {
-        self.play(cluster, "Be sure");
+        self.play(cluster, "Diagnose");
     }
 
     /// Runs the commands of another section, which have to succeed.
@@ -75,7 +126,7 @@ impl Runbook {
             let began = Instant::now();
             let outputs = self.execute(cluster, line);
             let printed: String = outputs.iter().map(text).collect();
-            println!("# {line}\n{printed}after {:.1} s", began.elapsed().as_secs_f64());
+            println!("{line}\n{printed}after {:.1} s", began.elapsed().as_secs_f64());
             for shown in shown {
                 assert!(
                     printed.lines().any(|it| matches(shown, it)),
@@ -93,37 +144,32 @@ impl Runbook {
         let blocks = section.split("```").skip(1).step_by(2);
         let mut examples: Vec<Example<'_>> = Vec::new();
         for line in blocks.flat_map(|block| block.lines().skip(1)) {
-            match line.strip_prefix(if self.is_of_user { "$ " } else { "# " }) {
-                Some(line) => examples.push(Example { line, shown: Vec::new() }),
-                None => examples.last_mut().unwrap().shown.push(line),
+            if line.starts_with("$ ") || line.starts_with("# ") {
+                examples.push(Example { line, shown: Vec::new() });
+            } else {
+                examples.last_mut().unwrap().shown.push(line);
             }
         }
         assert!(!examples.is_empty(), "{title} has no commands");
         examples
     }
 
-    /// Runs a command where its comment says, with the functions that the page defines.
+    /// Runs a command on the admin machine, or as root on the nodes that its comment names.
     fn execute(&self, cluster: &Cluster, line: &str) -> Vec<Output> {
+        let (prompt, line) = line.split_once(' ').unwrap();
         let (command, comment) = line.split_once(" # ").unwrap_or((line, ""));
-        let commands = self.text.lines().filter_map(|line| line.strip_prefix("# "));
-        let functions = Vec::from_iter(commands.filter(|it| it.contains("() {"))).join("\n");
-        let script = format!("{functions}\n{command}");
-        let on = |node: &&str| cluster.lab.in_node(node, &["bash", "-c", &script]);
-        match comment.strip_prefix("on ") {
-            Some("each control plane and worker") => {
+        if prompt == "$" {
+            let script = format!("{CONFIRMED}{command}");
+            let run = if self.is_of_user { as_user } else { as_operator };
+            return vec![run(cluster, &script)];
+        }
+        let on = |node: &&str| cluster.lab.in_node(node, &["bash", "-c", command]);
+        match comment.strip_prefix("on ").unwrap() {
+            "each control plane and worker" => {
                 CONTROL_PLANES.iter().chain(&WORKERS).map(on).collect()
             }
-            Some("each worker") => WORKERS.iter().map(on).collect(),
-            Some(node) => vec![on(&node)],
-            None if self.is_of_user => vec![as_user(cluster, command)],
-            None => {
-                let mut shell = Command::new("bash");
-                shell.args(["-c", &format!("{PROGRAMS}{script}")]);
-                shell.env("LAB", cluster.lab.command("lab").get_program());
-                // Its cluster.yaml is in the current folder, as on the pages.
-                shell.env("QUORATE_STATE", &cluster.lab.site).current_dir(&cluster.lab.site);
-                vec![shell.output().unwrap()]
-            }
+            "each worker" => WORKERS.iter().map(on).collect(),
+            node => vec![on(&node)],
         }
     }
 }

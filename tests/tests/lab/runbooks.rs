@@ -1,11 +1,31 @@
 //! Causes the disasters of docs/runbooks, and runs the commands of their pages. `restore` has those
-//! that need a restore of etcd.
+//! that need a restore of etcd. `ONLY=etcd-damaged,network-split` selects pages.
 
 use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt as _;
 
-use crate::cluster::{CONTROL_PLANES, Cluster};
-use crate::runbook::Runbook;
+use crate::cluster::{CONTROL_PLANES, Cluster, is_selected};
+use crate::runbook::{Runbook, home};
+
+/// The name of a page, and a function that causes its disaster and follows it.
+type Disaster = (&'static str, fn(&Cluster, Runbook));
+
+const OF_THE_DEMO: [Disaster; 8] = [
+    ("control-plane-lost", |cluster, page| outage(cluster, &page, ["kill", "boot"], &["cp-3"])),
+    ("quorum-returns", |cluster, page| outage(cluster, &page, ["kill", "boot"], &["cp-1", "cp-2"])),
+    ("network-split", |cluster, page| outage(cluster, &page, ["cut", "mend"], &["cp-2"])),
+    ("endpoint-lost", |cluster, page| fault(cluster, &page, "lb-1", NO_HAPROXY)),
+    ("site-keys-stolen", |cluster, page| fault(cluster, &page, "lb-1", "true")),
+    ("etcd-damaged", |cluster, page| etcd_is_damaged(cluster, &page)),
+    ("coordinator-lost", coordinator_is_lost),
+    ("control-planes-lost", control_planes_are_lost),
+];
+const OF_A_SMALL_ETCD: [Disaster; 2] = [
+    ("etcd-full", |cluster, page| fault(cluster, &page, "cp-3", FULL_ETCD)),
+    ("disk-full", |cluster, page| fault(cluster, &page, "cp-3", FULL_DISK)),
+];
+
+const NO_HAPROXY: &str = "systemctl disable --now haproxy";
 
 /// Moves the data of etcd to a small disk, which former data fill.
 const FULL_DISK: &str = "set -e
@@ -35,54 +55,63 @@ pub(crate) const FULL_ETCD: &str = "export KUBECONFIG=/etc/kubernetes/admin.conf
 #[test]
 #[ignore = "needs the lab"]
 fn runbooks_repair_the_cluster() {
+    let disasters = selected(&OF_THE_DEMO);
+    if disasters.is_empty() {
+        assert!(!selected(&OF_A_SMALL_ETCD).is_empty(), "ONLY selects no runbook of this story");
+        return;
+    }
     let cluster = Cluster::ready();
-    let lab =
-        |command, nodes: &[&str]| nodes.iter().for_each(|it| drop(cluster.lab.lab(&[command, it])));
-    for (page, fault, remedy, nodes) in [
-        ("control-plane-lost", "kill", "boot", &["cp-3"][..]),
-        ("quorum-returns", "kill", "boot", &["cp-1", "cp-2"]),
-        ("network-split", "cut", "mend", &["cp-2"]),
-    ] {
-        let page = Runbook::of(page);
-        lab(fault, nodes);
-        page.be_sure(&cluster);
-        lab(remedy, nodes);
-        page.repair(&cluster);
-    }
-    for (page, node, fault) in [
-        ("endpoint-lost", "lb-1", "systemctl disable --now haproxy"),
-        ("site-keys-stolen", "lb-1", "true"),
-    ] {
-        let page = Runbook::of(page);
-        cluster.in_node(node, fault);
-        page.be_sure(&cluster);
-        page.repair(&cluster);
-    }
-    etcd_is_damaged(&cluster);
-    coordinator_is_lost(&cluster);
+    play(&cluster, &disasters);
     cluster.is_as_specified();
-    control_planes_are_lost(&cluster);
 }
 
 /// It leaves a small disk and a small quota, so the cluster is not reused.
 #[test]
 #[ignore = "needs the lab"]
 fn runbooks_make_space() {
+    let disasters = selected(&OF_A_SMALL_ETCD);
+    if disasters.is_empty() {
+        return;
+    }
     let quota = "  kubeadm:\n    extraArgs: {etcd: {quota-backend-bytes: 33554432}}\n";
     let nodes = [&["lb-1"], &CONTROL_PLANES[..]].concat();
     let cluster = Cluster::of(&nodes, &[], &[("  kubeadm:\n", quota)]);
-    for (page, fault) in [("etcd-full", FULL_ETCD), ("disk-full", FULL_DISK)] {
-        let page = Runbook::of(page);
-        cluster.in_node("cp-3", fault);
-        page.be_sure(&cluster);
-        page.repair(&cluster);
-    }
+    play(&cluster, &disasters);
     cluster.lab.lab(&["down"]);
 }
 
-fn control_planes_are_lost(cluster: &Cluster) {
-    let copies = cluster.lab.site.with_extension("backups");
-    let page = Runbook::of("control-planes-lost").with("/srv/backups", copies.to_str().unwrap());
+fn selected(disasters: &[Disaster]) -> Vec<Disaster> {
+    disasters.iter().copied().filter(|(name, _)| is_selected(name)).collect()
+}
+
+fn play(cluster: &Cluster, disasters: &[Disaster]) {
+    for (name, follow) in disasters {
+        println!("== {name}");
+        follow(cluster, Runbook::of(name));
+    }
+}
+
+/// Takes nodes away with one command of the lab, and brings them back with another.
+fn outage(cluster: &Cluster, page: &Runbook, [cause, remedy]: [&str; 2], nodes: &[&str]) {
+    for node in nodes {
+        cluster.lab.lab(&[cause, node]);
+    }
+    page.be_sure(cluster);
+    for node in nodes {
+        cluster.lab.lab(&[remedy, node]);
+    }
+    page.repair(cluster);
+}
+
+fn fault(cluster: &Cluster, page: &Runbook, node: &str, script: &str) {
+    cluster.in_node(node, script);
+    page.be_sure(cluster);
+    page.repair(cluster);
+}
+
+fn control_planes_are_lost(cluster: &Cluster, page: Runbook) {
+    let safe = home(cluster).join("safe");
+    let page = page.with("/mnt/safe", safe.to_str().unwrap()).with("192.0.2.11", "10.77.0.11");
     cluster.kubectl(&["create", "configmap", "kept"]);
     cluster.must(&["backup", "now"]);
     page.run(cluster, "Before it happens");
@@ -90,41 +119,38 @@ fn control_planes_are_lost(cluster: &Cluster) {
     page.be_sure(cluster);
     page.repair(cluster);
     cluster.kubectl(&["delete", "configmap", "kept"]);
-    cluster.is_as_specified();
-    fs::remove_dir_all(&copies).unwrap();
+    fs::remove_dir_all(&safe).unwrap();
 }
 
-fn etcd_is_damaged(cluster: &Cluster) {
-    let page = Runbook::of("etcd-damaged");
+fn etcd_is_damaged(cluster: &Cluster, page: &Runbook) {
     let damage = "pkill -KILL -x etcd; truncate --size=10000 /var/lib/etcd/member/snap/db";
     cluster.in_node("cp-3", damage);
-    cluster.in_node("cp-1", ALARM);
-    page.be_sure(cluster);
-    page.repair(cluster);
+    fault(cluster, page, "cp-1", ALARM);
 }
 
-/// First a copy of the state folder is left, then only one of the root keys.
-fn coordinator_is_lost(cluster: &Cluster) {
-    let site = &cluster.lab.site;
-    let [lost, copy] = ["lost", "copy"].map(|name| site.with_extension(name));
-    let page = Runbook::of("coordinator-lost").with("/var/lib/quorate", site.to_str().unwrap());
-    let page = page.with("/mnt/quorate-state", copy.to_str().unwrap());
+/// First a copy of the state directory is left, then only one of the root keys.
+fn coordinator_is_lost(cluster: &Cluster, page: Runbook) {
+    let (site, home) = (&cluster.lab.site, home(cluster));
+    let (lost, safe, state) = (site.with_extension("lost"), home.join("safe"), site.display());
+    // The other commands of the story expect the site at the lab's path.
+    let page = page
+        .with("-f cluster.yaml", &format!("-f cluster.yaml --state {state}"))
+        .with("~/.local/share/quorate/sites/production", &state.to_string())
+        .with("/mnt/safe", safe.to_str().unwrap());
     page.run(cluster, "Before it happens");
-    let lose = || {
+    for section in ["Repair with a copy of the state folder", "Repair with the root keys"] {
         fs::rename(site, &lost).unwrap();
         DirBuilder::new().mode(0o700).create(site).unwrap();
         for kept in ["cluster.yaml", "images.yaml", "key.asc", "kubeconfig"] {
             fs::copy(lost.join(kept), site.join(kept)).unwrap();
         }
         fs::remove_dir_all(&lost).unwrap();
-        page.be_sure(cluster);
-    };
-    for section in ["Repair with a copy of the state folder", "Repair with the root keys"] {
-        lose();
+        fs::remove_dir_all(home.join(".config")).unwrap();
+        page.run(cluster, "Prepare another machine");
         page.run(cluster, section);
         page.run(cluster, "Check");
     }
     let applied = cluster.in_node("cp-2", "cat /etc/quorate/applied-cluster.yaml");
     assert_eq!(applied, fs::read_to_string(cluster.spec()).unwrap());
-    fs::remove_dir_all(&copy).unwrap();
+    fs::remove_dir_all(&safe).unwrap();
 }
