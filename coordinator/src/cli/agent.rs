@@ -27,8 +27,8 @@ impl AgentCommand {
 /// Install another version of the agent, one node first
 ///
 /// The package travels over mutual TLS. A node whose new agent does not start, or is not reached in
-/// time, returns to its former agent by itself, and no further node is changed. Kubernetes is not
-/// interrupted. Agents of 0.1.0 are upgraded over SSH.
+/// time, rolls back by itself, and no further node is changed. Kubernetes is not interrupted.
+/// Agents of 0.1.0 are upgraded over SSH.
 #[derive(Debug, clap::Args)]
 #[command(arg = super::cluster::take_over_arg())]
 pub(super) struct UpgradeArgs {
@@ -41,7 +41,7 @@ pub(super) struct UpgradeArgs {
     /// Upgrade this many nodes at a time, after the first one
     #[arg(long, value_name = "COUNT", default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..=100))]
     parallel: u16,
-    /// Let a node return to its former agent if the new one is not reached within this time
+    /// Roll a node back if its new agent is not reached within this time
     #[arg(long, value_name = "DURATION", default_value = "90s", value_parser = trial_s)]
     timeout: u16,
     /// Show which nodes would be upgraded, without changing anything

@@ -18,8 +18,8 @@ use crate::workflow::{self, Applied, Notice, Observer, Problem, SavedPlan, Sessi
 /// Create or update the cluster to match its specification
 #[derive(Debug, clap::Args)]
 pub(super) struct ApplyArgs {
-    /// Apply this file of `quorate plan --out`, unless the cluster or the specification has changed
-    /// since
+    /// Apply this saved plan from `quorate plan --out`, unless the cluster or the specification has
+    /// changed since
     #[arg(value_name = "PLAN")]
     plan: Option<PathBuf>,
     /// Show the plan without changing anything, as `quorate plan` does

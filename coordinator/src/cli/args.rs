@@ -36,7 +36,7 @@ impl StrictArgs {
 /// The keys of the root CAs, for commands that change trust.
 #[derive(Debug, clap::Args)]
 pub(super) struct RootKeysArgs {
-    /// Read the keys of the root CAs from this folder, if they were moved out of the state folder
+    /// Read the root CA keys from this directory, if they were moved out of the state directory
     #[arg(long, value_name = "DIR")]
     pub(super) root_keys: Option<PathBuf>,
 }

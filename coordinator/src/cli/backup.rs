@@ -34,7 +34,7 @@ pub(super) enum BackupCommand {
     Key(KeyArgs),
 }
 
-/// Back up etcd and the files of the control planes immediately
+/// Back up etcd and the control planes' files now
 ///
 /// Nodes also do so by themselves, by default once a day: see spec.backup in cluster.yaml. Each
 /// backup is read back from the repository, and a temporary etcd is started with it.
@@ -85,9 +85,9 @@ pub(super) struct DrillArgs {
     cluster: ClusterArgs,
 }
 
-/// Show the password of the repositories, or save another one
+/// Show the backup password, or save another one
 ///
-/// Keep a copy apart from the backups: they cannot be read without it.
+/// Keep a copy separate from the backups: they cannot be read without it.
 #[derive(Debug, clap::Args)]
 pub(super) struct KeyArgs {
     /// Save the password on standard input: that of the nodes, or of the backups of a lost site
@@ -95,7 +95,7 @@ pub(super) struct KeyArgs {
     /// The previous one is kept in a file. Nodes and repositories keep the password that they have.
     #[arg(long)]
     set: bool,
-    /// Also save it in this folder, if the keys of the root CAs were moved out of the state folder
+    /// Also save it in this directory, if the root CA keys were moved out of the state directory
     #[arg(long, value_name = "DIR", requires = "set")]
     root_keys: Option<PathBuf>,
     #[command(flatten)]

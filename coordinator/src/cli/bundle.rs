@@ -21,8 +21,8 @@ const ANYWHERE: SocketAddr = SocketAddr::new(IpAddr::V6(Ipv6Addr::UNSPECIFIED), 
 pub(super) enum BundleCommand {
     /// Create one file with all packages, images and programs of a specification
     ///
-    /// Run it on a machine with access to the internet, and with the architecture of the nodes. It
-    /// uses apt or dnf, skopeo and gpg, and also writes bundle.json beside the specification.
+    /// Run it on a machine with internet access and the nodes' architecture. It uses apt or dnf,
+    /// skopeo and gpg, and also writes bundle.json beside the specification.
     Create(Box<CreateArgs>),
     /// Serve a bundle to nodes over HTTP, until Ctrl-C
     Serve(ServeArgs),

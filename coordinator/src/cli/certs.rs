@@ -28,7 +28,7 @@ pub(super) enum CertsCommand {
     RotateCa(RotateCaArgs),
 }
 
-/// Show when the certificates of each node expire, in its files and as its servers use them
+/// Show when each node's certificates expire, on disk and as served
 ///
 /// `quorate trust status` shows quorate's own certificate authorities.
 #[derive(Debug, clap::Args)]
@@ -39,12 +39,12 @@ pub(super) struct StatusArgs {
     cluster: ClusterArgs,
 }
 
-/// Renew all certificates of Kubernetes and etcd for a year
+/// Renew all Kubernetes and etcd certificates for a year
 ///
 /// `quorate apply` and `quorate upgrade` renew those that expire within 120 days. API servers and
-/// etcd keep running. The controller manager and the scheduler restart, on one node after the
-/// other. Certificate authorities are not renewed. Kubelets renew their certificates themselves;
-/// pending requests for serving certificates are approved.
+/// etcd keep running. The controller manager and the scheduler restart, on one node at a time.
+/// Certificate authorities are not renewed. Kubelets renew their certificates themselves; pending
+/// requests for serving certificates are approved.
 #[derive(Debug, clap::Args)]
 pub(super) struct RenewArgs {
     /// Renew only certificates that expire within 120 days
@@ -61,11 +61,11 @@ pub(super) struct RenewArgs {
     cluster: ClusterArgs,
 }
 
-/// Replace the certificate authority of Kubernetes without downtime
+/// Rotate the Kubernetes CA without downtime
 ///
 /// All nodes have to be Ready. Kubelets, controller managers and schedulers restart, API servers
-/// and pods do not. Afterwards kubeconfigs of people are invalid. If the command was interrupted,
-/// run it again. The authorities of etcd and of the front proxy stay.
+/// and pods do not. Afterwards users' kubeconfigs are invalid. If the command was interrupted, run
+/// it again. The etcd and front-proxy CAs are not rotated.
 #[derive(Debug, clap::Args)]
 pub(super) struct RotateCaArgs {
     /// Show the next steps without changing anything; further ones follow from their result

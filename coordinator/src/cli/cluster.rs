@@ -24,7 +24,7 @@ use crate::workflow::{Paths, Problem, Session};
 
 /// The arguments of commands that call the nodes of a cluster.
 pub(super) type ClusterArgs = Target<true>;
-/// The arguments of commands that use only a state folder or a specification.
+/// The arguments of commands that use only a state directory or a specification.
 pub(super) type SiteArgs = Target<false>;
 
 /// The selected cluster and format. `CREDENTIALS` says whether the command has `--credentials`.
@@ -78,8 +78,7 @@ impl<const CREDENTIALS: bool> Target<CREDENTIALS> {
 
     /// Opens the site.
     ///
-    /// # Errors
-    /// If the command runs with credentials instead of the state folder.
+    /// # Errors If the command runs with credentials instead of the state directory.
     pub(super) fn site(&self) -> Result<Site, CliError> {
         if CREDENTIALS && self.credentials.is_some() {
             return Err(Problem::needs_state_folder().into());
@@ -87,7 +86,7 @@ impl<const CREDENTIALS: bool> Target<CREDENTIALS> {
         Site::open(&self.state).map_err(|error| self.explained(&error))
     }
 
-    /// Adds to an error about the default state folder that no context was selected.
+    /// Adds to an error about the default state directory that no context was selected.
     fn explained(&self, error: &SiteError) -> CliError {
         let is_unusable = matches!(error, SiteError::Missing { .. } | SiteError::Io { .. });
         if !is_unusable || self.has_chosen_state() || self.credentials.is_some() {
@@ -109,8 +108,8 @@ impl<const CREDENTIALS: bool> Target<CREDENTIALS> {
         Paths { state: self.state.clone(), credentials: self.credentials.clone() }
     }
 
-    /// Returns whether a flag, a variable or a context has selected the state folder. Otherwise it
-    /// is /var/lib/quorate.
+    /// Returns whether a flag, a variable or a context has selected the state directory. Otherwise
+    /// it is /var/lib/quorate.
     pub(super) fn has_chosen_state(&self) -> bool {
         self.chosen.state.is_some() || self.context.is_some()
     }
@@ -187,7 +186,7 @@ pub(super) const TAKE_OVER: &str = "take-over";
 /// Returns the flag of the commands that change a cluster.
 pub(super) fn take_over_arg() -> Arg {
     let flag = Arg::new(TAKE_OVER).long(TAKE_OVER).action(clap::ArgAction::SetTrue);
-    flag.help("End the run of another operator, instead of waiting for it")
+    flag.help("Stop another operator's run, instead of waiting for it")
 }
 
 fn path_arg(long: &'static str, value: &'static str) -> Arg {
@@ -197,14 +196,13 @@ fn path_arg(long: &'static str, value: &'static str) -> Arg {
 impl<const CREDENTIALS: bool> clap::Args for Target<CREDENTIALS> {
     fn augment_args(command: Command) -> Command {
         let context = Arg::new("context").long("context").value_name("NAME").env("QUORATE_CONTEXT");
-        let context =
-            context.help("Use this context [default: that of the file, or the current one]");
+        let context = context.help("Use this context [default: the file's, or the current one]");
         let file = path_arg("file", "FILE").short('f').help(
             "Read the cluster specification from this file [default: cluster.yaml, or that of the \
              context]",
         );
         let state = path_arg("state", "DIR").env("QUORATE_STATE").help(
-            "Use the state folder at this path [default: that of the context, or /var/lib/quorate]",
+            "Use the state directory at this path [default: the context's, or /var/lib/quorate]",
         );
         let credentials = path_arg("credentials", "FILE").env("QUORATE_CREDENTIALS").help(
             "Authenticate with a file from `quorate operator issue`, on a machine without the site; \

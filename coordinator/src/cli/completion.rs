@@ -13,7 +13,7 @@ use super::{Cli, Exit};
 use crate::context::{Choices, Contexts, DEFAULT_FILE, Selection};
 use crate::{spec, ui};
 
-/// Print the script that completes commands, flags and names in a shell
+/// Print a shell completion script
 ///
 /// The packages install it. Otherwise add `source <(quorate completion bash)` to ~/.bashrc, the same
 /// with zsh to ~/.zshrc after compinit, or `quorate completion fish | source` to config.fish.

@@ -21,7 +21,7 @@ pub(super) enum ContextCommand {
     /// has a cluster.yaml.
     Use(NameArgs),
     Add(AddArgs),
-    /// Remove a context; its cluster and its state folder stay
+    /// Remove a context; its cluster and its state directory stay
     #[command(visible_alias = "rm")]
     Remove(NameArgs),
 }
@@ -35,7 +35,7 @@ pub(super) struct NameArgs {
     format: OutputArgs,
 }
 
-/// Give a name to a specification and its state folder
+/// Give a name to a specification and its state directory
 ///
 /// `quorate up` does this for the clusters that it creates. The first context becomes the current
 /// one.
@@ -46,13 +46,13 @@ pub(super) struct AddArgs {
     /// Use this cluster specification
     #[arg(short, long, value_name = "FILE", default_value = DEFAULT_FILE)]
     file: PathBuf,
-    /// Use this state folder [default: $XDG_DATA_HOME/quorate/sites/NAME]
+    /// Use this state directory [default: $XDG_DATA_HOME/quorate/sites/NAME]
     #[arg(long, value_name = "DIR")]
     state: Option<PathBuf>,
     /// Authenticate with this file from `quorate operator issue`
     #[arg(long, value_name = "FILE")]
     credentials: Option<PathBuf>,
-    /// Let commands that interrupt or destroy start without a question
+    /// Do not ask for confirmation before disruptive commands
     #[arg(long)]
     no_confirm: bool,
     #[command(flatten)]

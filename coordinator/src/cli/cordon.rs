@@ -14,10 +14,10 @@ use crate::ui;
 use crate::ui::plan_text::Detail;
 use crate::workflow::Session;
 
-/// Move the pods of nodes to other nodes, and mark them as unschedulable
+/// Mark nodes as unschedulable, and evict their pods
 ///
 /// Pods of DaemonSets and static pods stay. The data in emptyDir volumes is lost. Several nodes are
-/// all cordoned first, so that no pod moves twice, and then drained one after the other.
+/// all cordoned first, so that no pod moves twice, and then drained one at a time.
 #[derive(Debug, clap::Args)]
 pub(super) struct DrainArgs {
     #[command(flatten)]

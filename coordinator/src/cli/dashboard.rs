@@ -26,15 +26,14 @@ const LOOPBACK: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 74
 
 /// Show the cluster, its nodes, its runs and its plan in a browser, until Ctrl-C
 ///
-/// The page is read-only, and also works while the API of Kubernetes is down. It is served on
-/// loopback, to the browser that opens a link which is valid once; Enter prints another link. For a
-/// team see `quorate serve --web`.
+/// The dashboard is read-only, and works while the Kubernetes API is down. It listens on loopback,
+/// and needs a one-time link; Enter prints another link. For a team see `quorate serve --web`.
 #[derive(Debug, clap::Args)]
 pub(super) struct DashboardArgs {
-    /// Listen on this address of loopback; port 0 selects a free one
+    /// Listen on this loopback address; port 0 selects a free one
     #[arg(long, value_name = "ADDRESS:PORT", default_value_t = LOOPBACK)]
     listen: SocketAddr,
-    /// Only print the link, and start no browser
+    /// Only print the link, and do not open a browser
     #[arg(long)]
     no_open: bool,
     #[command(flatten)]
@@ -44,7 +43,7 @@ pub(super) struct DashboardArgs {
 /// The flags that offer the page to a team.
 #[derive(Debug, Default, clap::Args)]
 pub(super) struct WebArgs {
-    /// Serve the read-only page at this address over TLS, such as 0.0.0.0:7448
+    /// Serve the read-only dashboard at this address over TLS, such as 0.0.0.0:7448
     ///
     /// People open it with links from `quorate operator link`. Without a cluster.yaml it uses the
     /// specification that was last applied.
@@ -55,8 +54,7 @@ pub(super) struct WebArgs {
     /// Default: the address of --web or, for all addresses, the name of this machine.
     #[arg(long, value_name = "NAME", value_delimiter = ',', requires = "web")]
     web_name: Vec<String>,
-    /// Answer with this certificate chain in PEM instead of a self-signed one; it is read again
-    /// each minute
+    /// Serve this PEM certificate chain instead of a self-signed one; it is reloaded every minute
     #[arg(long, value_name = "FILE", requires_all = ["web", "web_key"])]
     web_cert: Option<PathBuf>,
     /// Read the private key of --web-cert from this file

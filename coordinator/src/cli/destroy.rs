@@ -16,14 +16,15 @@ use crate::spec::{first_few, plural};
 use crate::ui::plan_text::Detail;
 use crate::workflow::destroy::{DestroyCourse, DestroyRequest, LastBackup};
 
-/// Reset all nodes, after a last backup
+/// Reset all nodes, after a final backup
 ///
 /// Asks for the name of the cluster, makes a backup, and copies it to this machine. Then it removes
 /// Kubernetes, etcd and the load balancers from all nodes. The agents stay enrolled, and `quorate
 /// apply` creates a new cluster. After an interruption the same command continues.
 #[derive(Debug, clap::Args)]
 pub(super) struct DestroyArgs {
-    /// Copy the last backup to a new folder in this one [default: backups in the state folder]
+    /// Copy the final backup to a new directory in this one [default: backups in the state
+    /// directory]
     #[arg(long, value_name = "DIR", conflicts_with = "backup")]
     backup_dir: Option<PathBuf>,
     #[command(flatten)]
@@ -67,7 +68,7 @@ impl DestroyArgs {
         Ok(exit)
     }
 
-    /// Returns a new folder, so that no copy of another cluster is changed.
+    /// Returns a new directory, so that no copy of another cluster is changed.
     fn folder(&self, cluster: &str) -> PathBuf {
         let parent =
             self.backup_dir.clone().unwrap_or_else(|| self.cluster.paths().state.join("backups"));

@@ -16,10 +16,10 @@ use crate::ui::{self, doctor_text};
 
 /// Find the causes of failures, and check best practices
 ///
-/// It reads logs and states of all nodes, and lets them probe each other. It changes nothing, and
+/// It reads the logs and state of all nodes, and has them probe each other. It changes nothing, and
 /// also works while the API or nodes are down. On machines that have not joined yet it measures the
-/// ports that the cluster will need, the path MTU, and the disk of etcd. The exit code is 1 if it
-/// finds a problem; best practices do not count.
+/// ports that the cluster will need, the path MTU, and etcd's disk. The exit code is 1 if it finds
+/// a problem; best practices do not count.
 #[derive(Debug, clap::Args)]
 pub(super) struct DoctorArgs {
     #[command(flatten)]

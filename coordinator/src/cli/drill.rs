@@ -31,15 +31,15 @@ pub(super) struct DrillArgs {
     /// Inject these faults, instead of all that the cluster can tolerate
     #[arg(long = "fault", value_name = "NAME", num_args = 1.., value_delimiter = ',', value_parser = fault())]
     faults: Vec<Fault>,
-    /// Keep a fault that lasts, such as a stopped kubelet, for this time, at most 10m
+    /// Hold a lasting fault, such as a stopped kubelet, for this long, at most 10m
     #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = seconds)]
     duration: u16,
     /// Count a fault as failed if no request succeeds for longer than this
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
     max_gap: Duration,
-    /// Write the report to this folder, and compare it with those there
+    /// Write the report to this directory, and compare it with earlier ones there
     ///
-    /// Default: the folder drills in the state folder.
+    /// Default: drills in the state directory.
     #[arg(long, value_name = "DIR")]
     reports: Option<PathBuf>,
     #[command(flatten)]

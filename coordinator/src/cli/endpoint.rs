@@ -16,8 +16,8 @@ pub(super) enum EndpointCommand {
 /// Change the endpoint of a running cluster to the one in the specification
 ///
 /// Set spec.endpoint.host first. Load balancers and certificates change before the nodes use the
-/// new endpoint, and the former one works until you remove it from spec.kubeadm.certSANs. API
-/// servers keep running.
+/// new endpoint, and the old one works until you remove it from spec.kubeadm.certSANs. API servers
+/// keep running.
 #[derive(Debug, clap::Args)]
 pub(super) struct ChangeArgs {
     /// Show the plan without changing anything

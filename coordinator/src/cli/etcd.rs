@@ -20,7 +20,7 @@ pub(super) enum EtcdCommand {
     Defrag(DefragArgs),
 }
 
-/// Show the members of etcd with their sizes, quotas and alarms
+/// Show the etcd members with their sizes, quotas and alarms
 ///
 /// It needs no quorum.
 #[derive(Debug, clap::Args)]
@@ -29,10 +29,10 @@ pub(super) struct StatusArgs {
     cluster: ClusterArgs,
 }
 
-/// Return the free space in the databases of etcd, and end the alarm NOSPACE
+/// Defragment etcd to free space, and disarm the NOSPACE alarm
 ///
-/// Defragments one member at a time, the leader last. A member answers no request meanwhile. If etcd
-/// is full, or more than half of its quota is in use, former revisions are discarded first.
+/// Defragments one member at a time, the leader last. That member serves no requests meanwhile. If
+/// etcd is full, or more than half of its quota is in use, old revisions are compacted first.
 #[derive(Debug, clap::Args)]
 pub(super) struct DefragArgs {
     /// Show the plan without changing anything

@@ -16,19 +16,20 @@ use crate::store::seconds;
 use crate::ui::{self, backup_text};
 use crate::workflow::WorkflowError;
 
-/// Copy the repositories of the nodes to this machine, encrypted as they are
+/// Copy the nodes' backup repositories to this machine, still encrypted
 ///
-/// Each node gets a folder with its name. The same command brings the copies up to date: it
-/// transfers new files only. A backup that a node has deleted stays in the copy for 30 days. Restore
-/// from a copy by putting it at the path of spec.backup.repository on a new machine.
+/// Each node gets a directory with its name. The same command brings the copies up to date: it
+/// transfers new files only. A backup that a node has deleted stays in the copy for 30 days.
+/// Restore from a copy by putting it at the path of spec.backup.repository on a new machine.
 ///
-/// It exits with 1 if a node has another password than `quorate backup key` prints.
+/// It exits with 1 if a node has a different password from the one that `quorate backup key`
+/// prints.
 #[derive(Debug, clap::Args)]
 pub(super) struct FetchArgs {
-    /// Folder for the copies
+    /// Directory for the copies
     #[arg(value_name = "DIR")]
     folder: PathBuf,
-    /// Let the copies of one node take at most this space [default: 32Gi]
+    /// Limit the copies of one node to this size [default: 32Gi]
     ///
     /// Whatever the limit is, 1 GiB of the disk stays free, or a tenth of a small one.
     #[arg(long, value_name = "SIZE", value_parser = size)]

@@ -9,15 +9,15 @@ use super::{CliError, Exit, SiteArgs};
 use crate::site::{ROOT_KEYS, RenewalMode, Site, renew_all};
 use crate::ui::{self, trust_text};
 
-/// Create a new site: its certificate authorities and its state folder
+/// Create a new site: its certificate authorities and its state directory
 #[derive(Debug, clap::Args)]
 pub(super) struct InitArgs {
-    /// Write the keys of the root CAs to this folder, for example on removable media
+    /// Write the root CA keys to this directory, for example on removable media
     ///
     /// Only `trust deny`, `trust rotate`, once a year `trust reissue`, and --recover need them.
     #[arg(long, value_name = "DIR")]
     root_keys: Option<PathBuf>,
-    /// Create the lost state folder of an existing site again, from the keys of its root CAs
+    /// Recreate a site's lost state directory from its root CA keys
     ///
     /// Its nodes stay enrolled. At least one node of the specification has to answer. Past runs are lost.
     #[arg(long)]

@@ -29,7 +29,7 @@ pub(super) struct InstallArgs {
     /// Names of the nodes [default: all]
     #[arg(value_name = "NAME")]
     names: Vec<NodeName>,
-    /// Enrol these machines although others are enrolled with their names, and lock those out
+    /// Enrol reinstalled machines under their names, and revoke the previous identities
     #[arg(long, requires = "names")]
     reinstalled: bool,
     /// Only check the machines, and show what each needs
@@ -41,7 +41,7 @@ pub(super) struct InstallArgs {
     cluster: ClusterArgs,
 }
 
-/// Print user-data for cloud-init, with which a new machine installs the agent
+/// Print user-data for cloud-init, that installs the agent on a new machine
 ///
 /// The machine then waits until `quorate up` or `quorate node install` enrols it, without SSH. The
 /// user-data contains a token that is valid once.
@@ -69,7 +69,7 @@ pub(super) struct CloudInitArgs {
 
 #[derive(Debug, clap::Args)]
 struct PackageArgs {
-    /// Take the agent from this .deb or .rpm, or from those in this folder; may be repeated
+    /// Install the agent from this .deb or .rpm, or from those in this directory; may be repeated
     /// [default: the packages that came with quorate]
     #[arg(long, value_name = "PATH")]
     agent_package: Vec<PathBuf>,
@@ -82,7 +82,7 @@ pub(super) struct LoginArgs {
     packages: PackageArgs,
     #[command(flatten)]
     ssh: SshArgs,
-    /// Work on this many machines at the same time
+    /// Work on this many machines in parallel
     #[arg(long, value_name = "NUMBER", default_value = "8")]
     parallel: NonZeroUsize,
 }
@@ -90,10 +90,11 @@ pub(super) struct LoginArgs {
 /// The answers to the questions of ssh and sudo.
 #[derive(Debug, clap::Args)]
 pub(super) struct SshArgs {
-    /// Trust and record the SSH host keys that known_hosts lacks; a changed key is still refused
+    /// Trust and record the SSH host keys that are not in known_hosts; a changed key is still
+    /// refused
     #[arg(long)]
     accept_new_host_keys: bool,
-    /// Read the password for sudo from the first line of this file, instead of asking for it
+    /// Read the sudo password from the first line of this file, instead of asking for it
     #[arg(long, value_name = "FILE")]
     sudo_password_file: Option<PathBuf>,
 }

@@ -24,10 +24,10 @@ const SHORTEST: Duration = Duration::from_mins(10);
 /// kube-controller-manager signs none for a longer time by default.
 const LONGEST: Duration = Duration::from_hours(24 * 365);
 
-/// Print a kubeconfig, write it to a file, or merge it into that of kubectl
+/// Print a kubeconfig, write it to a file, or merge it into kubectl's
 ///
 /// Without --user it is the admin kubeconfig, which grants full access to the cluster: protect it
-/// like the password of root.
+/// like the root password.
 #[derive(Debug, clap::Args)]
 pub(super) struct KubeconfigArgs {
     /// Write the kubeconfig to this file, readable only by its owner, instead of printing it
@@ -38,7 +38,7 @@ pub(super) struct KubeconfigArgs {
     out: Option<PathBuf>,
     /// Add it to the file of --out, KUBECONFIG or ~/.kube/config, and select its context
     ///
-    /// All other entries stay. The former content is kept in FILE.quorate-backup.
+    /// All other entries stay. The previous content is kept in FILE.quorate-backup.
     #[arg(long)]
     merge: bool,
     /// Issue a certificate for this user, who has the rights that RBAC grants
@@ -49,7 +49,7 @@ pub(super) struct KubeconfigArgs {
     /// Put the user in this group; may be repeated
     #[arg(long = "group", value_name = "GROUP", requires = "user", value_parser = NonEmptyStringValueParser::new())]
     groups: Vec<String>,
-    /// Expire the certificate of the user after this duration, from 10m to 365d
+    /// Expire the user's certificate after this duration, from 10m to 365d
     #[arg(long, visible_alias = "for", value_name = "DURATION", default_value = "8h", requires = "user", value_parser = lifetime)]
     ttl: Duration,
     #[command(flatten)]

@@ -16,10 +16,10 @@ use crate::plan::skew;
 use crate::ui::Output;
 use crate::workflow::Session;
 
-/// Print the log of a component of a node
+/// Print a component's log from a node
 ///
-/// It works while the Kubernetes API is down. The log of a pod includes the former starts of its
-/// container that the kubelet has kept. Tokens and private keys are hidden.
+/// It works while the Kubernetes API is down. The log of a pod includes previous containers that
+/// the kubelet has kept. Tokens and private keys are hidden.
 #[derive(Debug, clap::Args)]
 pub(super) struct LogsArgs {
     /// Name of the node

@@ -21,7 +21,7 @@ pub(super) enum OperatorCommand {
 /// Issue credentials that an operator can use with --credentials on another machine
 ///
 /// The role viewer allows `status`, `verify` and `plan`; operator also `apply`; admin also
-/// `kubeconfig`. On the machine with the site's state folder no credentials are needed.
+/// `kubeconfig`. On the machine with the site's state directory no credentials are needed.
 #[derive(Debug, clap::Args)]
 pub(super) struct IssueArgs {
     /// Name of the operator, as recorded in audit logs
@@ -30,24 +30,25 @@ pub(super) struct IssueArgs {
     /// Grant this role: viewer, operator or admin
     #[arg(long)]
     role: Role,
-    /// Expire the credentials after this duration, at most 90d; `quorate trust deny` revokes them before
+    /// Expire the credentials after this duration, at most 90d; `quorate trust deny` revokes them
+    /// earlier
     #[arg(long = "for", visible_alias = "ttl", value_name = "TIME", default_value = "8h", value_parser = duration)]
     lifetime: Duration,
     /// Write the credentials to this file, readable only by its owner
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
-    /// Replace the file even if it holds something else than credentials of this operator
+    /// Replace the file even if it holds anything but this operator's credentials
     #[arg(long)]
     force: bool,
     #[command(flatten)]
     site: SiteArgs,
 }
 
-/// Print a link with which a person opens the page of `quorate serve --web`
+/// Print a login link to the dashboard of `quorate serve --web`
 ///
 /// The link is valid once, for a day at most. The role viewer shows the state, the runs and the
-/// plan; operator also logs and the findings of doctor; admin also audit logs. The link grants no
-/// access to the nodes.
+/// plan; operator also logs and doctor's findings; admin also audit logs. The link grants no access
+/// to the nodes.
 #[derive(Debug, clap::Args)]
 pub(super) struct LinkArgs {
     /// Name of the person, by which `quorate trust deny operator` ends the access

@@ -11,7 +11,7 @@ use super::{CliError, ClusterArgs, Exit};
 use crate::site::{RenewalMode, renew_all};
 use crate::ui::{self, trust_text};
 
-/// Renew the certificates of nodes: those past a third of their lifetime, or the named ones
+/// Renew agent certificates: those past a third of their lifetime, or the named ones
 ///
 /// Nothing is restarted, and running operations continue. If the command was interrupted, run it
 /// again.
@@ -26,7 +26,7 @@ pub(super) struct RenewArgs {
     /// Accept expired certificates: the node is identified by its last known key
     #[arg(long, requires = "nodes")]
     recover: bool,
-    /// Accept unknown keys, after the state folder was restored from a backup
+    /// Accept unknown keys, after the state directory was restored from a backup
     #[arg(long, conflicts_with = "recover")]
     restored: bool,
     #[command(flatten)]

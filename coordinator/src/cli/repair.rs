@@ -25,11 +25,11 @@ use crate::workflow::{Problem, Session};
 
 /// Find what is broken, repair it, and verify the cluster
 ///
-/// It shows the mildest remedy for each problem that `quorate doctor` finds, asks, carries it out,
-/// and diagnoses again. If a remedy has not helped, it offers the next one. It restores the last
+/// It shows the mildest remedy for each problem that `quorate doctor` finds, asks, applies it, and
+/// diagnoses again. If a remedy has not helped, it offers the next one. It restores the last
 /// applied specification, and ignores pending edits of cluster.yaml. It never restores a backup or
 /// chooses between two histories of etcd: it prints the command for that. The exit code is 1 if a
-/// problem is left.
+/// problem remains.
 #[derive(Debug, clap::Args)]
 pub(super) struct RepairArgs {
     /// Repair only the problems of these nodes [default: all, and those of the cluster]
@@ -57,10 +57,10 @@ pub(super) struct RepairArgs {
 
 /// Rebuild nodes in place, one at a time, and keep their labels, taints and local volumes
 ///
-/// Each node is drained, leaves etcd, is reset and joins again. The data of its etcd member are
-/// moved aside. Use it for a damaged or diverged member, for a machine that was reinstalled, which
-/// it enrols over SSH, and after you have written a node's new address into cluster.yaml. Other
-/// pending edits are not applied.
+/// Each node is drained, leaves etcd, is reset and joins again. Its etcd data is moved aside. Use
+/// it for a damaged or diverged member, for a machine that was reinstalled, which it enrols over
+/// SSH, and after you have written a node's new address into cluster.yaml. Other pending edits are
+/// not applied.
 #[derive(Debug, clap::Args)]
 pub(super) struct RejoinArgs {
     /// Names of the nodes

@@ -10,12 +10,12 @@ use crate::procedure::Procedure;
 use crate::ui::plan_text::Detail;
 use crate::workflow::{ReplaceCourse, ReplaceRequest};
 
-/// Replace a node by another one, in the order that is safe for etcd
+/// Replace a node with another one, in the order that is safe for etcd
 ///
 /// Add NEW to the specification, beside OLD, and enrol it first. If OLD is running, NEW joins the
-/// cluster before the pods of OLD move to other nodes and OLD is removed. If OLD has failed, it is
-/// removed before NEW joins. Kubernetes and etcd are also removed from the machine of OLD if its
-/// agent is reachable. Remove OLD from the specification at the end.
+/// cluster before OLD's pods move to other nodes and OLD is removed. If OLD has failed, it is
+/// removed before NEW joins. Kubernetes and etcd are also removed from OLD's machine if its agent
+/// is reachable. Remove OLD from the specification at the end.
 #[derive(Debug, clap::Args)]
 pub(super) struct ReplaceArgs {
     /// Name of the node to replace

@@ -12,11 +12,11 @@ use crate::ui::plan_text::Detail;
 use crate::ui::{self, backup_text};
 use crate::workflow::RestoreRequest;
 
-/// Restore etcd from a backup, or from a member that lost its quorum
+/// Restore etcd from a backup, or from a surviving member
 ///
-/// Stops etcd and all API servers, gives the data to one member, and lets the others join it. The
-/// former data stay in /var/lib/etcd/before-TIME on each node. Changes since the backup are lost.
-/// After an interruption the same command continues.
+/// It stops etcd and all API servers, restores one member, and joins the others to it. The previous
+/// data stays in /var/lib/etcd/before-TIME on each node. Changes since the backup are lost. After
+/// an interruption the same command continues.
 ///
 /// The servers start with the versions and settings that they ran with. An unfinished upgrade or a
 /// pending edit of the specification is left to its own command, which the last lines name.
@@ -28,10 +28,10 @@ pub(super) struct RestoreArgs {
     /// Restore the data of the newest remaining member, when the others are permanently lost
     #[arg(long, value_name = "NODE", num_args = 0..=1)]
     from_survivor: Option<Option<NodeName>>,
-    /// Discard the data of an etcd that has its quorum, or of members that are newer than NODE
+    /// Discard the data of an etcd that has quorum, or of members that are newer than NODE
     #[arg(long)]
     replace: bool,
-    /// Give etcd its former data again, after an interruption before it has the restored data
+    /// Roll back an interrupted restore, if etcd does not have the restored data yet
     #[arg(long, conflicts_with_all = ["snapshot", "from_survivor", "replace"])]
     abort: bool,
     /// Show the plan without changing anything

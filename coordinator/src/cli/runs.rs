@@ -18,7 +18,7 @@ use crate::workflow::team::Activity;
 /// List past runs, newest first, or show one of them
 ///
 /// The state directory keeps its newest 100 runs with their output. The cluster keeps a summary of
-/// the newest 50 of all operators. The purpose of a run of the service has its reason.
+/// the newest 50 of all operators. Runs of the service show their reason.
 #[derive(Debug, clap::Args)]
 #[command(mut_args(|arg| arg.global(true)))]
 pub(super) struct RunsArgs {
@@ -50,7 +50,7 @@ struct ShowArgs {
     /// Print the duration of each step at the end
     #[arg(long)]
     timings: bool,
-    /// Draw the run into this file instead, with the chain of steps that decided its duration
+    /// Draw the run's timeline and critical path into this file instead
     #[arg(long, value_name = "FILE.svg", conflicts_with = "timings")]
     timeline: Option<PathBuf>,
 }

@@ -32,7 +32,7 @@ use crate::workflow::{AutoJoin, Caller, Paths, Session};
 
 const ANYWHERE: SocketAddr = SocketAddr::new(IpAddr::V6(Ipv6Addr::UNSPECIFIED), ENROL_PORT);
 
-/// Accept the enrolment of nodes and, with --maintain, look after the cluster
+/// Accept node enrolments and, with --maintain, automate maintenance
 ///
 /// It runs until Ctrl-C or SIGTERM. The unit quorate-serve.service runs it with --maintain.
 #[derive(Debug, clap::Args)]
@@ -66,20 +66,20 @@ pub(super) struct ServeArgs {
 struct UpkeepArgs {
     /// Renew certificates, fetch and drill backups, defragment etcd, and reboot nodes in their window
     ///
-    /// It uses the specification of the last complete `quorate apply` with this state folder. It
+    /// It uses the specification of the last complete `quorate apply` with this state directory. It
     /// never applies an edit, upgrades, or removes a node, and it yields to other commands.
     #[arg(long, conflicts_with = "until_enrolled")]
     maintain: bool,
-    /// Fetch backups to this folder [default: fetched-backups in the state folder]
+    /// Fetch backups to this directory [default: fetched-backups in the state directory]
     #[arg(long, value_name = "DIR", requires = "maintain")]
     backup_dir: Option<PathBuf>,
-    /// Let the fetched copies of one node take at most this space [default: 32Gi]
+    /// Limit the fetched copies of one node to this size [default: 32Gi]
     #[arg(long, value_name = "SIZE", value_parser = super::fetch::size, requires = "maintain")]
     backup_max_size: Option<u64>,
-    /// Read the keys of the root CAs from this folder, if they were moved out of the state folder
+    /// Read the root CA keys from this directory, if they were moved out of the state directory
     #[arg(long, value_name = "DIR", requires = "maintain")]
     root_keys: Option<PathBuf>,
-    /// Decide this often what is due, from 1s to 10m
+    /// Check for due maintenance this often, from 1s to 10m
     #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = interval, requires = "maintain")]
     interval: Duration,
 }
@@ -230,7 +230,7 @@ impl ServeArgs {
     }
 }
 
-/// Opens the state folder for each scrape, because the credentials of a session expire.
+/// Opens the state directory for each scrape, because the credentials of a session expire.
 async fn scrape(
     loaded: Option<Loaded>,
     paths: Paths,

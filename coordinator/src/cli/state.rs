@@ -11,13 +11,13 @@ pub(super) enum StateCommand {
     Backup(BackupArgs),
 }
 
-/// Write a consistent copy of the state folder, also while other commands are running
+/// Write a consistent copy of the state directory, even while other commands are running
 ///
-/// The copy has the keys that control every node: keep it secret. To use it, put it in the place of
-/// the state folder, and run `quorate trust renew --restored`.
+/// The copy has the keys that control every node: keep it secret. To use it, put it in place of the
+/// state directory, and run `quorate trust renew --restored`.
 #[derive(Debug, clap::Args)]
 pub(super) struct BackupArgs {
-    /// Folder for the copy, which must not exist yet
+    /// Directory for the copy, which must not exist yet
     #[arg(value_name = "DIR")]
     folder: PathBuf,
     #[command(flatten)]

@@ -10,7 +10,7 @@ use crate::ui::{self, drift_text, plan_text};
 pub(super) struct VerifyArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
-    /// Also print for each check a command that shows the same, to run as root on the node
+    /// Also print a command for each check, to repeat it as root on the node
     #[arg(long)]
     explain: bool,
 }

@@ -10,7 +10,7 @@ use crate::cli::{CliError, Exit};
 use crate::spec::{Import, Imported, Machines, Problem, Role, Severity};
 use crate::ui;
 
-/// Print a cluster.yaml for a configuration of kubeadm, or an inventory of Kubespray
+/// Print a cluster.yaml from a kubeadm configuration or a Kubespray inventory
 ///
 /// Standard error lists the settings that were not carried over, and what the file still needs. No
 /// node is called: for a running cluster, use `quorate adopt`. ADDRESSES is a list such as
@@ -30,13 +30,13 @@ pub(in crate::cli) struct ImportArgs {
     /// Add these machines as load balancers
     #[arg(long, value_name = "ADDRESSES", value_delimiter = ',')]
     load_balancers: Vec<Machines>,
-    /// Use this endpoint instead of that in the files
+    /// Use this endpoint instead of the one in the files
     #[arg(long, value_name = "HOST[:PORT]")]
     endpoint: Option<String>,
-    /// Use this version instead of that in the files
+    /// Use this version instead of the one in the files
     #[arg(long, value_name = "VERSION")]
     kubernetes_version: Option<Version>,
-    /// Use the external etcd of a configuration of kubeadm as it is, instead of installing one
+    /// Use the external etcd of a kubeadm configuration as it is, instead of installing one
     #[arg(long)]
     existing_etcd: bool,
     #[command(flatten)]

@@ -15,10 +15,10 @@ use crate::ui::{self, Output};
 
 /// Print a cluster.yaml for these machines
 ///
-/// MACHINES is a list of addresses, ranges, host names and aliases of ssh, with commas or spaces:
-/// 192.0.2.11-13,cp4,admin@cp5. A node is named after its host, or cp-1, worker-1, lb-1 and so on, or
-/// as in gpu-1=192.0.2.31. Control planes run pods if there are no workers. For dual-stack, write
-/// 192.0.2.11-13+2001:db8::11-13.
+/// MACHINES is a list of addresses, ranges, host names and SSH aliases, separated by commas or
+/// spaces: 192.0.2.11-13,cp4,admin@cp5. A node is named after its host, or cp-1, worker-1, lb-1 and
+/// so on, or as in gpu-1=192.0.2.31. Control planes run pods if there are no workers. For
+/// dual-stack, write 192.0.2.11-13+2001:db8::11-13.
 #[derive(Debug, Args)]
 #[command(
     after_help = "Example:\n  quorate spec new --control-planes 192.0.2.11-13 --workers 192.0.2.21-22 \
@@ -44,10 +44,10 @@ pub(in crate::cli) struct NewArgs {
     /// --load-balancers is given
     #[arg(long, value_name = "ADDRESS", alias = "vip")]
     virtual_ip: Option<IpAddr>,
-    /// Reach the cluster at this DNS name, or at a load balancer of your own
+    /// Reach the cluster at this DNS name, or at an external load balancer
     #[arg(long, value_name = "HOST[:PORT]")]
     endpoint: Option<String>,
-    /// Run a load balancer on each node, where no address can be shared
+    /// Run a load balancer on each node, for networks without a virtual IP address
     #[arg(long, conflicts_with_all = ["load_balancers", "virtual_ip"])]
     node_local: bool,
     /// Name the cluster
@@ -72,7 +72,7 @@ pub(in crate::cli) struct NewArgs {
     /// Connect to SSH at this port
     #[arg(long, value_name = "PORT")]
     ssh_port: Option<u16>,
-    /// Log in with this private key; a relative path starts at the folder of cluster.yaml
+    /// Log in with this private key; a relative path starts at the directory of cluster.yaml
     #[arg(long, value_name = "FILE")]
     ssh_key: Option<PathBuf>,
     /// Connect through this jump host, as `ssh -J` does
