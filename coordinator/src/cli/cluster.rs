@@ -78,7 +78,8 @@ impl<const CREDENTIALS: bool> Target<CREDENTIALS> {
 
     /// Opens the site.
     ///
-    /// # Errors If the command runs with credentials instead of the state directory.
+    /// # Errors
+    /// If the command runs with credentials instead of the state directory.
     pub(super) fn site(&self) -> Result<Site, CliError> {
         if CREDENTIALS && self.credentials.is_some() {
             return Err(Problem::needs_state_folder().into());
