@@ -41,7 +41,7 @@ fn external_etcd_on_three_nodes() {
     let nodes = [&STACKED[..], &["etcd-1", "etcd-2", "etcd-3"]].concat();
     lab.start_unenrolled(&nodes, &["cp-2", "etcd-2"]);
     let reader = Reader::new(Cluster { lab });
-    let added = block("Etcd on nodes of its own");
+    let added = block("An external etcd");
     let (members, _release) = added.split_once("  etcd:").unwrap();
     reader.edit(&[("  nodes:\n", &format!("  {etcd}\n{members}"))]);
     reader.follow(&["cp-2", "etcd-2"]);
