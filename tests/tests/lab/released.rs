@@ -1,4 +1,4 @@
-//! A cluster of the release 0.1.0 gets today's packages, and is operated by each mix of both.
+//! A cluster of an earlier release gets today's packages, and is operated by each mix of both.
 
 use std::fs;
 use std::path::PathBuf;
@@ -8,16 +8,39 @@ use serde_json::Value;
 
 use crate::cluster::{Cluster, lab};
 
-/// That release makes no backup with the containerd of cp-1.
+/// 0.1.0 makes no backup with the containerd of cp-1.
 const NODES: [&str; 3] = ["lb-1", "cp-2", "worker-1"];
 /// All but etcd and its API server, which restart for the seal.
 const SERVERS: &str = "kubelet containerd haproxy kube-proxy flanneld";
 
 #[test]
 #[ignore = "needs the lab"]
-fn released_cluster_continues_with_new_packages() {
+fn cluster_of_0_1_continues_with_new_packages() {
+    continues("30366e60", |new| {
+        let pinned = ("  containerd:\n", "  containerd:\n    version: 2.2.1\n");
+        new.edit(&[pinned]);
+        let blocked = new.quorate(&["plan"]);
+        assert_eq!(blocked.status.code(), Some(4));
+        assert!(text(&blocked).contains("agent 0.1.0, this needs 0.2.0"));
+        new.edit(&[(pinned.1, pinned.0)]);
+        install_agents(new);
+    });
+}
+
+#[test]
+#[ignore = "needs the lab"]
+fn cluster_of_0_2_continues_with_new_packages() {
+    continues("a067959a", |new| {
+        let package = new.lab.program("quorate-agent.deb");
+        new.must(&["agent", "upgrade", "--agent-package", package.to_str().unwrap()]);
+    });
+}
+
+/// Brings up a cluster with the release of a commit, upgrades its agents, and restores the backup
+/// that the release has made.
+fn continues(commit: &str, upgrade_agents: impl FnOnce(&Cluster)) {
     let new = Cluster { lab: lab() };
-    let programs = PathBuf::from(new.lab.must("../compat/build", &["30366e60"]).trim());
+    let programs = PathBuf::from(new.lab.must("../compat/build", &[commit]).trim());
     let old = Cluster { lab: new.lab.with_programs(&programs) };
     old.lab.lab(&["down"]);
     old.lab.lab(&["prepare"]);
@@ -28,23 +51,22 @@ fn released_cluster_continues_with_new_packages() {
     old.lab.write_kubeconfig(&old.spec());
     old.kubectl(&["create", "configmap", "kept"]);
     old.must(&["backup", "now"]);
-    let backups = report(&old, &["backup", "list"]);
-    let backup = backups.pointer("/backups/0/id").and_then(Value::as_str).unwrap();
+    let list = report(&old, &["backup", "list"]);
+    let backups = list.get("backups").and_then(Value::as_array).unwrap();
+    let newest = backups.iter().max_by_key(|it| it.get("at_s").and_then(Value::as_u64)).unwrap();
+    let backup = newest.get("id").and_then(Value::as_str).unwrap();
     old.kubectl(&["delete", "configmap", "kept"]);
-    // It cannot open the store after today's has.
+    // A release may be unable to open the store after today's has.
     let old = Cluster { lab: old.lab.second_host() };
 
     operate(&new);
-    let pinned = ("  containerd:\n", "  containerd:\n    version: 2.2.1\n");
-    new.edit(&[pinned]);
-    let blocked = new.quorate(&["plan"]);
-    assert_eq!(blocked.status.code(), Some(4));
-    assert!(text(&blocked).contains("agent 0.1.0, this needs 0.2.0"));
-    new.edit(&[(pinned.1, pinned.0)]);
-
     let processes = || NODES.map(|node| new.in_node(node, &format!("pidof {SERVERS}")));
     let before = processes();
-    install_agents(&new);
+    upgrade_agents(&new);
+    for node in NODES {
+        let version = new.in_node(node, "quorate-agent --version");
+        assert!(version.contains(env!("CARGO_PKG_VERSION")), "{node} has {version}");
+    }
     let plan = report(&new, &["plan"]);
     let steps = plan.pointer("/plan/steps").and_then(Value::as_array).unwrap();
     let restarting = steps.iter().filter(|it| it.pointer("/step/restarts") != Some(&Value::Null));
