@@ -23,6 +23,10 @@ make_kubernetes() {
         artefact "kubernetes-$version" conda_kubernetes "$version"
         for program; do artefact "$program-$version" conda_program "$(cached "kubernetes-$version")/$program"; done
     else
+        if [[ " $CONDA_VERSIONS " == *" $version "* && ! -e $QUORATE_CACHE/kubeadm-$version ]]; then
+            say "compiling Kubernetes $version, which takes six minutes on two cores
+hint: with micromamba on PATH, the lab downloads it from conda-forge instead" >&2
+        fi
         artefact "kubernetes-module-$version" go_kubernetes_module "$version"
         for program; do
             artefact "$program-$version" go_kubernetes_program "$(cached "kubernetes-module-$version")" "$version" "$program"
