@@ -4,6 +4,7 @@
 # everything again.
 CARGO_FLAGS := --locked --workspace
 FAST := $(CARGO_FLAGS) --profile fast
+BUILD := cargo build $(CARGO_FLAGS) --bin quorate --bin quorate-agent
 LAB_COMMAND := tests/lab/lab
 PROMETHEUS := $(abspath tests/lab/prometheus)
 BIN := target/debug
@@ -15,12 +16,13 @@ RESTORES := $(foreach etcd,stacked external,$(foreach test,backup_replaces_later
 	external_common_repository_is_enough)
 # The lab's nodes install the agent as people do, by apt.
 LAB_ENV = QUORATE_BIN=$(abspath $(BIN)) QUORATE_AGENT=$(abspath $(BIN)/quorate-agent.deb)
+DEMO_ENV = QUORATE_BIN=$(abspath $(BIN)) CONTAINERD_2="$(CONTAINERD_2)" UPGRADES="$(UPGRADES)"
 # Runs the script of tests/web that WEB_SCRIPT names, against a simulated cluster.
 IN_CHROMIUM := cargo test $(CARGO_FLAGS) --test all web::browser -- --ignored --nocapture
 # Removes the nodes also if the command fails. KEEP=1 leaves them.
 DOWN_AFTER = $(if $(KEEP),,trap '$(LAB_COMMAND) down' EXIT;)
 
-.PHONY: help build test check test-all fmt lint doc deny units ansible unit schema cases lab lab-test crash-matrix topologies doctor-matrix soak cilium-test drill-matrix monitoring-test rules demo demo-down web-test web-shots bench-page bench-bringup bench-failover bench-etcd bench-overhead bench-upgrade upgrade-chain restore-matrix bench-backup bench-apply bench-agent bench-storm bench-storm-lab bench-enrol bench-fleet bench-rollout fleet measured bench-large bench-ansible sim fuzz packages packages-check release agent-deb vm-test
+.PHONY: help build test check test-all fmt lint doc api deny units ansible unit schema cases lab lab-test crash-matrix topologies doctor-matrix soak cilium-test drill-matrix monitoring-test rules demo demo-down web-test web-shots bench-page bench-bringup bench-failover bench-etcd bench-overhead bench-upgrade upgrade-chain restore-matrix bench-backup bench-apply bench-agent bench-storm bench-storm-lab bench-enrol bench-fleet bench-rollout fleet measured bench-large bench-ansible sim fuzz packages packages-check release release-test agent-deb vm-test
 
 help:
 	@sed -n 's/^## /\n/p; s/^\([a-z-]*\):.*## /  \1\t/p' $(MAKEFILE_LIST) | tail -n +2 | expand -t 20
@@ -28,20 +30,22 @@ help:
 ## Every day
 
 build: ## quorate and quorate-agent, quick to build, in target/debug
-	cargo build $(CARGO_FLAGS) --bin quorate --bin quorate-agent
+	$(BUILD)
 
 test: ## unit tests, the simulation, and the programs over mutual TLS (Rust and a C compiler)
 	cargo test $(CARGO_FLAGS)
 
-check: fmt lint doc units rules ansible ## formatting, clippy, shellcheck, Biome, Ruff, rustdoc, systemd units and alerting rules
+check: fmt lint doc api units rules ansible ## formatting, clippy, shellcheck, Biome, Ruff, mypy, rustdoc, the public Rust API, systemd units and alerting rules
 
 web-test: ## the page in Chromium, which it installs; LAB=1 against real nodes (Debian)
 	$(if $(LAB),$(MAKE) lab STORY=web,WEB_SCRIPT=check $(IN_CHROMIUM))
 
+# A pipeline runs both simultaneously. Unlike a background job, it also ends on Ctrl-C.
 demo: ## six bare nodes become a cluster on this machine (root, Debian)
 	@$(LAB_COMMAND) why-not
-	@$(MAKE) --no-print-directory --silent build
-	@QUORATE_BIN=$(abspath $(BIN)) CONTAINERD_2="$(CONTAINERD_2)" UPGRADES="$(UPGRADES)" tests/lab/demo page
+	@echo "compiling quorate while the lab is prepared"
+	@$(DEMO_ENV) bash -o pipefail -c '$(BUILD) --quiet >&2 | $(LAB_COMMAND) prepare </dev/null'
+	@$(DEMO_ENV) tests/lab/demo page
 
 demo-down: ## ends the demo's nodes and its page, and removes their state
 	tests/lab/demo down
@@ -77,6 +81,9 @@ lint:
 doc: ## the documentation of the code with warnings as errors
 	RUSTDOCFLAGS="-D warnings" cargo doc $(CARGO_FLAGS) --no-deps --document-private-items
 
+api: ## the public Rust API has lost and changed nothing since the last release, and docs/VERSIONS.md lists what has grown
+	tests/api/run
+
 units: build ## what systemd says of the packages' units, and how much they leave open
 	@if command -v systemd-analyze >/dev/null; then packaging/check-units $(BIN)/quorate-agent $(BIN)/quorate; else echo "systemd-analyze is not installed: the units are not checked"; fi
 
@@ -98,6 +105,10 @@ sim: ## the simulation alone, optimised, with 20,000 cases; SEEDS=n for more of 
 
 release: ## signed repositories for apt and dnf, a static quorate and checksums, in target/dist; KEY=name of gpg's key
 	packaging/release
+
+release-test: ## the stories `installed` and `released` with the packages of `make release`, or of DIST=DIRECTORY (root, Debian)
+	packaging/unpack $(or $(DIST),target/dist) target/unpacked
+	DIST=$(abspath $(or $(DIST),target/dist)) QUORATE_BIN=$(abspath target/unpacked) tests/lab/play $(or $(STORY),installed released)
 
 packages-check: ## the packages, lintian, rpmlint, the same bytes again, install, upgrade and removal (root, Debian)
 	packaging/check
