@@ -29,7 +29,10 @@ impl Encryption {
         });
         let in_use: Vec<Vec<u16>> = in_use.collect();
         let writers = || in_use.iter().filter_map(|keys| keys.first()).copied();
-        let is_known = in_use.iter().all(|keys| keys.contains(&wanted));
+        // The API server of an unreachable node may run without the key.
+        let mut planes = spec.with_role(Role::ControlPlane);
+        let is_known = planes.all(|node| observed.facts(&node.name).is_some())
+            && in_use.iter().all(|keys| keys.contains(&wanted));
         // An API server without the argument may have been restored from a backup.
         let first = if is_known { wanted } else { writers().max().unwrap_or(wanted) };
         // A restored snapshot of etcd may need a former key.
