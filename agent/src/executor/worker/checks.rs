@@ -77,6 +77,9 @@ fn timeout(goal: &Goal) -> Duration {
         Kind::AddonInstalled,
         Kind::AddonReady,
         Kind::AddonRemoved,
+        // Each call of firewall-cmd starts Python, which takes seconds on a busy node.
+        Kind::Firewall,
+        Kind::Files,
     ];
     if lists.contains(&goal.kind()) { LIST_TIMEOUT } else { CHECK_TIMEOUT }
 }
