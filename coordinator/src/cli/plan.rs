@@ -77,9 +77,7 @@ mod tests {
     async fn control_plane_enrolled_as_worker_is_blocked() {
         let folder = tempfile::tempdir().unwrap();
         let (file, state) = (folder.path().join("cluster.yaml"), folder.path().join("state"));
-        // A removal asks the control planes for the addresses of its node.
-        let spec = SPEC.replace("roles:", "agentAddress: 127.0.0.1, agentPort: 1, roles:");
-        std::fs::write(&file, spec).unwrap();
+        std::fs::write(&file, SPEC).unwrap();
         let now = SystemTime::now();
         let site = Site::create(&state, now).unwrap();
         let ttl = Duration::from_hours(1);
