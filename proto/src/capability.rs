@@ -76,7 +76,23 @@ impl Capability {
     pub const CHART_PREVIEW: Self =
         Self::new("chart-preview", "0.3.0", "the deletions of a chart in a plan");
 
+    pub const GATES: Self = Self::new("gates", "0.3.0", "spec.updates.gates");
+    pub const NODE_FILES: Self = Self::new(
+        "node-files",
+        "0.3.0",
+        "spec.files, spec.ntpServers, or the credentialsFile of backups or the proxy",
+    );
+    pub const OS_UPDATES: Self =
+        Self::new("os-updates", "0.3.0", "updates of the operating system");
+    /// Also finds the pods that a drain leaves without a node.
+    pub const UPGRADE_CHECK: Self =
+        Self::new("upgrade-check", "0.3.0", "`quorate upgrade --check` and --rehearse");
+
     const ALL: &[Self] = &[
+        Self::GATES,
+        Self::NODE_FILES,
+        Self::OS_UPDATES,
+        Self::UPGRADE_CHECK,
         Self::CHART_PREVIEW,
         Self::REPAIR,
         Self::ETCD_SEAL,
@@ -128,6 +144,10 @@ impl Capability {
 
     fn of_kind(kind: Kind) -> Option<Self> {
         const ADDED: &[(Capability, &[Kind])] = &[
+            (Capability::GATES, &[Kind::GatesOpen]),
+            (Capability::NODE_FILES, &[Kind::Files, Kind::TimeServers]),
+            (Capability::OS_UPDATES, &[Kind::Updated]),
+            (Capability::UPGRADE_CHECK, &[Kind::Rehearsed]),
             (Capability::REPAIR, &[Kind::Mended, Kind::Vacated]),
             (Capability::ETCD_SEAL, &[Kind::EtcdSealed]),
             (Capability::REMOVAL_RECORD, &[Kind::RemovalRecorded]),

@@ -17,6 +17,7 @@ use crate::etcd_database::EtcdDatabase;
 use crate::goal::Addition;
 use crate::goal_id::GoalId;
 use crate::id::{NodeName, OperationId, Term};
+use crate::inquiry::UpdateBacklog;
 use crate::password_tag::PasswordTag;
 use crate::version::Version;
 
@@ -163,6 +164,9 @@ pub struct KubernetesFacts {
     /// The services and static pods that the node is configured for, and that are not running.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stopped: Vec<String>,
+    /// `None` if the node has not listed the updates of its operating system yet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub updates: Option<UpdateBacklog>,
 }
 
 impl KubernetesFacts {

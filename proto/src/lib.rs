@@ -25,6 +25,7 @@ pub mod goal;
 mod goal_id;
 mod id;
 pub mod image_names;
+pub mod inquiry;
 pub mod log;
 pub mod metrics;
 pub mod openpgp;

@@ -11,6 +11,7 @@ use crate::finding::Finding;
 pub use crate::generated::node;
 use crate::goal::{Addon, AddonContent, ClusterGoal, Invalid};
 use crate::id::{NodeName, OperationId, Term};
+use crate::inquiry::Inquiry;
 use crate::role::Right;
 use crate::secret::{JoinMaterial, Secret};
 use crate::{ClusterSettings, Facts, Goal, LogRequest, RepositoryFile, ServedCertificate, Sha256};
@@ -43,6 +44,9 @@ pub enum Command {
     /// Returns what the operation for a chart would delete and replace, and changes nothing. It is
     /// sent like that operation, and its only event is `Ended`.
     PreviewChart { addon: Box<Addon>, content: AddonContent },
+    /// Answers a question. It is sent like an operation: each `Output` is an item as JSON, and
+    /// `Ended` says whether the list is complete.
+    Inquire(Box<Inquiry>),
     /// Returns the admin kubeconfig of the cluster.
     Kubeconfig,
     /// Returns the names of the files in the node's own repository of backups.
@@ -73,6 +77,9 @@ impl Command {
             Self::PreviewChart { addon, .. } => {
                 Goal::Cluster(ClusterGoal::AddonInstalled(addon.clone())).validate()
             }
+            Self::Inquire(inquiry) => {
+                Goal::validate_part(&serde_json::to_value(inquiry).unwrap_or_default())
+            }
             Self::Watch(goals) => {
                 Goal::validate_count(goals.len())?;
                 goals.iter().try_for_each(Goal::validate)
@@ -92,7 +99,7 @@ impl Command {
         match self {
             Self::Claim(_) => Right::Claim,
             Self::Ensure(order) => Right::of_order(&order.goal),
-            Self::PreviewChart { .. } => Right::Ensure,
+            Self::PreviewChart { .. } | Self::Inquire(_) => Right::Ensure,
             Self::Kubeconfig => Right::Kubeconfig,
             Self::ListRepository | Self::ReadRepository { .. } => Right::Repository,
             Self::Watch(_) => Right::Watch,

@@ -6,8 +6,10 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::digest::Sha256;
 use crate::secret::Secret;
@@ -201,6 +203,27 @@ pub struct AddonContent {
     pub files: BTreeMap<String, Secret>,
     /// Secrets as JSON, by the text of their [`ObjectId`].
     pub secrets: BTreeMap<String, Secret>,
+}
+
+impl AddonContent {
+    /// The key in [`Self::secrets`] of `USER:PASSWORD` for the repository of a chart.
+    pub const CREDENTIALS: &str = "credentials of the repository";
+
+    /// Returns Helm's repositories.yaml and the configuration for its registries, for a chart that has
+    /// credentials. Helm's own flags would show the password in the list of processes.
+    pub fn helm_logins(&self, chart: &str, repo: Option<&str>) -> Option<[Secret; 2]> {
+        let login = self.secrets.get(Self::CREDENTIALS)?.expose();
+        let (username, password) = login.split_once(':')?;
+        let entry = |url| json!({"name": Self::REPOSITORY, "url": url, "username": username, "password": password});
+        let repositories = json!({"repositories": Vec::from_iter(repo.map(entry))});
+        let host = chart.strip_prefix("oci://").and_then(|it| it.split('/').next());
+        let auth = |host: &str| (host.to_owned(), json!({"auth": STANDARD.encode(login)}));
+        let registries = json!({"auths": Value::from_iter(host.map(auth))});
+        Some([repositories, registries].map(|it| Secret::new(it.to_string())))
+    }
+
+    /// The name of the repository in that file.
+    pub const REPOSITORY: &str = "quorate";
 }
 
 /// An add-on is not installed.

@@ -8,6 +8,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use super::addon::{Addon, AddonReadiness, AddonRemoval};
+use super::gates::Gates;
 use super::kubeadm::KubeNode;
 use crate::digest::Sha256;
 use crate::id::NodeName;
@@ -59,6 +60,7 @@ pub enum ClusterGoal {
     AddonReady(AddonReadiness),
     /// Only on request of a person.
     AddonRemoved(AddonRemoval),
+    GatesOpen(Gates),
 }
 
 /// Nodes can join with the join material of the operation.

@@ -72,6 +72,7 @@ pub enum EtcdGoal {
     EtcdDisarmed,
     /// The node's stacked member cannot start without its data.
     EtcdSealed(KubeNode),
+    Rehearsed(Box<super::Rehearsal>),
 }
 
 /// How a node starts its servers after a restore.

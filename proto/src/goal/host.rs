@@ -6,8 +6,10 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 use super::custom::EtcdFolder;
+use super::files::{NodeFiles, TimeServers};
 use super::kubeadm::KubeNode;
 use super::repair::{Mending, Vacating};
+use super::updates::OsUpdate;
 use crate::agent_package::PackageForm;
 use crate::digest::Sha256;
 use crate::drill::Fault;
@@ -49,6 +51,9 @@ pub enum HostGoal {
     AgentConfirmed(AgentRelease),
     Mended(Box<Mending>),
     Vacated(Box<Vacating>),
+    Files(NodeFiles),
+    TimeServers(TimeServers),
+    Updated(Box<OsUpdate>),
 }
 
 /// A control plane has these static pods beside those of kubeadm, and no other that quorate wrote.

@@ -7,12 +7,15 @@ mod cluster;
 mod custom;
 mod document;
 mod etcd;
+mod files;
+mod gates;
 mod host;
 mod kubeadm;
 mod repair;
 mod runtime;
 mod subnets;
 mod table;
+mod updates;
 mod validate;
 
 pub use addon::{
@@ -35,6 +38,8 @@ pub use etcd::{
     BackupPlan, BackupRequest, Backups, Defragmentation, ETCD_CLIENT, ETCD_SERVER, EtcdGoal,
     EtcdIssued, EtcdRelease, EtcdSigning, EtcdSubject, MemberRemoval, RestorePlan, Resumption,
 };
+pub use files::{NodeFile, NodeFiles, TimeServers};
+pub use gates::{FieldTest, Gate, GateTest, Gates, ObjectTest};
 pub use host::{
     AgentRelease, ApiServerFiles, Availability, ConfigFile, DebRepository, Firewall, FurtherPods,
     Hardening, Hook, HookPoint, HostGoal, Hosts, Injection, Inspection, KernelModules, Package,
@@ -48,6 +53,7 @@ pub use repair::{Action, Component, Mending, Vacated, Vacating};
 pub use runtime::{Archive, Containerd, ContainerdVersion, Images, Registry, Release, RuntimeGoal};
 pub use subnets::{Subnets, SubnetsError};
 pub use table::{Interruption, Kind, Lifetime, Material, Traits};
+pub use updates::{OsUpdate, Rehearsal};
 pub use validate::{Invalid, NODES};
 
 use serde::{Deserialize, Serialize};
@@ -100,6 +106,8 @@ impl Goal {
             Self::Host(HostGoal::FurtherPods(goal)) => Some(&goal.on),
             Self::Host(HostGoal::Mended(goal)) => Some(&goal.on),
             Self::Host(HostGoal::Vacated(goal)) => Some(&goal.on),
+            Self::Host(HostGoal::Updated(goal)) => Some(&goal.on),
+            Self::Etcd(EtcdGoal::Rehearsed(goal)) => Some(&goal.on),
             Self::Host(_)
             | Self::Runtime(_)
             | Self::Balancer(_)
@@ -120,6 +128,9 @@ impl Goal {
             Self::Cluster(ClusterGoal::NodeDrained(drain)) => drain.evictions.timeout_s,
             Self::Cluster(ClusterGoal::AddonInstalled(addon)) => addon.timeout_s,
             Self::Cluster(ClusterGoal::AddonReady(addon)) => addon.timeout_s,
+            Self::Cluster(ClusterGoal::GatesOpen(all)) => {
+                all.gates.iter().map(|gate| gate.timeout_s).max().unwrap_or_default()
+            }
             Self::Host(_)
             | Self::Runtime(_)
             | Self::Balancer(_)
@@ -153,6 +164,13 @@ impl Goal {
     pub fn interrupts(&self) -> Option<Interruption> {
         if let Self::Host(HostGoal::Mended(goal)) = self {
             return goal.action.interrupts();
+        }
+        if let Self::Host(HostGoal::Files(goal)) = self {
+            return goal
+                .files
+                .iter()
+                .any(|it| it.restart.is_some())
+                .then_some(Interruption::Service);
         }
         // The first certificate of a worker's kubelet needs no restart.
         let is_first = matches!(

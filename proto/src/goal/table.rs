@@ -57,6 +57,8 @@ pub enum Interruption {
     FurtherPods,
     /// The pods of an add-on.
     Addon,
+    /// The services that cluster.yaml names for its files.
+    Service,
 }
 
 impl Interruption {
@@ -75,6 +77,7 @@ impl fmt::Display for Interruption {
             Self::KubeProxy => "restarts kube-proxy and CoreDNS if they change",
             Self::Network => "restarts the network plugin if its manifest changes",
             Self::Addon => "replaces the pods of the add-on that change",
+            Self::Service => "restarts the services whose files change",
             Self::Machine => "reboots",
             Self::FurtherPods => "restarts the static pods whose manifest changes",
             Self::Fault => "injects a fault",
@@ -313,6 +316,19 @@ table! {
         AgentConfirmed "agent-confirmed" shown |release| release.version.clone(),
             => text("confirming agent {}", "agent {} answers")
                 .by_hand("quorate-agent --version").by_admin();
+        Files "files" named |goal| goal.name(),
+            shown |goal| if goal.is_early { "files for downloads" } else { "files" }.to_owned(),
+            => text("writing the node's {}", "the node's {} are as specified")
+                .by_hand("ls /var/lib/quorate-executor/additions").within_s(300)
+                .with(Material::AddonContent).interrupts(Interruption::Service)
+                .before_disruptions();
+        TimeServers "time-servers"
+            => text("configuring NTP servers", "the NTP servers are as specified")
+                .by_hand("ls /var/lib/quorate-executor/additions").within_s(900);
+        Updated "updated"
+            => text("installing updates", "updates are installed, and the node serves")
+                .by_hand("apt list --upgradable || dnf list --upgrades").within_s(4_500)
+                .interrupts(Interruption::Machine).before_disruptions();
     }
 
     Runtime(RuntimeGoal) {
@@ -507,6 +523,11 @@ table! {
         EtcdMemberRemoved "etcd-member-removed"
             named |member| member.node.as_str(), shown |member| member.to_string(),
             => text("removing the etcd member {}", "the etcd member {} is removed").by_admin();
+        Rehearsed "rehearsed" shown |goal| goal.image.rsplit(':').next()?.to_owned(),
+            => text("starting a temporary API server {} with the newest backup",
+                "an API server {} has read all objects of the newest backup")
+                .by_hand("journalctl --unit quorate-temporary-api-server").within_s(1_800)
+                .with(Material::BackupPassword);
     }
 
     Cluster(ClusterGoal) {
@@ -597,6 +618,9 @@ table! {
             => text("looking for clients of APIs that {} does not have",
                 "clients use only APIs that {} has")
                 .by_hand("kubectl get --raw /metrics | grep apiserver_requested_deprecated_apis");
+        GatesOpen "gates-open" named |goal| goal.turn.as_str(), shown |goal| goal.node().to_owned(),
+            => text("waiting for the gates before {}", "the gates are open for {}")
+                .awaited().lives(Lifetime::WhileNeeded);
     }
 }
 

@@ -13,13 +13,15 @@ pub const NODES: usize = 5000;
 /// end of that, and the serving certificate of its kubelet.
 const GOALS: usize = 3 * NODES + 1024;
 /// Fields with settings. Their values can be any single line.
-const SETTINGS: [&str; 9] = [
+const SETTINGS: [&str; 11] = [
+    "digest",
     "extra_args",
     "extra_envs",
     "extra_volumes",
     "kube_proxy",
     "kubelet",
     "labels",
+    "query",
     "schedule",
     "selector",
     "values",
@@ -96,6 +98,7 @@ impl Goal {
                 &goal.packages
             }
             Self::Host(HostGoal::PackagesAvailable(goal)) => &goal.packages,
+            Self::Host(HostGoal::Updated(goal)) => &goal.packages,
             Self::Runtime(RuntimeGoal::ContainerdVersion(goal)) => {
                 std::slice::from_ref(&goal.package)
             }

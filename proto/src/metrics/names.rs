@@ -123,6 +123,12 @@ table! {
         => gauge("Goals that the last check for drift found not satisfied");
     DriftChecked "quorate_drift_check_timestamp_seconds"
         => gauge("When that check ended");
+    UpdatesPending "quorate_updates_pending"
+        => gauge("Packages with an update: all, and those with a security fix").by(&["kind"]);
+    UpdatesOldest "quorate_updates_oldest_timestamp_seconds"
+        => gauge("When the node first saw the oldest of these").by(&["kind"]);
+    UpdatesChecked "quorate_updates_check_timestamp_seconds"
+        => gauge("When it last listed them");
     Runs "quorate_runs"
         => gauge("Of `quorate serve`: the runs among the last 100")
             .by(&["command", "outcome"]);

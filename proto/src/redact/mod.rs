@@ -16,6 +16,7 @@ pub use stream::Stream;
 use crate::diagnostic::Hint;
 use crate::event::{Event, Failure};
 use crate::finding::{Drift, Finding};
+use crate::goal::AddonContent;
 use crate::plain::plain;
 use crate::secret::{JoinMaterial, Secret};
 
@@ -56,6 +57,9 @@ impl Redactor {
         let backup = material.backup_password.as_ref().map(Secret::expose);
         let values = [token, half, material.certificate_key.expose()].into_iter().chain(backup);
         let values = values.chain(material.registry_credentials.values().map(Secret::expose));
+        let charts =
+            material.addons.values().filter_map(|it| it.secrets.get(AddonContent::CREDENTIALS));
+        let values = values.chain(charts.map(Secret::expose));
         let forms = values.flat_map(|value| {
             let [one, two, three] = within_base64(value);
             [value.to_owned(), one, two, three]

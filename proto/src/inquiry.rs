@@ -1,0 +1,100 @@
+//! Questions to a node that change nothing of the cluster. An operator signs them, because they take
+//! longer than a check, or show more than every role may see.
+
+use serde::{Deserialize, Serialize};
+
+use crate::goal::Gate;
+use crate::id::NodeName;
+use crate::version::Version;
+
+/// A question. Its answer is a list of [`Item`]s.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+#[non_exhaustive]
+pub enum Inquiry {
+    /// The pending updates of the operating system. With `refresh`, the package lists are fetched first.
+    Updates { refresh: bool },
+    /// The pods that fit on no other node, if each of these is drained alone.
+    Unplaced(Vec<NodeName>),
+    /// The clients in the node's audit log whose APIs this version does not have.
+    Clients(Version),
+    /// The deployed releases of Helm.
+    Releases,
+    /// The PodDisruptionBudgets that allow no eviction.
+    Budgets,
+    /// The gates that are closed now. It starts no Job.
+    Gates(Vec<Gate>),
+}
+
+/// A part of an answer.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Item {
+    Update(PendingUpdate),
+    /// `why` has the reasons of the other nodes.
+    Unplaced {
+        node: NodeName,
+        pod: String,
+        why: String,
+    },
+    /// `api` is `RESOURCE.VERSION.GROUP`, and `last` the time of the newest request.
+    Client {
+        api: String,
+        user: String,
+        agent: String,
+        address: String,
+        last: String,
+    },
+    /// The API server of the node writes no audit log.
+    NoAuditLog,
+    /// `chart` has the name and the version, and `kubernetes` the chart's `kubeVersion`.
+    Release {
+        namespace: String,
+        name: String,
+        chart: String,
+        kubernetes: Option<String>,
+    },
+    /// A budget or a gate.
+    Closed {
+        name: String,
+        why: String,
+    },
+}
+
+/// A package for which a source has a newer version, and that is not held.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct PendingUpdate {
+    pub name: String,
+    pub installed: String,
+    pub version: String,
+    /// Whether the update includes a security fix.
+    pub security: bool,
+    /// Whether a script of the installed version has failed. It may be the newest version.
+    #[serde(default)]
+    pub unfinished: bool,
+}
+
+impl PendingUpdate {
+    /// Returns an update without a security fix.
+    pub fn new(name: &str, installed: &str, version: &str) -> Self {
+        let [name, installed, version] = [name, installed, version].map(str::to_owned);
+        Self { name, installed, version, security: false, unfinished: false }
+    }
+}
+
+/// How far a node is behind its package sources. Times are seconds since 1970, by its clock.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct UpdateBacklog {
+    /// When the node last listed its updates.
+    pub checked_s: i64,
+    pub all: usize,
+    pub security: usize,
+    /// When it first saw the oldest of all, and of the security updates.
+    pub since_s: Option<i64>,
+    pub security_since_s: Option<i64>,
+    /// The ID of the last rollout whose updates are installed and in use.
+    pub rollout: Option<String>,
+}
