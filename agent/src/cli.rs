@@ -52,6 +52,10 @@ pub enum Command {
     ///
     /// `quorate backup drill` runs it, with a description on standard input.
     Drill,
+    /// Start the API server of the next version with the newest backup
+    ///
+    /// `quorate upgrade --rehearse` runs it, with a description on standard input.
+    Rehearse,
     /// Read all data in the repository of backups
     ///
     /// `quorate backup check` runs it, with a description on standard input.

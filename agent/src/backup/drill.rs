@@ -17,7 +17,7 @@ use crate::kubeadm::ADMIN_CONF;
 use crate::kubeadm::manifest::{self, StaticPod};
 
 pub(super) const UNIT: &str = "quorate-temporary-api-server.service";
-const PORT: &str = "26443";
+pub(super) const PORT: &str = "26443";
 const TIMEOUT: Duration = Duration::from_mins(2);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// The arguments that the stored objects and their readers need.
@@ -56,9 +56,9 @@ pub async fn run(host: &dyn Host, plan: &str) -> Result<()> {
     set_record(host, &BackupRecord { drill: Some(drill), ..record }).await
 }
 
-async fn drill(host: &dyn Host, plan: &BackupPlan) -> Result<Drill> {
+/// Starts a temporary etcd with the newest backup.
+pub(super) async fn serve_newest(host: &dyn Host, plan: &BackupPlan) -> Result<(Backup, Programs)> {
     check_space(host).await?;
-    let began_ms = host.uptime_ms();
     let repository = Repository::open(host, plan).await?;
     let backups = repository.backups().await?;
     let newest = Backup::select(backups.iter(), None);
@@ -69,12 +69,27 @@ async fn drill(host: &dyn Host, plan: &BackupPlan) -> Result<Drill> {
     }
     let programs = Programs::of_backup(host).await?;
     temporary_etcd::serve(host, &programs, &format!("{RESTORED}{SNAPSHOT}")).await?;
+    Ok((newest.clone(), programs))
+}
+
+/// Returns kubectl's arguments for the temporary API server.
+pub(super) fn temporary_client() -> Vec<String> {
+    vec![
+        "--kubeconfig".to_owned(),
+        format!("{RESTORED}{ADMIN_CONF}"),
+        format!("--server=https://127.0.0.1:{PORT}"),
+        "--tls-server-name=kubernetes".to_owned(),
+    ]
+}
+
+async fn drill(host: &dyn Host, plan: &BackupPlan) -> Result<Drill> {
+    let began_ms = host.uptime_ms();
+    let (newest, _) = serve_newest(host, plan).await?;
     let since_s = host.clock_s().await;
     start_api_server(host).await?;
     let started_ms = host.uptime_ms();
-    let kubeconfig = format!("{RESTORED}{ADMIN_CONF}");
-    let server = format!("--server=https://127.0.0.1:{PORT}");
-    let temporary = ["--kubeconfig", &kubeconfig, &server, "--tls-server-name=kubernetes"];
+    let temporary = temporary_client();
+    let temporary = Vec::from_iter(temporary.iter().map(String::as_str));
     let objects = loop {
         let waited = Duration::from_millis(host.uptime_ms().saturating_sub(started_ms));
         match count(host, &temporary).await {
@@ -87,7 +102,7 @@ async fn drill(host: &dyn Host, plan: &BackupPlan) -> Result<Drill> {
     };
     let took_ms = host.uptime_ms().saturating_sub(began_ms);
     let in_cluster = count(host, &["--kubeconfig", ADMIN_CONF]).await?;
-    let (backup, at_s, bytes) = (newest.id.clone(), host.clock_s().await, newest.bytes);
+    let (backup, at_s, bytes) = (newest.id, host.clock_s().await, newest.bytes);
     Ok(Drill { backup, at_s, took_ms, bytes, objects, in_cluster })
 }
 

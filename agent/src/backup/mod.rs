@@ -11,6 +11,7 @@ pub mod drill;
 pub(crate) mod fetch;
 pub(crate) mod image;
 pub(crate) mod membership;
+pub mod rehearsal;
 mod repository;
 pub mod restore;
 pub(crate) mod servers;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use quorate_proto::goal::BackupPlan;
+use quorate_proto::goal::{BackupPlan, NodeFile};
 use quorate_proto::{Backup, Occasion, SavedEtcd, Sha256, stored};
 use serde_json::Value;
 
@@ -12,7 +12,7 @@ use crate::host::{Command, Host, HostError, Result};
 use crate::kubeadm::ETCD_CA_KEY;
 
 /// Variables for restic, such as `AWS_ACCESS_KEY_ID`, one `NAME=VALUE` in each line.
-const ENVIRONMENT: &str = "/etc/quorate/backup.env";
+const ENVIRONMENT: &str = NodeFile::BACKUP_CREDENTIALS;
 const CACHE: &str = "/var/cache/quorate-backup";
 /// For 8 GiB, the largest database that etcd recommends, over a slow network.
 const DEADLINE: Duration = Duration::from_hours(2);

@@ -188,6 +188,18 @@ pub(super) async fn served(host: &dyn Host, programs: &Programs) -> Result<Conte
     counted.ok_or_else(|| HostError::Refused("the temporary etcd reports no keys".to_owned()))
 }
 
+/// Returns the first keys of the running temporary etcd below a prefix, without it.
+pub(super) async fn keys(
+    host: &dyn Host,
+    programs: &Programs,
+    prefix: &str,
+    most: usize,
+) -> Result<Vec<String>> {
+    let query = ["get", prefix, "--prefix", "--keys-only", &format!("--limit={most}")];
+    let listed = etcdctl(host, programs, &query).await?;
+    Ok(listed.lines().filter_map(|key| key.strip_prefix(prefix)).map(str::to_owned).collect())
+}
+
 /// Saves a snapshot of the running temporary etcd.
 pub(super) async fn save(host: &dyn Host, programs: &Programs, snapshot: &str) -> Result<()> {
     etcdctl(host, programs, &["snapshot", "save", snapshot]).await.map(drop)

@@ -11,7 +11,7 @@ use quorate_proto::diagnosis::Fsync;
 use quorate_proto::team::Reading;
 use quorate_proto::wire::Command;
 use quorate_proto::wire::node::{Document, SignedCommand};
-use quorate_proto::{Event, Refusal};
+use quorate_proto::{Event, Finding, Refusal};
 use quorate_trust::BundleError;
 
 use crate::backup;
@@ -20,7 +20,7 @@ use crate::executor::audit::AuditError;
 use crate::executor::operators::{Operators, VerifyError};
 use crate::executor::worker::{RequestError, Worker};
 use crate::executor::{drift, team};
-use crate::goal::{agent_package, preview_chart};
+use crate::goal::{agent_package, answer, preview_chart};
 use crate::host::HostError;
 use crate::host::redacted;
 use crate::kubeadm::etcd_folder;
@@ -173,6 +173,17 @@ impl Dispatcher {
                 tracing::info!(%operator, %address, addon = %addon.name, "preview requested");
                 let finding = preview_chart(&**worker.host(), &addon, &content).boxed().await;
                 one(Reply::Event(Event::Ended { finding, failure: None }))
+            }
+            Command::Inquire(inquiry) => {
+                let (items, finding) = match answer(&**worker.host(), &inquiry).boxed().await {
+                    Ok(items) => (items, Finding::Satisfied),
+                    Err(error) => (Vec::new(), Finding::Unknown { why: redacted(&error) }),
+                };
+                let lines =
+                    items.into_iter().map(|it| serde_json::to_string(&it).unwrap_or_default());
+                let events = lines.map(|line| Event::Output { line });
+                let events = events.chain([Event::Ended { finding, failure: None }]);
+                stream::iter(events.map(|event| Ok(Reply::Event(event)))).boxed()
             }
             Command::Kubeconfig => {
                 tracing::info!(%operator, %address, "admin kubeconfig requested");

@@ -1,5 +1,5 @@
 //! `quorate-agent check-drift`: checks the goals that were last applied to the node, and records
-//! the result. Changes nothing else.
+//! the result, and the pending updates of the operating system. Changes nothing else.
 //!
 //! It is a process of its own, which has a low priority and returns its memory afterwards.
 
@@ -132,7 +132,11 @@ pub async fn check(
     if Ledger::load(host, state_folder).await? != before {
         return Ok(None);
     }
-    Ok(Some(set_record(host, drifted).await?))
+    let record = set_record(host, drifted).await?;
+    if let Err(error) = goal::list_updates(host).await {
+        tracing::warn!("cannot list the updates of the operating system: {}", in_one_line(&error));
+    }
+    Ok(Some(record))
 }
 
 #[cfg(test)]
@@ -155,7 +159,8 @@ mod tests {
         watch(&host, &GOALS).await.unwrap();
         let before = host.changes();
         check(&host, STATE).await.unwrap();
-        assert_eq!(host.history()[before..], [format!("writing {RECORD}")]);
+        let records = [RECORD, "/var/lib/quorate-executor/updates.json"];
+        assert_eq!(host.history()[before..], records.map(|it| format!("writing {it}")));
         assert_eq!(record(&host).await.unwrap().unwrap().drifted.len(), 1);
         watch(&host, &GOALS).await.unwrap();
         assert_eq!(record(&host).await.unwrap().unwrap().drifted, [""; 0]);

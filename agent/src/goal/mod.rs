@@ -8,6 +8,7 @@ mod download;
 mod etcd;
 mod hopeless;
 mod host;
+mod inquiry;
 mod kubeadm;
 mod merge;
 mod objects;
@@ -28,6 +29,8 @@ use quorate_proto::{Drift, Finding, Goal};
 
 pub(crate) use self::addon::preview::preview as preview_chart;
 pub(crate) use self::host::agent::package as agent_package;
+pub(crate) use self::host::updated::list_if_due as list_updates;
+pub(crate) use self::inquiry::answer;
 pub use crate::host::work::Work;
 use crate::host::{Host, HostError, Result};
 

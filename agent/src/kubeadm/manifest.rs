@@ -76,6 +76,19 @@ pub(crate) fn container(pod: &Value) -> Option<&Value> {
     containers.iter().find(|it| it["name"] == name(pod)).or_else(|| containers.first())
 }
 
+/// Returns the path on the node of one in the container of a static pod. Other texts stay.
+pub(crate) fn on_host(pod: &Value, path: &str) -> String {
+    let volumes = pod.pointer("/spec/volumes").and_then(Value::as_array);
+    let mounts = container(pod).and_then(|it| it.get("volumeMounts")?.as_array());
+    let mapped = mounts.into_iter().flatten().filter_map(|mount| {
+        let rest = path.strip_prefix(mount["mountPath"].as_str()?.trim_end_matches('/'))?;
+        let volume = volumes?.iter().find(|it| it["name"] == mount["name"])?;
+        let source = volume.pointer("/hostPath/path")?.as_str()?.trim_end_matches('/');
+        (rest.is_empty() || rest.starts_with('/')).then(|| (rest.len(), format!("{source}{rest}")))
+    });
+    mapped.min().map_or_else(|| path.to_owned(), |(_, path)| path)
+}
+
 /// Returns the name in a manifest; empty if it has none.
 pub(crate) fn name(pod: &Value) -> &str {
     pod.pointer("/metadata/name").and_then(Value::as_str).unwrap_or_default()

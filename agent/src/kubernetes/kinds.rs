@@ -82,3 +82,36 @@ impl Kinds {
         Ok(())
     }
 }
+
+/// Returns the resource that `kubectl get` means by a name such as `sts` or `volumes.longhorn.io`,
+/// and whether it has namespaces.
+pub(crate) async fn named(client: &Client, name: &str) -> Result<Option<(ApiResource, bool)>> {
+    let (name, group) = name.split_once('.').map_or((name, None), |(it, group)| (it, Some(group)));
+    let find = |resources: Vec<APIResource>, group: &str, version: &str| {
+        let found = resources.into_iter().filter(|it| !it.name.contains('/')).find(|it| {
+            let mut names = [&it.name, &it.kind].into_iter().chain(it.short_names.iter().flatten());
+            names.any(|it| it.eq_ignore_ascii_case(name))
+        })?;
+        let kind = GroupVersionKind::gvk(group, version, &found.kind);
+        Some((ApiResource::from_gvk_with_plural(&kind, &found.name), found.namespaced))
+    };
+    if group.is_none()
+        && let Some(found) = find(client.list_core_api_resources("v1").await?.resources, "", "v1")
+    {
+        return Ok(Some(found));
+    }
+    let groups = client.list_api_groups().await?.groups;
+    for it in groups.iter().filter(|it| group.is_none_or(|group| it.name == group)) {
+        for version in it.preferred_version.iter().chain(&it.versions) {
+            let listed = match client.list_api_group_resources(&version.group_version).await {
+                // An aggregated API that is down must not hide the resources after it.
+                Err(_) if group.is_none() => continue,
+                listed => listed?,
+            };
+            if let Some(found) = find(listed.resources, &it.name, &version.version) {
+                return Ok(Some(found));
+            }
+        }
+    }
+    Ok(None)
+}

@@ -2,6 +2,7 @@
 //! `None` and an empty list always mean that the API server has said so.
 
 pub(crate) mod config_maps;
+pub(crate) mod gates;
 pub(crate) mod kinds;
 pub(crate) mod nodes;
 pub(crate) mod pods;

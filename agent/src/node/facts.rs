@@ -70,6 +70,7 @@ pub async fn kubernetes(host: &dyn Host) -> Result<KubernetesFacts> {
         restricted_folders: mounts::restricted(host).await?,
         containerd_version: containerd_version(host).await,
         additions: additions::names(host).await?,
+        updates: super::updates::backlog(host).await,
         has_firewall: firewall::is_in_use(host).await.ok(),
         ..KubernetesFacts::default()
     };

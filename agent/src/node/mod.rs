@@ -13,6 +13,7 @@ pub mod keepalived;
 pub(crate) mod logs;
 pub(crate) mod observe;
 pub(crate) mod settings;
+pub(crate) mod updates;
 
 /// The first line of files with comments that quorate overwrites as a whole.
 pub(crate) const WRITTEN: &str = "# Written by quorate: changes to this file are overwritten.\n";

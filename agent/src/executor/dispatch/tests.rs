@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use quorate_proto::audit::{AuditEvent, Entry};
 use quorate_proto::goal::{AddonContent, ClusterGoal, HostGoal, NodeRemoval, Sysctls};
 use quorate_proto::wire::{OperationRequest, Statement};
-use quorate_proto::{Finding, Goal, NodeName, OperationId, RunId, Term};
+use quorate_proto::{Goal, NodeName, OperationId, RunId, Term};
 use quorate_trust::{Credentials, Denial, Denied, Role, RootKeys, Roots, SiteId, TrustBundle};
 
 use super::*;

@@ -126,7 +126,10 @@ async fn upgrade(
         args.push(fetched.insert(archive::fetch(host, work, url, sha256).await?).clone());
     }
     // An interrupted operation may have left files of other inputs.
-    args.extend(arguments(host, chart, content, &format!("{FOLDER}/{inputs}")).await?);
+    args.extend(
+        arguments(host, &helm::program(&chart.helm), chart, content, &format!("{FOLDER}/{inputs}"))
+            .await?,
+    );
     // The three-way merge keeps fields that others have set, and has no conflicts with them.
     let flags = ["--create-namespace", "--reset-values", "--server-side=false", "--hide-notes"];
     args.extend(flags.map(str::to_owned));
@@ -145,6 +148,7 @@ async fn upgrade(
 /// values. The caller fetches an archive.
 pub(super) async fn arguments(
     host: &dyn Host,
+    program: &str,
     chart: &Chart,
     content: &AddonContent,
     folder: &str,
@@ -152,8 +156,29 @@ pub(super) async fn arguments(
     let mut args = Vec::new();
     match &chart.origin {
         ChartOrigin::Remote { chart, repo, version } => {
-            args.extend([chart.clone(), format!("--version={version}")]);
-            args.extend(repo.iter().map(|repo| format!("--repo={repo}")));
+            let logins = content.helm_logins(chart, repo.as_deref());
+            let mut options = Vec::new();
+            for (name, text) in
+                ["repository-config", "registry-config"].iter().zip(logins.iter().flatten())
+            {
+                let path = format!("{folder}/logins/{name}");
+                host.write(&path, text.expose().as_bytes(), 0o600).await?;
+                options.push(format!("--{name}={path}"));
+            }
+            if logins.is_some() && repo.is_some() {
+                options.push(format!("--repository-cache={folder}/logins/cache"));
+                let update =
+                    ["repo", "update"].map(str::to_owned).into_iter().chain(options.clone());
+                let update =
+                    helm::command(host, program, "default", update.collect(), folder).await?;
+                host.output_of(&update.within(Duration::from_secs(300))).await?;
+                args.push(format!("{}/{chart}", AddonContent::REPOSITORY));
+            } else {
+                args.push(chart.clone());
+                args.extend(repo.iter().map(|repo| format!("--repo={repo}")));
+            }
+            args.push(format!("--version={version}"));
+            args.extend(options);
         }
         ChartOrigin::Archive { .. } => {}
         ChartOrigin::Sent(path) => {

@@ -17,7 +17,7 @@ pub(super) const FOLDER: &str = "/run/quorate/helm";
 const BESIDE_HOOKS: Duration = Duration::from_secs(600);
 
 /// Its name has the version, so that it replaces no Helm of the administrator.
-fn program(helm: &Helm) -> String {
+pub(super) fn program(helm: &Helm) -> String {
     format!("{PROGRAMS}/helm-{}", helm.version)
 }
 

@@ -12,5 +12,5 @@ mod present;
 pub(super) mod preview;
 pub(super) mod ready;
 mod record;
-mod release;
+pub(super) mod release;
 pub(super) mod removed;

@@ -73,7 +73,7 @@ async fn rendered(
     if let ChartOrigin::Archive { url, sha256 } = &chart.origin {
         args.push(archive::fetch_now(host, url, sha256, format!("{DOWNLOADS}/chart.tgz")).await?);
     }
-    args.extend(chart::arguments(host, chart, content, FILES).await?);
+    args.extend(chart::arguments(host, &program, chart, content, FILES).await?);
     args.extend(["--is-upgrade", "--dry-run=server", "--no-hooks"].map(str::to_owned));
     let command = helm::command(host, &program, &addon.namespace, args, FILES).await?;
     let output = within(host, RENDERING, release::long_output(host, &command)).await;

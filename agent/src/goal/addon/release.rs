@@ -9,6 +9,7 @@ use kube::ResourceExt as _;
 use kube::api::{DeleteParams, ListParams, ObjectMeta, PostParams};
 use kube::core::PartialObjectMeta;
 use quorate_proto::goal::ObjectId;
+use quorate_proto::inquiry::Item;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use serde_saphyr::DuplicateKeyPolicy;
@@ -247,6 +248,24 @@ impl Stored {
         let manifests = self.hooks.iter().flatten().filter_map(|hook| hook["manifest"].as_str());
         objects(&Vec::from_iter(manifests).join("\n---\n"))
     }
+}
+
+/// Returns the deployed releases of all namespaces, whoever has made them.
+pub(in crate::goal) async fn deployed(host: &dyn Host) -> Result<Vec<Item>> {
+    let secrets = crate::kubernetes::all::<PartialObjectMeta<Secret>>(host).await?;
+    let selection = ListParams::default().labels("owner=helm,status=deployed");
+    let names =
+        list(secrets, selection, |it| Some((it.namespace()?, it.labels().get("name")?.clone())));
+    let mut items = Vec::new();
+    for (namespace, name) in std::collections::BTreeSet::from_iter(names.await?) {
+        let release = Release::read(host, &name, &namespace).await?;
+        let Some(revision) = release.base() else { continue };
+        let stored = release.stored(host, revision).await?;
+        let range = stored.chart.metadata.get("kubeVersion").and_then(Value::as_str);
+        let (chart, kubernetes) = (stored.chart().unwrap_or_default(), range.map(str::to_owned));
+        items.push(Item::Release { namespace, name, chart, kubernetes });
+    }
+    Ok(items)
 }
 
 async fn decoded(host: &dyn Host, encoded: String) -> Result<Vec<u8>> {

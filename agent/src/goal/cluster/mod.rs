@@ -10,6 +10,7 @@ mod dns_spread;
 mod endpoint;
 mod evict;
 mod evictions;
+mod gates;
 mod join_access;
 mod kubelet_requests;
 mod kubelet_serving;
@@ -61,4 +62,5 @@ modules!(ClusterGoal {
     ClusterGoal::RemovedApisUnused(version) => removed_apis(*version),
     ClusterGoal::KubeletRequests(kubelets) => kubelet_requests(kubelets),
     ClusterGoal::KubeletServing(kubelet) => kubelet_serving(kubelet),
+    ClusterGoal::GatesOpen(goal) => gates(goal),
 });

@@ -41,6 +41,7 @@ mod sealing;
 mod serving;
 mod tenants;
 mod upgrade;
+mod upkeep;
 
 const FLANNEL: &str = "apiVersion: apps/v1\nkind: DaemonSet\n\
                        metadata: {name: kube-flannel-ds, namespace: kube-flannel}\n";
@@ -74,6 +75,7 @@ pub(in crate::goal) fn ordered() -> Vec<Goal> {
     goals.push(fault::goal("1"));
     goals.push(reboot::goal());
     goals.push(reset::goal());
+    goals.extend(upkeep::goals());
     goals.extend(remedies::goals());
     goals.push(Goal::Kubeadm(KubeadmGoal::NodeRegistered, sample::node(Entry::Init)));
     goals.push(readiness::pod_network());

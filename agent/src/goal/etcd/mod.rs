@@ -21,6 +21,7 @@ mod etcd_stopped;
 mod first_start;
 mod learner;
 mod log_snapshot;
+mod rehearsed;
 mod repository_checked;
 mod restore_aborted;
 mod restore_ended;
@@ -60,4 +61,5 @@ modules!(EtcdGoal {
     EtcdGoal::ServersResumed(resumption) => servers_resumed(resumption),
     EtcdGoal::EtcdDefragmented(request) => etcd_defragmented(request),
     EtcdGoal::EtcdDisarmed => etcd_disarmed(),
+    EtcdGoal::Rehearsed(goal) => rehearsed(goal),
 });

@@ -18,7 +18,11 @@ pub(super) async fn check(host: &dyn Host, goal: &ApiServerFiles) -> Result<Find
     Ok(Finding::from_drifts(drifts))
 }
 
-pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &ApiServerFiles) -> Result<()> {
+pub(in crate::goal) async fn apply(
+    host: &dyn Host,
+    work: &Work<'_>,
+    goal: &ApiServerFiles,
+) -> Result<()> {
     let folder = goal.folder();
     work.progress.doing(ActivityKind::Own, format!("writing files to {folder}"));
     for file in &goal.files {

@@ -1,12 +1,14 @@
 //! apt and dpkg. Each repository has its own file, /etc/apt/sources.list.d/NAME.sources.
 
 mod sources;
+mod updates;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_proto::goal::{DebRepository, Package, PackageSource, Upstream};
+use quorate_proto::inquiry::PendingUpdate;
 use quorate_proto::{ActivityKind, Secret};
 
 use super::package_manager::{
@@ -160,9 +162,20 @@ impl PackageManager for Apt {
 
     async fn refresh(&self, host: &dyn Host, work: &Work<'_>) -> Result<()> {
         work.progress.doing(ActivityKind::Packages, "apt-get update");
+        run(host, &Unit::new(Profile::Packages, self.refreshing(host).await?), work).await
+    }
+
+    async fn refreshing(&self, host: &dyn Host) -> Result<Command> {
         // apt only warns of a busy server, whose packages would then seem not to exist.
-        let update = apt_get(&["-o", "APT::Update::Error-Mode=any", "update"]);
-        run(host, &Unit::new(Profile::Packages, with_sources(host, update).await?), work).await
+        with_sources(host, apt_get(&["-o", "APT::Update::Error-Mode=any", "update"])).await
+    }
+
+    async fn updates(&self, host: &dyn Host) -> Result<Vec<PendingUpdate>> {
+        updates::pending(host).await
+    }
+
+    async fn upgrade(&self, host: &dyn Host, work: &Work<'_>, due: &[PendingUpdate]) -> Result<()> {
+        updates::upgrade(host, work, due).await
     }
 
     async fn install(&self, host: &dyn Host, missing: &[&Package], work: &Work<'_>) -> Result<()> {

@@ -3,12 +3,15 @@
 //! `dnf versionlock` holds packages. A version in cluster.yaml is that of a Debian package:
 //! only the part before its first `-` counts, since the releases of rpm packages differ.
 
+mod updates;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_proto::ActivityKind;
 use quorate_proto::goal::{Package, PackageSource, Upstream};
+use quorate_proto::inquiry::PendingUpdate;
 use quorate_proto::{Secret, openpgp};
 use toml_edit::{DocumentMut, Item};
 
@@ -74,7 +77,10 @@ impl PackageManager for Dnf {
     }
 
     async fn is_newer(&self, host: &dyn Host, version: &str, than: &str) -> Result<bool> {
-        let (version, than) = (upstream(version), upstream(than));
+        self.is_later(host, upstream(version), upstream(than)).await
+    }
+
+    async fn is_later(&self, host: &dyn Host, version: &str, than: &str) -> Result<bool> {
         let compare = format!("%{{lua: print(rpm.vercmp('{version}', '{than}'))}}");
         let output = host.output_of(&Command::new("rpm", &["--eval", &compare])).await?;
         Ok(output.trim() == "1")
@@ -134,6 +140,18 @@ impl PackageManager for Dnf {
 
     async fn refresh(&self, host: &dyn Host, work: &Work<'_>) -> Result<()> {
         self.run(host, work, &["makecache", "--refresh"], Vec::new()).await
+    }
+
+    async fn refreshing(&self, host: &dyn Host) -> Result<Command> {
+        self.command(host, &["--assumeyes", "--quiet", "makecache", "--refresh", STRICT]).await
+    }
+
+    async fn updates(&self, host: &dyn Host) -> Result<Vec<PendingUpdate>> {
+        updates::pending(*self, host).await
+    }
+
+    async fn upgrade(&self, host: &dyn Host, work: &Work<'_>, due: &[PendingUpdate]) -> Result<()> {
+        updates::upgrade(*self, host, work, due).await
     }
 
     async fn install(&self, host: &dyn Host, packages: &[&Package], work: &Work<'_>) -> Result<()> {

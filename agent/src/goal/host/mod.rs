@@ -1,13 +1,14 @@
 //! Goals that prepare a machine for Kubernetes.
 
 pub(in crate::goal) mod agent;
-mod api_server_files;
+pub(in crate::goal) mod api_server_files;
 mod apt;
 mod boot_file;
 pub(in crate::goal) mod cluster_removed;
 mod dnf;
 mod etcd_folder;
 mod fault_survived;
+mod files;
 mod firewall;
 mod further_packages;
 mod further_pods;
@@ -28,7 +29,9 @@ pub(in crate::goal) mod reset;
 pub(in crate::goal) mod service_running;
 mod swap_off;
 mod sysctls;
+mod time_servers;
 mod time_sync;
+pub(in crate::goal) mod updated;
 
 use quorate_proto::goal::HostGoal;
 
@@ -63,4 +66,7 @@ modules!(HostGoal {
     HostGoal::AgentConfirmed(release) => agent_confirmed(release),
     HostGoal::Mended(goal) => mended(goal),
     HostGoal::Vacated(goal) => vacated(goal),
+    HostGoal::Files(goal) => files(goal),
+    HostGoal::TimeServers(goal) => time_servers(goal),
+    HostGoal::Updated(goal) => updated(goal),
 });

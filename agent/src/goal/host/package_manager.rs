@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use async_trait::async_trait;
 use quorate_proto::goal::{Package, PackageSource};
+use quorate_proto::inquiry::PendingUpdate;
 
 use super::apt::Apt;
 use super::dnf::Dnf;
@@ -107,6 +108,20 @@ pub(in crate::goal) trait PackageManager: Sync {
 
     /// Fetches the package lists of all repositories.
     async fn refresh(&self, host: &dyn Host, work: &Work<'_>) -> Result<()>;
+
+    /// Returns the command that does so.
+    async fn refreshing(&self, host: &dyn Host) -> Result<Command>;
+
+    /// Returns the updates of all packages that are not held, and the packages whose script failed.
+    async fn updates(&self, host: &dyn Host) -> Result<Vec<PendingUpdate>>;
+
+    /// Compares versions as [`Self::updates`] has them.
+    async fn is_later(&self, host: &dyn Host, version: &str, than: &str) -> Result<bool> {
+        self.is_newer(host, version, than).await
+    }
+
+    /// Installs updates. It asks nothing, and keeps edited configuration.
+    async fn upgrade(&self, host: &dyn Host, work: &Work<'_>, due: &[PendingUpdate]) -> Result<()>;
 
     /// Installs or upgrades packages without removing others.
     async fn install(&self, host: &dyn Host, packages: &[&Package], work: &Work<'_>) -> Result<()>;

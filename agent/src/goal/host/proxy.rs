@@ -4,7 +4,7 @@
 //! All services inherit a proxy in the `DefaultEnvironment` of systemd. containerd keeps it, and
 //! drop-ins remove it from the others.
 
-use quorate_proto::goal::Proxy;
+use quorate_proto::goal::{NodeFile, Proxy};
 use quorate_proto::{ActivityKind, Drift, Finding};
 
 use crate::goal::Work;
@@ -13,12 +13,14 @@ use crate::host::systemd::reload_units;
 use crate::host::{Command, Host, PROXY_VARIABLES, Result};
 
 const VARIABLES: &str = "/etc/quorate/proxy.env";
+/// The second one has the URLs again, with a password.
+pub(super) const FILES: [&str; 2] = [VARIABLES, NodeFile::PROXY_CREDENTIALS];
 /// Services that connect to other nodes, or to their own.
 const DIRECT: [&str; 3] = ["etcd", "keepalived", "kubelet"];
 
 pub(super) async fn check(host: &dyn Host, goal: &Proxy) -> Result<Finding> {
     let mut drifts = Vec::new();
-    if variables(host).await? != goal.variables() {
+    if read(host, VARIABLES).await? != goal.variables() {
         let wanted = goal.https.as_ref().or(goal.http.as_ref()).map_or("none", String::as_str);
         drifts.push(Drift::new("proxy for downloads", "another setting", wanted));
     }
@@ -49,7 +51,15 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &Proxy) -> Res
 
 /// Returns the environment for a program that downloads.
 pub(in crate::goal) async fn variables(host: &dyn Host) -> Result<Vec<(String, String)>> {
-    let text = host.text(VARIABLES).await?.unwrap_or_default();
+    let mut variables = read(host, VARIABLES).await?;
+    for (name, value) in read(host, NodeFile::PROXY_CREDENTIALS).await? {
+        variables.iter_mut().filter(|it| it.0 == name).for_each(|it| it.1.clone_from(&value));
+    }
+    Ok(variables)
+}
+
+async fn read(host: &dyn Host, path: &str) -> Result<Vec<(String, String)>> {
+    let text = host.text(path).await?.unwrap_or_default();
     let pairs = text.lines().filter_map(|line| line.split_once('='));
     Ok(pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
 }

@@ -49,12 +49,16 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &Reboot) -> Re
             let verb = if has_run { "restart" } else { "start" };
             systemctl_within(host, verb, unit, SERVICE).await?;
         }
-        wait_for_others(host, work, on).await?;
-        work.progress.doing(ActivityKind::Own, "rebooting");
-        host.output_of(&Command::new("systemctl", &["reboot"])).await?;
+        reboot(host, work, on).await?;
     }
     let what = format!("{} serves after its reboot", on.node);
     wait::until(|| check(host, goal), host, work, &what, TIMEOUT).await
+}
+
+pub(super) async fn reboot(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<()> {
+    wait_for_others(host, work, node).await?;
+    work.progress.doing(ActivityKind::Own, "rebooting");
+    host.output_of(&Command::new("systemctl", &["reboot"])).await.map(drop)
 }
 
 /// Waits until the others serve, if the cluster needs them without this node.

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use quorate_proto::goal::Reset;
+use quorate_proto::goal::{NodeFile, Reset};
 use quorate_proto::{ActivityKind, Drift, Finding, NodeName, Secret};
 
 use crate::etcd_data::witness;
@@ -90,6 +90,9 @@ pub(in crate::goal) async fn run(
     };
     work.progress.doing(ActivityKind::Kubeadm, "kubeadm reset");
     admin_kubeconfig::remove(host).await?;
+    // The next cluster may be restored from the repository.
+    let kept: &[&str] = if scope == "cluster" { &[NodeFile::BACKUP_CREDENTIALS] } else { &[] };
+    Box::pin(super::files::forget_secrets(host, work, kept)).await?;
     let command = Command::new("sh", &["{dir}/reset.sh", &role, scope, &folder]).within(TIMEOUT);
     let files = vec![("reset.sh".to_owned(), Secret::new(SCRIPT.to_owned()))];
     host.run_unit(&Unit::new(Profile::Reset, command).with_files(files), work.progress).await?;

@@ -14,7 +14,7 @@ use crate::host::systemd::ServiceState;
 use crate::host::{Command, Host, HostError, Result};
 
 /// The package that is installed if there is no NTP client.
-const PACKAGE: &str = "chrony";
+pub(super) const PACKAGE: &str = "chrony";
 /// Services of NTP clients. That of chrony is chronyd in distributions with rpm packages.
 const CLIENTS: [&str; 5] = ["chrony", "chronyd", "systemd-timesyncd", "ntpsec", "ntp"];
 /// chrony needs some ten seconds if its servers reply.
@@ -62,7 +62,10 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>) -> Result<()> {
 }
 
 /// Returns the first client whose service has this property.
-async fn client(host: &dyn Host, has: fn(&ServiceState) -> bool) -> Result<Option<&'static str>> {
+pub(super) async fn client(
+    host: &dyn Host,
+    has: fn(&ServiceState) -> bool,
+) -> Result<Option<&'static str>> {
     for unit in CLIENTS {
         if has(&ServiceState::of(host, unit).await?) {
             return Ok(Some(unit));
@@ -72,7 +75,7 @@ async fn client(host: &dyn Host, has: fn(&ServiceState) -> bool) -> Result<Optio
 }
 
 /// systemd-detect-virt exits with a status other than 0 outside a container.
-async fn in_container(host: &dyn Host) -> Result<bool> {
+pub(super) async fn in_container(host: &dyn Host) -> Result<bool> {
     let detect = Command::new("systemd-detect-virt", &["--container"]);
     Ok(host.run(&detect).await?.status == 0)
 }

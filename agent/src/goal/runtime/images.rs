@@ -43,7 +43,7 @@ pub(super) async fn check(host: &dyn Host, goal: &Images) -> Result<Finding> {
     Ok(Finding::from_drifts(lacking.into_iter().map(drift)))
 }
 
-pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &Images) -> Result<()> {
+pub(in crate::goal) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &Images) -> Result<()> {
     let lacking = missing(goal, host).await?;
     if goal.archives.is_empty() {
         for name in lacking {

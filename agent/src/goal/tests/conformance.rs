@@ -8,16 +8,17 @@ use std::collections::BTreeSet;
 
 use quorate_proto::goal::{
     ApiServerFiles, Archive, Backend, BackupPlan, BackupRequest, Backups, BalancerGoal,
-    BalancerProgram, ConfigFile, Containerd, DebRepository, EtcdGoal, Firewall, HealthCheck,
+    BalancerProgram, ConfigFile, Containerd, DebRepository, Entry, EtcdGoal, Firewall, HealthCheck,
     HostGoal, Hosts, Images, KernelModules, Kind, LoadBalancer, Package, PackageSource, Packages,
-    Proxy, Release, RestorePlan, RuntimeGoal, Selinux, Service, Sysctls, VirtualIp,
+    Proxy, Rehearsal, Release, RestorePlan, RuntimeGoal, Selinux, Service, Sysctls, TimeServers,
+    VirtualIp,
 };
 use quorate_proto::{
     Finding, Goal, NodeName, Restore, RestoreRecord, RestoreSource, RestoreStage, Sha256,
 };
 use tokio::sync::mpsc;
 
-use super::{additions, etcd, foreign, packages};
+use super::{additions, etcd, files, foreign, packages};
 use crate::goal::balancer;
 use crate::goal::etcd::tests as members;
 use crate::goal::host::agent::tests as agent;
@@ -79,6 +80,11 @@ fn samples() -> Vec<Sample> {
             disabled_kubelet,
         ),
         sample(Goal::Host(HostGoal::TimeSync), FakeHost::bare),
+        sample(time_servers(), FakeHost::bare),
+        sample(files::goal(Some("first")), files::with_own_file),
+        sample(rehearsed(), || {
+            FakeHost::with_packages(&["containerd", "kubeadm", "kubelet", "restic"])
+        }),
         sample(api_server_files(), FakeHost::bare),
         sample(firewall(), || {
             let host = FakeHost::bare();
@@ -253,7 +259,19 @@ fn assert_files_are_loaded(goal: &Goal, host: &FakeHost) {
 pub(in crate::goal) async fn apply(goal: &Goal, host: &FakeHost) -> Result<(), HostError> {
     let (events, _) = mpsc::unbounded_channel();
     let progress = Progress::new(events);
-    of(goal).apply(host, &Work { progress: &progress, material: None }).await
+    let material = (goal.kind() == Kind::Files).then(files::material);
+    of(goal).apply(host, &Work { progress: &progress, material: material.as_ref() }).await
+}
+
+fn time_servers() -> Goal {
+    Goal::Host(HostGoal::TimeServers(TimeServers::new(vec!["ntp.example.org".to_owned()])))
+}
+
+fn rehearsed() -> Goal {
+    let Goal::Runtime(RuntimeGoal::Images(images)) = images(false) else { panic!() };
+    let (on, image) = (crate::kubeadm::sample::node(Entry::Init), "kube-apiserver:v1.36.4");
+    let goal = Rehearsal::new("1".to_owned(), on, backup_plan(), image.to_owned(), images);
+    Goal::Etcd(EtcdGoal::Rehearsed(Box::new(goal)))
 }
 
 pub(super) fn hosts() -> Goal {

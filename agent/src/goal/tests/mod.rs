@@ -4,6 +4,7 @@ mod additions;
 mod conformance;
 mod downloads;
 mod etcd;
+mod files;
 mod foreign;
 mod images;
 mod packages;

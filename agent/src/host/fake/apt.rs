@@ -125,6 +125,7 @@ pub(super) fn run(
         "dpkg" if args.contains(&"--remove") => remove(state, args, &operands),
         "dpkg" => configure(state),
         "apt-mark" => hold(state, args),
+        _ if args.ends_with(&["upgrade"]) => Ok(simulate_upgrade(&state.apt)),
         _ if args.contains(&"update") => update(state, args),
         _ => get(state, args, &operands),
     }
@@ -141,6 +142,15 @@ pub(super) fn download(state: &mut State, args: &[&str]) -> Output {
     };
     state.put(path, &text);
     printed("")
+}
+
+fn simulate_upgrade(apt: &Apt) -> Output {
+    let line = |(name, found): (&String, &Installed)| {
+        let newest =
+            apt.known.get(name)?.iter().max().filter(|it| **it > found.version && !found.held)?;
+        Some(format!("Inst {name} [{}] ({newest} stable [amd64])\n", found.version))
+    };
+    printed(String::from_iter(apt.installed.iter().filter_map(line)))
 }
 
 fn query(apt: &Apt, names: &[&str]) -> Output {

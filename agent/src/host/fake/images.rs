@@ -14,7 +14,7 @@ pub(crate) const VERSION: &str = "/fake/containerd-version";
 pub struct Images {
     pub held: BTreeSet<String>,
     /// Those with the labels of a pin.
-    pub(crate) pinned: BTreeSet<String>,
+    pub pinned: BTreeSet<String>,
     /// Archives by URL.
     pub served: BTreeMap<String, String>,
     /// The only snapshotter that has the images, whose layers were discarded.

@@ -2,6 +2,8 @@
 
 use std::io;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+
 use super::{
     State, apt, cluster, etcd, failed, haproxy, helm, images, kernel, network, nginx, printed,
     restic, selinux, systemd, upgrade,
@@ -55,6 +57,7 @@ impl State {
             "sh" if args.first().is_some_and(|script| script.ends_with("/fault.sh")) => {
                 self.change(args.join(" ")).map(|()| printed(""))
             }
+            "sh" if args.first().is_some_and(|it| it.ends_with("/files.sh")) => self.place(&args),
             "sh" if args.starts_with(&["-s", "describe"]) => Ok(upgrade::describe(self)),
             "sh" => self.reset(),
             "journalctl" if args.contains(&"--output=json") => Ok(printed(&self.systemd.journal)),
@@ -148,10 +151,28 @@ impl State {
                     .insert((*path).to_owned(), u32::from_str_radix(first, 8).unwrap_or_default());
             } else if self.files.contains_key(*path) {
                 let bits = 0o100_000 | self.modes.get(*path).copied().unwrap_or(0o644);
-                lines.push(format!("{bits:x} 0:0 {path}\n"));
+                let last = if first.ends_with("%G") { "root:root" } else { path };
+                lines.push(format!("{bits:x} 0:0 {last}\n"));
             }
         }
         Ok(printed(lines.concat()))
+    }
+
+    /// Models the script that replaces a file of cluster.yaml.
+    fn place(&mut self, args: &[&str]) -> Result<Output, HostError> {
+        let [_, action, path, rest @ ..] = args else { return Ok(failed(1, "not modelled")) };
+        self.change(format!("{action} {path}"))?;
+        let (content, mode) = match rest {
+            [from] => (self.files.get(*from).cloned(), self.modes.get(*from).copied()),
+            [from, mode, _] => {
+                (BASE64_STANDARD.decode(self.text(from)).ok(), u32::from_str_radix(mode, 8).ok())
+            }
+            _ => (None, None),
+        };
+        self.files.remove(*path);
+        self.files.extend(content.map(|content| ((*path).to_owned(), content)));
+        self.modes.insert((*path).to_owned(), mode.unwrap_or(0o644));
+        Ok(printed(""))
     }
 
     /// Models the script that resets a machine.

@@ -3,7 +3,7 @@
 
 use quorate_proto::goal::{BackupPlan, RestorePlan};
 use quorate_proto::{Backup, BackupRecord, Drill};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::etcd::Database;
 use super::{State, failed, printed};
@@ -87,6 +87,11 @@ pub(super) fn agent(state: &mut State, command: &Command) -> Result<Output, Host
         ("check-backups", _) => {
             record.checked_s = Some(1);
             state.put(RECORD, &json!(record).to_string());
+        }
+        ("rehearse", _) => {
+            let order: Value = serde_json::from_str(plan).unwrap_or_default();
+            let record = json!({"id": order.get("id"), "problems": []});
+            state.put("/var/lib/quorate-executor/rehearsal.json", &record.to_string());
         }
         ("restore-authority", _) => state.put(CA_KEY, "key"),
         ("prepare-restore", Ok(plan)) => {

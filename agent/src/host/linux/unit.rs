@@ -99,7 +99,11 @@ async fn prepare(host: &LinuxHost, name: &str, unit: &Unit) -> Result<PathBuf> {
     let placed = |text: &Secret| Secret::new(text.expose().replace("{dir}", &folder_of(name)));
     let files = unit.files.iter().map(|(path, text)| (path.clone(), placed(text)));
     let stdin = unit.command.stdin.clone().map(|stdin| ("stdin".to_owned(), stdin));
-    let contents: Vec<(String, Secret)> = files.chain(stdin).collect();
+    let secret = unit.command.env.iter().filter(|variable| has_password(variable));
+    let secret =
+        secret.map(|(name, value)| format!("{name}={value}\n")).reduce(|all, it| all + &it);
+    let secret = secret.map(|text| ("environment".to_owned(), Secret::new(text)));
+    let contents: Vec<(String, Secret)> = files.chain(stdin).chain(secret).collect();
     let into = folder.clone();
     files::blocking(format!("preparing the unit {name}"), move || {
         files::private_folder(&into)?;
@@ -111,6 +115,11 @@ async fn prepare(host: &LinuxHost, name: &str, unit: &Unit) -> Result<PathBuf> {
     })
     .await?;
     Ok(folder)
+}
+
+/// Every user of the machine can read the arguments of systemd-run, and the properties of a unit.
+fn has_password((name, value): &(String, String)) -> bool {
+    PROXY_VARIABLES.contains(&name.as_str()) && value.contains('@')
 }
 
 async fn remove(folder: PathBuf) -> Result<()> {
@@ -145,7 +154,11 @@ fn systemd_run(name: &str, unit: &Unit) -> Command {
     let at_end = afterwards.chain([format!("/bin/rm -rf {folder}")]);
     args.extend(at_end.map(|line| format!("--property=ExecStopPost={line}")));
     args.extend(restrictions(unit.profile).map(|property| format!("--property={property}")));
-    args.extend(unit.command.env.iter().map(|(name, value)| format!("--setenv={name}={value}")));
+    let public = unit.command.env.iter().filter(|variable| !has_password(variable));
+    args.extend(public.map(|(name, value)| format!("--setenv={name}={value}")));
+    if unit.command.env.iter().any(has_password) {
+        args.push(format!("--property=EnvironmentFile={folder}/environment"));
+    }
     if unit.command.stdin.is_some() {
         args.push(format!("--property=StandardInput=file:{folder}/stdin"));
     }

@@ -17,7 +17,7 @@ use crate::kubernetes::{SYSTEM, namespaced, nodes};
 use crate::node::balancers;
 use crate::node::drift;
 use crate::node::haproxy::backends;
-use crate::node::{facts, keepalived};
+use crate::node::{facts, keepalived, updates};
 use crate::{backup, etcd_data};
 
 /// How long values are used that change slowly, and take most of the time of a scrape.
@@ -202,6 +202,14 @@ async fn of_records(host: &dyn Host, readings: &mut Readings) -> Result<()> {
         readings.set(Metric::BackupVerified, &[], newest_s);
         readings.set(Metric::BackupFailed, &[], record.failed.is_some());
         record.due_s.into_iter().for_each(|due_s| readings.set(Metric::BackupDue, &[], due_s));
+    }
+    if let Some(it) = updates::backlog(host).await {
+        let kinds = [("all", it.all, it.since_s), ("security", it.security, it.security_since_s)];
+        for (kind, count, since_s) in kinds {
+            readings.set(Metric::UpdatesPending, &[kind], count);
+            since_s.into_iter().for_each(|it| readings.set(Metric::UpdatesOldest, &[kind], it));
+        }
+        readings.set(Metric::UpdatesChecked, &[], it.checked_s);
     }
     if let Some(record) = drift::record(host).await? {
         readings.set(Metric::DriftedGoals, &[], record.drifted.len());

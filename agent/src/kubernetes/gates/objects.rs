@@ -1,0 +1,129 @@
+//! Gates that read a field or a condition of objects.
+
+use jiff::Timestamp;
+use kube::api::{DynamicObject, ListParams};
+use kube::{Api, ResourceExt as _};
+use quorate_proto::goal::{FieldTest, ObjectTest};
+use serde_json::Value;
+
+use crate::host::{ApiServer, Host, Result};
+use crate::kubernetes::{full_name, kinds, list};
+
+/// The controller of an older status has stopped.
+const FRESH_S: i64 = 300;
+
+pub(super) async fn why_closed(host: &dyn Host, test: &ObjectTest) -> Result<Option<String>> {
+    let client = host.client(&ApiServer::Own).await?;
+    let Some((resource, is_namespaced)) = kinds::named(&client, &test.resource).await? else {
+        return Ok(Some(format!("the cluster has no resource {}", test.resource)));
+    };
+    if resource.group.is_empty() && resource.kind == "Secret" {
+        return Ok(Some("a gate reads no Secrets".to_owned()));
+    }
+    let api: Api<DynamicObject> = match test.namespace.as_deref().filter(|_| is_namespaced) {
+        Some(namespace) => Api::namespaced_with(client, namespace, &resource),
+        None => Api::all_with(client, &resource),
+    };
+    let selection = ListParams {
+        label_selector: test.selector.clone(),
+        field_selector: test.object.as_ref().map(|name| format!("metadata.name={name}")),
+        ..ListParams::default()
+    };
+    let now_s = host.clock_s().await;
+    let judged = list(api, selection, |object| {
+        let name = if is_namespaced { full_name(&object) } else { object.name_any() };
+        let why = objection(test, &serde_json::to_value(object).unwrap_or_default(), now_s);
+        Some(why.map(|why| format!("{} {name} has {why}", resource.kind)))
+    });
+    let judged = judged.await?;
+    if judged.is_empty() && !test.may_be_empty {
+        return Ok(Some(format!("no {} matches", resource.kind)));
+    }
+    Ok(super::first_of(&Vec::from_iter(judged.into_iter().flatten())))
+}
+
+fn objection(test: &ObjectTest, object: &Value, now_s: i64) -> Option<String> {
+    if test.except.as_ref().is_some_and(|except| mismatch(except, object).is_none()) {
+        return None;
+    }
+    let number = |path| field(object, path).and_then(Value::as_i64);
+    let generations = number("status.observedGeneration").zip(number("metadata.generation"));
+    // Rook sets it only after a change is complete, but says when it last looked.
+    if test.checked_at.is_none() && generations.is_some_and(|(observed, own)| observed < own) {
+        return Some("a status from before its last change".to_owned());
+    }
+    let condition = || {
+        let name = test.condition.as_ref()?;
+        let all = field(object, "status.conditions").and_then(Value::as_array);
+        let found = all.into_iter().flatten().find(|it| it["type"] == name.as_str());
+        let status = found.and_then(|it| it["status"].as_str()).unwrap_or("missing");
+        (status != "True").then(|| format!("the condition {name} {status}"))
+    };
+    let stale = || {
+        let path = test.checked_at.as_ref()?;
+        let time = field(object, path).and_then(|it| it.as_str()?.parse::<Timestamp>().ok());
+        let is_fresh = time.is_some_and(|time| now_s - time.as_second() <= FRESH_S);
+        (!is_fresh).then(|| format!("no {path} within the last {FRESH_S} s"))
+    };
+    test.field.as_ref().and_then(|it| mismatch(it, object)).or_else(condition).or_else(stale)
+}
+
+fn mismatch(FieldTest { path, values, .. }: &FieldTest, object: &Value) -> Option<String> {
+    let wanted = values.join(" or ");
+    let Some(found) = field(object, path) else { return Some(format!("no {path}, not {wanted}")) };
+    let found = found.as_str().map_or_else(|| found.to_string(), str::to_owned);
+    (!values.contains(&found)).then(|| format!("{path} {found:.80}, not {wanted}"))
+}
+
+/// Follows a path with dots. Keys may have dots too, as those of labels do.
+fn field<'a>(value: &'a Value, path: &str) -> Option<&'a Value> {
+    let child = |key: &str| value.get(key).or_else(|| value.get(key.parse::<usize>().ok()?));
+    let below = |(at, _): (usize, &str)| field(child(path.get(..at)?)?, path.get(at + 1..)?);
+    child(path).or_else(|| path.match_indices('.').find_map(below))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn of_field(path: &str, value: &str) -> ObjectTest {
+        let mut test = ObjectTest::default();
+        test.field = Some(FieldTest::new(path, value));
+        test
+    }
+
+    #[test]
+    fn fields_are_compared_as_text() {
+        let object =
+            json!({"metadata": {"labels": {"a.b/c": "x"}}, "status": {"ready": [3, true]}});
+        let why = |path, value| objection(&of_field(path, value), &object, 0);
+        assert_eq!(why("metadata.labels.a.b/c", "x"), None);
+        assert_eq!(why("status.ready.0", "3"), None);
+        assert_eq!(why("status.ready.1", "false").unwrap(), "status.ready.1 true, not false");
+        assert_eq!(why("status.other", "3").unwrap(), "no status.other, not 3");
+    }
+
+    #[test]
+    fn an_old_status_is_closed() {
+        let mut test = of_field("status.health", "ok");
+        let status = json!({"health": "ok", "observedGeneration": 1, "at": "1970-01-01T00:00:10Z"});
+        let object = json!({"metadata": {"generation": 2}, "status": status});
+        assert!(objection(&test, &object, 0).unwrap().contains("before its last change"));
+        test.checked_at = Some("status.at".to_owned());
+        assert_eq!(objection(&test, &object, 310), None);
+        assert!(objection(&test, &object, 311).unwrap().contains("within the last 300 s"));
+    }
+
+    #[test]
+    fn conditions_and_exceptions() {
+        let mut test = ObjectTest::default();
+        test.condition = Some("Ready".to_owned());
+        test.except = Some(FieldTest::new("status.state", "detached"));
+        let why = |status| objection(&test, &json!({"status": status}), 0);
+        assert_eq!(why(json!({"conditions": [{"type": "Ready", "status": "True"}]})), None);
+        assert_eq!(why(json!({"state": "attached"})).unwrap(), "the condition Ready missing");
+        assert_eq!(why(json!({"state": "detached"})), None);
+    }
+}
