@@ -8,6 +8,7 @@ use std::process::Command;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use quorate_proto::Secret;
 use quorate_proto::goal::{Addon, AddonContent, ChartOrigin, HelmArchive};
 
 use super::create::Parts;
@@ -30,8 +31,16 @@ pub(super) fn collect(parts: &Parts<'_>) -> Result<BTreeSet<String>, BundleError
             ChartOrigin::Remote { chart, repo, version } => {
                 make_folder(&folder)?;
                 let mut pull = command(&helm, parts);
-                pull.args(["pull", chart, "--version", version, "--destination"]).arg(&folder);
-                run("helm", pull.args(repo.iter().flat_map(|repo| ["--repo", repo])))?;
+                pull.args(["pull", "--version", version, "--destination"]).arg(&folder);
+                let logins =
+                    logins(parts, addon, content.helm_logins(chart, repo.as_deref()).as_ref())?;
+                if repo.is_some() && !logins.is_empty() {
+                    run("helm", command(&helm, parts).args(["repo", "update"]).args(&logins))?;
+                    pull.arg(format!("{}/{chart}", AddonContent::REPOSITORY));
+                } else {
+                    pull.arg(chart).args(repo.iter().flat_map(|repo| ["--repo", repo]));
+                }
+                run("helm", pull.args(&logins))?;
                 let pulled = folder.join(files(&folder)?.concat());
                 let path = parts.content.join(chart_path(&addon.name));
                 write(&path, fs::read(&pulled).map_err(failed("read", &pulled))?)?;
@@ -71,6 +80,24 @@ fn helm(parts: &Parts<'_>) -> Result<PathBuf, BundleError> {
     unpack.args(["--extract", "--gzip", "--file"]).arg(&archive).current_dir(&parts.scratch);
     run("tar", unpack.args(["--strip-components=1", "--wildcards", "*/helm"]))?;
     Ok(parts.scratch.join("helm"))
+}
+
+/// Writes the credentials of a chart, and returns Helm's arguments for them.
+fn logins(
+    parts: &Parts<'_>,
+    addon: &Addon,
+    texts: Option<&[Secret; 2]>,
+) -> Result<Vec<String>, BundleError> {
+    let private = parts.scratch.join(format!("logins-{}", addon.name));
+    fs::DirBuilder::new().mode(0o700).create(&private).map_err(failed("create", &private))?;
+    let mut args = Vec::new();
+    for (name, text) in
+        ["repository-config", "registry-config"].iter().zip(texts.into_iter().flatten())
+    {
+        write(&private.join(name), text.expose())?;
+        args.push(format!("--{name}={}", private.join(name).display()));
+    }
+    Ok(args)
 }
 
 fn command(helm: &Path, parts: &Parts<'_>) -> Command {

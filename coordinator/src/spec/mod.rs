@@ -16,12 +16,14 @@ pub(crate) use checks::addons::images_in;
 pub use checks::custom::Custom;
 pub use checks::kubeadm::{ExtraArgs, Kubeadm};
 pub use checks::maintenance::RebootWindow;
+pub(crate) use checks::maintenance::UpdateClass;
 pub use checks::pool::Pool;
 pub use checks::ssh::SshSpec;
+pub use checks::upkeep::Upkeep;
 use checks::{
     addons, agents, api_server_files, backup, bundle, custom, doctor, endpoint, etcd, hardening,
     images, kubeadm, maintenance, network, nodes, packages, patches, plugin, ports, proxy,
-    registries, ssh, updates, version,
+    registries, ssh, updates, upkeep, version,
 };
 pub(crate) use generators::adopted::adopted_with;
 pub use generators::adopted::{Adopted, Existing, ExistingNode, adopted, obstacle};
@@ -36,7 +38,7 @@ pub use model::cluster::{
     VirtualIp,
 };
 use model::releases;
-pub(crate) use model::releases::end_of_life;
+pub(crate) use model::releases::{end_of_life, newest_tested};
 pub(crate) use model::{bundle_index, needs};
 use parser::companion::ReadError;
 pub use parser::file::kubeadm::{
@@ -78,7 +80,7 @@ pub(crate) enum Variant {
     Version(Version),
     /// With the sources from which its bundle is created.
     WithoutBundle,
-    /// For work that installs no add-on, and so needs none of their files.
+    /// For work that installs no add-on and no file of a node, and so needs none of their contents.
     WithoutAddons,
 }
 
@@ -133,7 +135,10 @@ pub(crate) fn parse_as(
             *packages = revision.map(|revision| format!("{plain}-{revision}"));
         }
         (Variant::WithoutBundle, Some(spec)) => spec.bundle = None,
-        (Variant::WithoutAddons, Some(spec)) => addons::remove(spec),
+        (Variant::WithoutAddons, Some(spec)) => {
+            addons::remove(spec);
+            spec.is_without_files = true;
+        }
         (Variant::AsWritten | Variant::AsOf(_), _) | (_, None) => {}
     }
     let spec = file.and_then(|mut file| {
@@ -202,12 +207,13 @@ fn cluster(
     }
     let kubeadm = kubeadm::kubeadm(file, version, report);
     let files = api_server_files::files(file, hardening::files(file), folder, report);
-    let custom = custom::custom(file, version, folder, report);
+    let mut custom = custom::custom(file, version, folder, report);
     let encryption = kubeadm::encryption(file, report);
     let containerd = kubeadm::containerd(&file.containerd, &file.kubeadm, version, report);
     let packages = packages::packages(file, version, folder, report);
     let images = images::archives(&file.images, folder, &mut architectures.images, report);
     let proxy = proxy::proxy(file.proxy.as_ref(), report);
+    custom.upkeep = upkeep::upkeep(file, &nodes, &proxy, folder, report);
     let registries = registries::registries(&file.registries, folder, report);
     let backups = if custom.kubeadm.unmanaged_etcd.is_some() {
         None

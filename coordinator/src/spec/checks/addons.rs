@@ -124,6 +124,9 @@ pub(in crate::spec) fn addons(
             images::image(&entry.at(&format!("images[{at}]")), image, report);
             addons.images.insert(image.clone());
         }
+        if entry.file.credentials_file.is_some() && entry.file.chart.is_none() {
+            report.error(&entry.at("credentialsFile"), "only a chart has credentials", "remove it");
+        }
         let namespace = namespace(entry, report);
         let read = match (&entry.file.chart, entry.file.manifests.is_empty()) {
             (Some(_), true) => chart::read(entry, is_network, &addons.helm, around, report),

@@ -77,7 +77,8 @@ fn parts(spec: &ClusterSpec, has_bundle: bool) -> Vec<(&'static str, Value)> {
         firewall: _,
         silenced: _,
     } = spec;
-    let Custom { kubeadm: customisation, static_pods, images: own_images, hardening } = &**custom;
+    let Custom { kubeadm: customisation, static_pods, images: own_images, hardening, upkeep } =
+        &**custom;
     let Customisation {
         patches: _,
         extra_volumes,
@@ -133,6 +134,7 @@ fn parts(spec: &ClusterSpec, has_bundle: bool) -> Vec<(&'static str, Value)> {
         (source("spec.etcd"), json!([external_etcd, values(&own.etcd.own)])),
         ("spec.helm", json!(addons.helm)),
         (super::addons::PATH, json!(Vec::from_iter(addons.goals()))),
+        (super::gates::PATH, json!(upkeep.gates)),
         ("spec.proxy", json!(proxy)),
         ("spec.registries", json!(registries.hosts)),
         ("spec.backup", json!(backups)),

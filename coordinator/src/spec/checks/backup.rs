@@ -44,8 +44,8 @@ pub(in crate::spec) fn backups(
         user.contains(':') || (host.contains(':') && !repository.starts_with("sftp:"))
     });
     if has_password {
-        let hint = "write RESTIC_REST_USERNAME=NAME and RESTIC_REST_PASSWORD=PASSWORD to \
-                    /etc/quorate/backup.env on the nodes (restic 0.16 or newer)";
+        let hint = "write RESTIC_REST_USERNAME=NAME and RESTIC_REST_PASSWORD=PASSWORD into a file, \
+                    and name it in credentialsFile (restic 0.16 or newer)";
         report.error(&path, "the repository contains credentials", hint);
     }
     let mut keep = settings.keep.clone();

@@ -12,6 +12,7 @@ use quorate_proto::quantity;
 use super::api_server_files::is_secret_variable;
 use super::components::is_quantity;
 use super::kubeadm::Kubeadm;
+use super::upkeep::Upkeep;
 use super::version::is_dns_name;
 use super::{etcd, images, network, patches, static_pods};
 use crate::spec::model::reference::seconds;
@@ -51,6 +52,7 @@ pub struct Custom {
     pub images: BTreeSet<String>,
     /// The settings of `hardening: cis` by the number of their control; empty without it.
     pub hardening: BTreeMap<String, String>,
+    pub upkeep: Upkeep,
 }
 
 /// Completes what `patches` and `hardening` have begun.

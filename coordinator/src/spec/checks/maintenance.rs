@@ -1,4 +1,4 @@
-//! The window in which `quorate serve --maintain` reboots nodes.
+//! The window in which `quorate serve --maintain` updates and reboots nodes.
 
 use std::fs;
 use std::path::Path;
@@ -9,7 +9,7 @@ use jiff::tz::TimeZone;
 use jiff::{Timestamp, ToSpan as _};
 use quorate_proto::parse_duration;
 use schemars::JsonSchema;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use crate::spec::parser::report::Report;
 
@@ -34,6 +34,27 @@ const DAYS: [(&str, Weekday); 7] = [
 pub(in crate::spec) struct Maintenance {
     /// When nodes reboot that have a new kernel or the file /run/reboot-required. Default: never.
     reboot_window: Option<Window>,
+    /// The updates of the operating system that nodes install in that window. Default: none.
+    update: Option<UpdateClass>,
+}
+
+/// Which updates of the operating system are installed.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema, clap::ValueEnum,
+)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum UpdateClass {
+    Security,
+    All,
+}
+
+impl UpdateClass {
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::Security => "security",
+            Self::All => "all",
+        }
+    }
 }
 
 /// A weekly or daily period.
@@ -58,6 +79,7 @@ pub struct RebootWindow {
     start: Time,
     length: Duration,
     zone: TimeZone,
+    pub(crate) update: Option<UpdateClass>,
 }
 
 impl RebootWindow {
@@ -81,6 +103,10 @@ pub(in crate::spec) fn reboot_window(
     file: &Maintenance,
     report: &mut Report,
 ) -> Option<Box<RebootWindow>> {
+    if file.update.is_some() && file.reboot_window.is_none() {
+        let hint = "add rebootWindow, such as {days: [Sat], start: '02:00'}";
+        report.error("spec.maintenance.update", "updates need a window", hint);
+    }
     let Window { days, start, duration, time_zone } = file.reboot_window.as_ref()?;
     let days = weekdays(days.as_deref(), report);
     let start = start.as_ref().and_then(|text| {
@@ -100,7 +126,13 @@ pub(in crate::spec) fn reboot_window(
     let zone = zone(&name).ok_or_else(|| format!("{ZONES} has no time zone {name:?}"));
     let hint = "write a name of `timedatectl list-timezones`, and install the package tzdata";
     let zone = report.parsed(&path, zone, hint);
-    Some(Box::new(RebootWindow { days, start: start?, length: length?, zone: zone? }))
+    Some(Box::new(RebootWindow {
+        days,
+        start: start?,
+        length: length?,
+        zone: zone?,
+        update: file.update,
+    }))
 }
 
 fn weekdays(names: Option<&[String]>, report: &mut Report) -> Vec<Weekday> {

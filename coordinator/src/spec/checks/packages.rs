@@ -287,7 +287,7 @@ pub(in crate::spec) fn url(path: &str, url: &str, schemes: &[&str], report: &mut
     let authority = rest.split('/').next().unwrap_or_default();
     if authority.contains('@') {
         let hint = "remove it, as plans and logs show URLs; apt reads passwords from /etc/apt/auth.conf.d on \
-                    the nodes, and registries have a credentialsFile";
+                    the nodes, and registries, charts and the proxy have a credentialsFile";
         report.error(path, "the URL contains a user name or password", hint);
     } else if !url.starts_with("file:") && !is_authority(authority) {
         report.error(path, format!("{authority:?} is not a host"), "write HOST or HOST:PORT");

@@ -20,11 +20,13 @@ pub(in crate::spec) struct Proxy {
     /// of the cluster are always added.
     #[serde(default)]
     no: Vec<String>,
+    /// Path of a private file with USER:PASSWORD for the proxy, relative to this file.
+    pub(super) credentials_file: Option<String>,
 }
 
 /// Returns the proxy, without the networks of the cluster.
 pub(in crate::spec) fn proxy(file: Option<&Proxy>, report: &mut Report) -> goal::Proxy {
-    let Some(Proxy { http, https, no }) = file else { return goal::Proxy::default() };
+    let Some(Proxy { http, https, no, .. }) = file else { return goal::Proxy::default() };
     for (field, url) in [("http", http), ("https", https)] {
         if let Some(url) = url {
             packages::url(&format!("spec.proxy.{field}"), url, &["http", "https"], report);

@@ -14,6 +14,9 @@ use crate::spec::model::cluster::Registries;
 use crate::spec::parser::companion::{LARGEST, read};
 use crate::spec::parser::report::Report;
 
+pub(super) const CREDENTIALS_HINT: &str =
+    "write one line USER:PASSWORD into it, and run `chmod 600` for it";
+
 /// How containerd reaches a registry.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
@@ -52,8 +55,7 @@ pub(in crate::spec) fn registries(
             if url.starts_with("http://") {
                 report.warn(&path, "the password is sent without TLS", "use https and caFile");
             }
-            let hint = "write one line USER:PASSWORD into it, and run `chmod 600` for it";
-            report.parsed(&path, credentials(&folder.join(file)), hint)
+            report.parsed(&path, credentials(&folder.join(file)), CREDENTIALS_HINT)
         });
         let (secret, credentials_of_s) = credentials.unzip();
         all.credentials.extend(secret.map(|secret| (name.clone(), secret)));
@@ -79,16 +81,22 @@ fn authority(file: &Path) -> Result<String, String> {
     Ok(pem)
 }
 
-/// Returns the credentials, and when they were modified.
-fn credentials(file: &Path) -> Result<(Secret, u64), String> {
+/// Returns the text of a file that only its owner reads, and when it was modified.
+pub(super) fn private(file: &Path) -> Result<(Secret, u64), String> {
     let text = Secret::new(read(file, LARGEST).map_err(|error| error.to_string())?);
     let metadata = fs::metadata(file).map_err(|error| error.to_string())?;
     if metadata.mode() & 0o077 != 0 {
         return Err(format!("other users can read {}", file.display()));
     }
+    Ok((text, metadata.mtime().unsigned_abs()))
+}
+
+/// Returns `USER:PASSWORD` from such a file.
+pub(super) fn credentials(file: &Path) -> Result<(Secret, u64), String> {
+    let (text, modified_s) = private(file)?;
     let line = text.expose().trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
     if !line.contains(':') || line.contains(char::is_control) {
         return Err(format!("{} has another format", file.display()));
     }
-    Ok((Secret::new(line.to_owned()), metadata.mtime().unsigned_abs()))
+    Ok((Secret::new(line.to_owned()), modified_s))
 }

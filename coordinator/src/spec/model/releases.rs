@@ -20,7 +20,7 @@ const RELEASES: [(u16, u16, Date); 8] = [
 const WARNING_S: i64 = 60 * 86_400;
 
 /// Returns the newest tested release up to a minor version.
-pub(in crate::spec) fn newest_tested(up_to: u16) -> Version {
+pub(crate) fn newest_tested(up_to: u16) -> Version {
     let [oldest, ..] = RELEASES;
     let (minor, patch, _) = RELEASES.into_iter().rfind(|it| it.0 <= up_to).unwrap_or(oldest);
     Version { major: 1, minor, patch }

@@ -29,6 +29,7 @@ use crate::spec::checks::maintenance::Maintenance;
 use crate::spec::checks::proxy::Proxy;
 use crate::spec::checks::registries::Registry;
 use crate::spec::checks::ssh::Ssh;
+use crate::spec::checks::{gates, node_files};
 use crate::spec::model::cluster::Role;
 
 /// The specification of a highly available Kubernetes cluster.
@@ -114,6 +115,12 @@ pub(in crate::spec) struct Spec {
     pub(in crate::spec) registries: BTreeMap<String, Registry>,
     /// Nodes fetch everything from a bundle of `quorate bundle create`. Default: none.
     pub(in crate::spec) bundle: Option<Bundle>,
+    /// Files of all nodes, such as hooks or multipath.conf.
+    #[serde(default)]
+    pub(in crate::spec) files: Vec<node_files::Entry>,
+    /// Whether the contents of all files of nodes are unavailable.
+    #[serde(skip)]
+    pub(in crate::spec) is_without_files: bool,
     /// Manifests and Helm charts, which are installed in this order.
     #[serde(default)]
     pub(in crate::spec) addons: Vec<Addon>,
@@ -128,6 +135,9 @@ pub(in crate::spec) struct Spec {
     /// How nodes synchronise their clocks. Default: ntp, an NTP client on each node; with none,
     /// quorate configures nothing.
     pub(in crate::spec) time_sync: Option<TimeSync>,
+    /// Names or addresses of NTP servers, beside those that the nodes have.
+    #[serde(default)]
+    pub(in crate::spec) ntp_servers: Vec<String>,
     /// Whether firewalld or ufw is opened for the cluster on nodes where it is active. Default:
     /// open; with leave, quorate does not change it.
     pub(in crate::spec) firewall: Option<Firewall>,
@@ -387,6 +397,9 @@ pub(in crate::spec) struct Node {
     /// Further kernel parameters, such as vm.max_map_count, which are set now and at each boot.
     #[serde(default)]
     pub(in crate::spec) sysctls: BTreeMap<String, String>,
+    /// Further files. They replace those of spec.files with the same path.
+    #[serde(default)]
+    pub(in crate::spec) files: Vec<node_files::Entry>,
 }
 
 impl Node {
@@ -437,6 +450,9 @@ pub(in crate::spec) struct BackupSettings {
     /// The repository of restic: a path on each of two nodes, or a place that all nodes share, such
     /// as sftp:USER@HOST:/PATH. Default: /var/backups/quorate.
     pub(in crate::spec) repository: Option<String>,
+    /// Path of a private file with the variables of restic for the repository, such as
+    /// `AWS_ACCESS_KEY_ID=KEY`, relative to this file.
+    pub(in crate::spec) credentials_file: Option<String>,
     /// How many backups are kept for each period. Default: daily: 7.
     #[serde(default)]
     pub(in crate::spec) keep: BTreeMap<Period, u16>,
@@ -475,6 +491,9 @@ pub(in crate::spec) struct Updates {
     /// How many workers are interrupted simultaneously, or a share of them such as 10%. Default: 1.
     #[schemars(extend("type" = ["string", "integer", "null"]))]
     pub(in crate::spec) max_unavailable: Option<String>,
+    /// Conditions that have to hold before each interruption of a node.
+    #[serde(default)]
+    pub(in crate::spec) gates: Vec<gates::Entry>,
 }
 
 /// How many nodes may join simultaneously.

@@ -1,5 +1,5 @@
-//! The text of a specification together with the files that it refers to. Those of add-ons are
-//! left out: they may be secret, and the service installs none.
+//! The text of a specification together with the files that it refers to. Those of add-ons and of
+//! nodes are left out: they may be secret, and the service installs none.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder};
@@ -203,7 +203,7 @@ fn collect<'a>(key: &'a str, value: &'a Value, paths: &mut Vec<(&'a str, &'a str
     }
     match value {
         Value::String(path)
-            if key.ends_with("File") || ["file", "files", "directory"].contains(&key) =>
+            if key.ends_with("File") || ["file", "files", "directory", "job"].contains(&key) =>
         {
             paths.push((key, path));
         }
@@ -211,7 +211,7 @@ fn collect<'a>(key: &'a str, value: &'a Value, paths: &mut Vec<(&'a str, &'a str
         Value::Object(fields) => {
             // These have secrets, paths on the nodes, and keys that users choose.
             let is_other = |name: &str| match key {
-                "spec" => ["ssh", "nodes", "etcd", "addons"].contains(&name),
+                "spec" => ["ssh", "nodes", "etcd", "addons", "files"].contains(&name),
                 "plugin" => name != "manifest",
                 "kubeadm" => !["files", "patches", "staticPods"].contains(&name),
                 "patches" => name != "directory",
@@ -242,6 +242,9 @@ fn replace_value(text: &str, old: &str, new: &str) -> String {
 
 fn without_secrets(mut spec: ClusterSpec) -> ClusterSpec {
     spec.addons = Addons::default();
+    spec.custom.upkeep.files = None;
+    // `--skip-gates` has removed them for one command.
+    spec.custom.upkeep.gates.clear();
     spec.kubeadm.patches.directory = None;
     if let Plugin::Addon(_) = spec.plugin {
         spec.plugin = Plugin::None;

@@ -58,7 +58,9 @@ fn later_edits_and_secrets_are_not_stored() {
     let document = fs::read_to_string(path(&state, cluster)).unwrap();
     let files = &serde_json::from_str::<serde_json::Value>(&document).unwrap()["source"]["files"];
     assert_eq!(files.get("key.yaml"), None);
-    assert_eq!(spec.custom, loaded.spec.custom);
+    let mut custom = loaded.spec.custom;
+    custom.upkeep.files = None;
+    assert_eq!(spec.custom, custom);
     assert_eq!((files.get("id"), files["login"].as_str()), (None, Some("bm9uZTpub25l")));
 }
 

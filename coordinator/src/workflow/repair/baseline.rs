@@ -33,6 +33,7 @@ impl Baseline {
         if let Some(applied) = &edited {
             loaded = applied.load()?;
             loaded.spec.registries.credentials.clone_from(&file.loaded.spec.registries.credentials);
+            loaded.spec.custom.upkeep.files.clone_from(&file.loaded.spec.custom.upkeep.files);
             // Another operator's keys are not on this machine.
             for node in &mut loaded.spec.nodes {
                 if let Some(own) = file.loaded.spec.node(&node.name) {

@@ -14,6 +14,7 @@ use quorate_proto::goal::{Addon, AddonContent, AddonSource, Chart, ChartOrigin, 
 
 use super::{Around, Entry, Read, digest, plugin_values, printable, values};
 use crate::spec::checks::packages;
+use crate::spec::checks::registries::{CREDENTIALS_HINT, credentials};
 use crate::spec::parser::companion::{self, LARGEST_MANIFEST, ReadError};
 use crate::spec::parser::report::Report;
 use crate::spec::parser::yaml::kubectl;
@@ -42,6 +43,20 @@ pub(super) fn read(
     } else {
         local(entry, &around.folder.join(chart), &mut inputs, &mut content, report)
     };
+    if let Some(file) = &entry.file.credentials_file {
+        let path = entry.at("credentialsFile");
+        if entry.file.repo.is_none() && !chart.starts_with("oci://") {
+            report.error(
+                &path,
+                "only a repository or a registry has credentials",
+                "write repo, or a chart with oci://",
+            );
+        }
+        let login = report.parsed(&path, credentials(&around.folder.join(file)), CREDENTIALS_HINT);
+        content
+            .secrets
+            .extend(login.map(|(login, _)| (AddonContent::CREDENTIALS.to_owned(), login)));
+    }
     let values = values::read(entry, is_network, around.folder, &mut inputs, &mut content, report);
     if let Some((_, chart)) = inputs.iter().find(|(name, _)| is_network && name == Addon::CHART) {
         plugin_values::check(chart, &values, around, report);

@@ -25,6 +25,9 @@ pub(in crate::spec) struct Addon {
     pub(in crate::spec) chart: Option<String>,
     /// The URL of the chart's repository.
     pub(in crate::spec) repo: Option<String>,
+    /// Path of a private file with USER:PASSWORD for that repository or registry, relative to this
+    /// file.
+    pub(in crate::spec) credentials_file: Option<String>,
     /// The exact version of a chart that is not local.
     pub(in crate::spec) version: Option<String>,
     /// Values of the chart. Plans show them.

@@ -1,0 +1,326 @@
+//! The gates that have to be open before a node is interrupted.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use quorate_proto::goal::{FieldTest, Gate, GateTest, ObjectTest};
+use quorate_proto::parse_duration;
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::packages;
+use super::version::is_label;
+use crate::spec::parser::companion;
+use crate::spec::parser::report::Report;
+use crate::spec::parser::yaml::kubectl;
+use crate::spec::secrets::manifest_without_secrets;
+
+pub(in crate::spec) const PATH: &str = "spec.updates.gates";
+/// Each gate is in the plan once for each node.
+const LARGEST_JOB: usize = 32 << 10;
+/// Rook reads the health of Ceph every 60 s, and Longhorn needs half a minute to miss a replica.
+const STORAGE_STEADY: &str = "90s";
+
+/// A condition: one of use, resource, query, alert and job.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[schemars(rename = "Gate", extend("x-hints" = {"equals": "write is", "value": "write is"}))]
+pub(in crate::spec) struct Entry {
+    /// A gate of quorate. rook: each CephCluster is `HEALTH_OK`; longhorn: each attached volume is
+    /// healthy.
+    r#use: Option<Preset>,
+    /// Its name in the progress of a run. Default: that in use.
+    name: Option<String>,
+    /// The objects to read, as for `kubectl get`, such as statefulsets or clusters.postgresql.cnpg.io.
+    resource: Option<String>,
+    /// Their namespace. Default: all.
+    namespace: Option<String>,
+    /// The name of a single object.
+    object: Option<String>,
+    /// Their labels, as for `kubectl get --selector`.
+    selector: Option<String>,
+    /// The field that each of them has to have, such as status.readyReplicas.
+    field: Option<String>,
+    /// The value of the field, or of each series of the query; or a list of permitted ones.
+    is: Option<Value>,
+    /// The condition that has to be True for each of them, such as Ready.
+    condition: Option<String>,
+    /// The server for query and alert: a URL, or a Service as NAMESPACE/NAME:PORT.
+    prometheus: Option<String>,
+    /// A query that has to return a series.
+    query: Option<String>,
+    /// A regular expression for the names of alerts, of which none may be pending or firing.
+    alert: Option<String>,
+    /// Path of the manifest of a Job that has to succeed, relative to this file.
+    job: Option<String>,
+    /// For how long it has to be open without a break. Default: 10s, and 90s with use.
+    r#for: Option<String>,
+    /// For how long a run waits for it. Default: 30m.
+    timeout: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+#[schemars(rename = "GatePreset")]
+enum Preset {
+    Rook,
+    Longhorn,
+}
+
+impl Preset {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Rook => "rook",
+            Self::Longhorn => "longhorn",
+        }
+    }
+
+    /// From the CRDs of Rook and Longhorn.
+    fn test(self) -> ObjectTest {
+        let mut test = ObjectTest::default();
+        match self {
+            Self::Rook => {
+                "cephclusters.ceph.rook.io".clone_into(&mut test.resource);
+                test.field = Some(FieldTest::new("status.ceph.health", "HEALTH_OK"));
+                test.checked_at = Some("status.ceph.lastChecked".to_owned());
+            }
+            Self::Longhorn => {
+                "volumes.longhorn.io".clone_into(&mut test.resource);
+                test.field = Some(FieldTest::new("status.robustness", "healthy"));
+                // Its robustness is always unknown.
+                test.except = Some(FieldTest::new("status.state", "detached"));
+                test.may_be_empty = true;
+            }
+        }
+        test
+    }
+}
+
+pub(in crate::spec) fn gates(file: &[Entry], folder: &Path, report: &mut Report) -> Vec<Gate> {
+    let mut names = BTreeSet::new();
+    let gate = |(at, entry): (usize, &Entry)| {
+        let path = format!("{PATH}[{at}]");
+        let name = entry.name.as_deref().or_else(|| entry.r#use.map(Preset::name));
+        match name {
+            Some(name) if !is_label(name) => {
+                let hint = "use a-z, 0-9 and '-', and at most 63 characters";
+                report.error(&format!("{path}.name"), format!("{name:?} is not a name"), hint);
+            }
+            Some(name) if !names.insert(name.to_owned()) => {
+                report.error(&path, format!("another gate has the name {name}"), "rename one");
+            }
+            Some(_) => {}
+            None => report.error(&path, "the gate has no name", "add one, such as name: database"),
+        }
+        let steady = match (entry.r#use, &entry.job) {
+            (Some(_), _) => STORAGE_STEADY,
+            (None, Some(_)) => "0s",
+            (None, None) => "10s",
+        };
+        let mut seconds = |field: &str, text: &str| {
+            let time = if text == "0s" {
+                Some(0)
+            } else {
+                parse_duration(text).ok().map(|it| it.as_secs())
+            };
+            let time = time.filter(|it| *it <= 86_400);
+            let time = time.ok_or_else(|| format!("{text:?} is no duration of at most 24h"));
+            report.parsed(&format!("{path}.{field}"), time, "write one such as 90s or 30m")
+        };
+        let steady_s = seconds("for", entry.r#for.as_deref().unwrap_or(steady));
+        let timeout_s = seconds("timeout", entry.timeout.as_deref().unwrap_or("30m"));
+        entry.check_syntax(&path, report);
+        let test = entry.test(&path, folder, report);
+        Some(Gate::new(name?.to_owned(), test?, steady_s?, timeout_s?))
+    };
+    file.iter().enumerate().filter_map(gate).collect()
+}
+
+impl Entry {
+    fn test(&self, path: &str, folder: &Path, report: &mut Report) -> Option<GateTest> {
+        const OF_OBJECTS: [&str; 4] = ["namespace", "object", "selector", "is"];
+        let (test, known): (_, &[&str]) = match self {
+            Self { r#use: Some(preset), .. } => {
+                (Some(self.objects(preset.test(), path, report)), &["use"])
+            }
+            Self { resource: Some(resource), .. } => {
+                if self.condition.is_none() && self.field.is_none() {
+                    let hint = "add `condition: TYPE`, or `field: PATH` with `is: VALUE`";
+                    report.error(path, "the gate tests nothing of its objects", hint);
+                }
+                let mut test = ObjectTest::default();
+                (test.resource, test.condition) = (resource.clone(), self.condition.clone());
+                let field = self.field.as_ref().map(|it| it.trim_start_matches('.'));
+                test.field = field.map(|it| FieldTest::new(it, ""));
+                if field.is_some() != self.is.is_some() {
+                    report.error(path, "field and is belong together", "write both, or neither");
+                }
+                if field.is_some_and(|it| it.contains(['{', '[', '*', ' '])) {
+                    let hint = "write names and numbers between dots, such as status.replicas";
+                    report.error(&format!("{path}.field"), "this is not a path of a field", hint);
+                }
+                (Some(self.objects(test, path, report)), &["resource", "field", "condition"])
+            }
+            Self { query: Some(query), .. } => {
+                let (query, values) = (one_line(query), self.values(path, report));
+                if values.iter().any(|value| value.parse::<f64>().is_err()) {
+                    report.error(
+                        &format!("{path}.is"),
+                        "a series has numbers",
+                        "write one, such as 0",
+                    );
+                }
+                let test = |prometheus| GateTest::Query { prometheus, query, values };
+                (self.server(path, report).map(test), &["query", "prometheus", "is"])
+            }
+            Self { alert: Some(alert), .. } => {
+                let test = |prometheus| GateTest::Alert { prometheus, query: one_line(alert) };
+                (self.server(path, report).map(test), &["alert", "prometheus"])
+            }
+            Self { job: Some(file), .. } => {
+                let hint = "write the path of a manifest with one Job, which refers to its Secrets";
+                let content = report.parsed(&format!("{path}.job"), job(&folder.join(file)), hint);
+                (content.map(|content| GateTest::Job { content }), &["job"])
+            }
+            _ => {
+                let hint = "add use: rook, use: longhorn, or one of resource, query, alert and job";
+                report.error(path, "the gate tests nothing", hint);
+                return None;
+            }
+        };
+        let of_objects = matches!(test, Some(GateTest::Objects(_)));
+        let is_known =
+            |name: &&str| known.contains(name) || (of_objects && OF_OBJECTS.contains(name));
+        for name in self.given().filter(|name| !is_known(name)) {
+            let message =
+                format!("{name} does not apply to a gate with {}", known.first().unwrap_or(&""));
+            report.error(&format!("{path}.{name}"), message, "remove it, or make it another gate");
+        }
+        test
+    }
+
+    /// Reports the syntax of other tools, with which a gate would never close, or never open.
+    fn check_syntax(&self, path: &str, report: &mut Report) {
+        let is_unbalanced = |it: &str| it.matches('(').count() != it.matches(')').count();
+        let is_glob = |it: &str| {
+            let mut stars = it.match_indices('*');
+            stars.any(|(at, _)| !it.get(..at).is_some_and(|it| it.ends_with(['.', ']', ')'])))
+        };
+        let value = self.is.as_ref().and_then(Value::as_str);
+        let mistakes = [
+            (
+                "alert",
+                self.alert.as_deref().filter(|it| is_glob(it) || is_unbalanced(it)),
+                "write a regular expression for the whole name, such as Ceph.*",
+            ),
+            (
+                "is",
+                value.filter(|it| it.starts_with(['<', '>', '=', '!'])),
+                "there are no comparisons: list the permitted values, such as [2, 3]",
+            ),
+            (
+                "condition",
+                self.condition.as_deref().filter(|it| it.contains('=')),
+                "write only its type, such as Ready",
+            ),
+            (
+                "resource",
+                self.resource.as_deref().filter(|it| it.contains('/')),
+                "write resource: statefulsets, and the name in object",
+            ),
+        ];
+        for (field, text, hint) in mistakes {
+            if let Some(text) = text {
+                report.error(
+                    &format!("{path}.{field}"),
+                    format!("{text:?} is not valid here"),
+                    hint,
+                );
+            }
+        }
+    }
+
+    fn given(&self) -> impl Iterator<Item = &'static str> {
+        let texts = [
+            ("resource", &self.resource),
+            ("namespace", &self.namespace),
+            ("object", &self.object),
+            ("selector", &self.selector),
+            ("field", &self.field),
+            ("condition", &self.condition),
+            ("prometheus", &self.prometheus),
+            ("query", &self.query),
+            ("alert", &self.alert),
+            ("job", &self.job),
+        ];
+        let texts = texts.into_iter().filter_map(|(name, it)| it.as_ref().map(|_| name));
+        texts.chain(self.is.as_ref().map(|_| "is"))
+    }
+
+    fn objects(&self, mut test: ObjectTest, path: &str, report: &mut Report) -> GateTest {
+        if self.namespace.as_ref().is_some_and(|it| !is_label(it)) {
+            report.error(
+                &format!("{path}.namespace"),
+                "this is not a namespace",
+                "write the name of one",
+            );
+        }
+        (test.namespace, test.object) = (self.namespace.clone(), self.object.clone());
+        test.selector.clone_from(&self.selector);
+        if let Some(field) = test.field.as_mut().filter(|_| self.is.is_some()) {
+            field.values = self.values(path, report);
+        }
+        GateTest::Objects(Box::new(test))
+    }
+
+    fn values(&self, path: &str, report: &mut Report) -> Vec<String> {
+        let Some(given) = &self.is else { return Vec::new() };
+        let all = given.as_array().map_or_else(|| std::slice::from_ref(given), Vec::as_slice);
+        if all.is_empty() || all.iter().any(|it| it.is_object() || it.is_array()) {
+            let hint = "write a text, a number, true or false, or a list of these";
+            report.error(&format!("{path}.is"), "this is not a value", hint);
+        }
+        all.iter().map(|it| it.as_str().map_or_else(|| it.to_string(), str::to_owned)).collect()
+    }
+
+    fn server(&self, path: &str, report: &mut Report) -> Option<String> {
+        const HINT: &str = "write prometheus: monitoring/prometheus-operated:9090, or a URL";
+        let Some(server) = &self.prometheus else {
+            report.error(path, "the gate names no Prometheus", HINT);
+            return None;
+        };
+        let (path, parts) =
+            (format!("{path}.prometheus"), Vec::from_iter(server.split(['/', ':'])));
+        if server.contains("://") {
+            packages::url(&path, server, &["http", "https"], report);
+        } else if parts.len() < 3
+            || server.matches('/').count() != 1
+            || !parts.into_iter().all(is_label)
+        {
+            report.error(
+                &path,
+                format!("{server:?} is neither NAMESPACE/NAME:PORT nor a URL"),
+                HINT,
+            );
+        }
+        Some(server.clone())
+    }
+}
+
+fn one_line(text: &str) -> String {
+    text.trim().replace('\n', " ")
+}
+
+fn job(file: &Path) -> Result<String, String> {
+    let text = companion::read(file, LARGEST_JOB).map_err(|error| error.to_string())?;
+    match kubectl::documents(&text).unwrap_or_default().as_slice() {
+        [job] if job.get("kind").is_none_or(|kind| kind != "Job") => {}
+        [_] if manifest_without_secrets(&text).is_some() => {
+            return Err(format!("{} has a secret, which plans would show", file.display()));
+        }
+        [job] => return Ok(job.to_string()),
+        _ => {}
+    }
+    Err(format!("{} is not the manifest of one Job", file.display()))
+}

@@ -1,0 +1,288 @@
+//! The files of nodes: those of `files`, and the credentials of backups and of the proxy.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use quorate_proto::goal::{AddonContent, HookPoint, NodeFile, NodeFiles, Proxy};
+use quorate_proto::{NodeName, Secret};
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::registries::{CREDENTIALS_HINT, credentials, private};
+use crate::spec::model::cluster::{NodeSpec, Role};
+use crate::spec::parser::report::Report;
+use crate::spec::parser::{companion, file};
+
+/// All files of a node are in one message.
+const LARGEST: usize = 4 << 20;
+/// What downloads and restores need, before any package is installed.
+const EARLY: [&str; 8] = [
+    "/etc/apt/",
+    "/etc/dnf/",
+    "/etc/pki/",
+    "/etc/ssl/",
+    "/etc/yum.repos.d/",
+    NodeFile::BACKUP_CREDENTIALS,
+    NodeFile::PROXY_CREDENTIALS,
+    NodeFile::PROXY_DROP_IN,
+];
+/// These would interrupt the cluster without the checks of their own goals.
+const OWN_UNITS: [&str; 5] = ["etcd", "haproxy", "keepalived", "nginx", "quorate"];
+
+/// A file of the nodes.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[schemars(rename = "NodeFile", extend("x-hints" = {
+    "source": "write from",
+    "src": "write from",
+    "dest": "write path",
+    "content": "put the content into a file, and name it in from",
+    "group": "write owner: USER:GROUP",
+    "unit": "write restart",
+}))]
+pub(in crate::spec) struct Entry {
+    /// Its absolute path on the nodes.
+    #[schemars(required)]
+    path: Option<String>,
+    /// Path of the file with its content, relative to this one.
+    #[schemars(required)]
+    from: Option<String>,
+    /// In octal, and in quotes. Default: '0644'; '0755' for hooks, and '0600' with secret.
+    #[schemars(extend("type" = ["string", "integer", "null"]))]
+    mode: Option<Value>,
+    /// USER or USER:GROUP. Default: root.
+    #[schemars(extend("type" = ["string", "integer", "null"]))]
+    owner: Option<String>,
+    /// The service of systemd that restarts after a change, on one node at a time.
+    restart: Option<String>,
+    /// Whether only its owner reads it, and a node that leaves the cluster loses it. Default: false.
+    secret: Option<bool>,
+}
+
+/// The files of all nodes, with their contents.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Files {
+    /// A later list replaces the files of an earlier one. `None` stands for all nodes.
+    lists: Vec<(Option<BTreeSet<NodeName>>, Vec<NodeFile>)>,
+    pub(crate) contents: AddonContent,
+}
+
+impl Files {
+    /// Returns one of the two sets of a node.
+    pub(crate) fn of(&self, node: &NodeName, is_early: bool) -> NodeFiles {
+        let lists = self
+            .lists
+            .iter()
+            .filter(|(nodes, _)| nodes.as_ref().is_none_or(|it| it.contains(node)));
+        let files = BTreeMap::from_iter(lists.flat_map(|(_, all)| all).map(|it| (&it.path, it)));
+        let is_in_set =
+            |it: &&NodeFile| EARLY.iter().any(|start| it.path.starts_with(start)) == is_early;
+        NodeFiles::new(is_early, files.into_values().filter(is_in_set).cloned().collect())
+    }
+
+    fn add(&mut self, path: &str, content: &[u8], mode: u32) -> NodeFile {
+        let file = NodeFile::new(path, content, mode);
+        self.contents.files.insert(file.digest.clone(), Secret::new(STANDARD.encode(content)));
+        file
+    }
+
+    fn add_secret(&mut self, path: &str, content: &str) -> NodeFile {
+        let mut file = self.add(path, content.as_bytes(), 0o600);
+        file.is_secret = true;
+        file
+    }
+
+    fn list(
+        &mut self,
+        path: &str,
+        entries: &[Entry],
+        folder: &Path,
+        report: &mut Report,
+    ) -> Vec<NodeFile> {
+        let mut files: Vec<NodeFile> = Vec::new();
+        for (at, entry) in entries.iter().enumerate() {
+            let field = |name: &str| format!("{path}[{at}].{name}");
+            let (Some(target), Some(from)) = (&entry.path, &entry.from) else { continue };
+            if let Some(why) = NodeFile::objection(target) {
+                let hint = "choose another path; `quorate spec explain` lists the fields for what quorate manages";
+                report.error(&field("path"), format!("{target} {why}"), hint);
+            } else if target.starts_with("/etc/quorate/") && !target.starts_with(HookPoint::FOLDER)
+            {
+                let hint = "write credentialsFile in spec.backup or spec.proxy";
+                report.error(&field("path"), format!("{target} belongs to quorate"), hint);
+            } else if files.iter().any(|other| other.path == *target) {
+                report.error(&field("path"), format!("{target} is listed twice"), "remove one");
+            }
+            let is_hook = is_hook(target, &field("path"), report);
+            let is_secret = entry.secret == Some(true);
+            let usual = if is_hook { 0o755 } else { 0o644 } & if is_secret { 0o700 } else { 0o777 };
+            let mode = entry.mode.as_ref().and_then(|it| {
+                report.parsed(
+                    &field("mode"),
+                    mode(it),
+                    "write it in octal and in quotes, such as '0640'",
+                )
+            });
+            let content = companion::read_bytes(&folder.join(from), LARGEST);
+            let hint = "write the path of a file, relative to this one";
+            let Some(content) = report.parsed(&field("from"), content, hint) else { continue };
+            let mut file = self.add(target, &content, mode.unwrap_or(usual));
+            if is_hook && file.mode & 0o100 == 0 {
+                report.error(&field("mode"), "the hook is not executable", "write '0755'");
+            }
+            let first = content.split(|byte| *byte == b'\n').next().unwrap_or_default();
+            if is_hook && first.starts_with(b"#!") && first.ends_with(b"\r") {
+                report.error(&field("from"), "the hook has CRLF line ends", "save it with LF");
+            }
+            file.is_secret = is_secret;
+            file.owner = entry.owner.clone().unwrap_or(file.owner);
+            if file.owner.split(':').count() > 2 || !file.owner.split(':').all(is_name) {
+                report.error(&field("owner"), "this is not an owner", "write USER or USER:GROUP");
+            }
+            file.restart = entry.restart.as_ref().map(|it| unit(it, &field("restart"), report));
+            files.push(file);
+        }
+        files
+    }
+}
+
+/// `nodes` has the path of each node's entry.
+pub(in crate::spec) fn files(
+    spec: &file::Spec,
+    nodes: &[(NodeSpec, String)],
+    proxy: &Proxy,
+    folder: &Path,
+    report: &mut Report,
+) -> Files {
+    let mut all = Files::default();
+    let names = |is_it: &dyn Fn(&NodeSpec, &str) -> bool| {
+        Some(
+            nodes
+                .iter()
+                .filter(|(node, path)| is_it(node, path))
+                .map(|it| it.0.name.clone())
+                .collect(),
+        )
+    };
+    let common = all.list("spec.files", &spec.files, folder, report);
+    all.lists.extend((!common.is_empty()).then_some((None, common)));
+    for (at, entry) in
+        spec.nodes.iter().flatten().enumerate().filter(|(_, it)| !it.files.is_empty())
+    {
+        let path = format!("spec.nodes[{at}]");
+        let own = all.list(&format!("{path}.files"), &entry.files, folder, report);
+        all.lists.push((names(&|_, of| of == path), own));
+    }
+    if let Some(file::Backup::Set(file::BackupSettings { credentials_file: Some(file), .. })) =
+        &spec.backup
+    {
+        let hint = "write lines such as AWS_ACCESS_KEY_ID=KEY into it, and run `chmod 600` for it";
+        let lines =
+            report.parsed("spec.backup.credentialsFile", variables(&folder.join(file)), hint);
+        let own = lines.map(|it| all.add_secret(NodeFile::BACKUP_CREDENTIALS, it.expose()));
+        let backs_up =
+            |node: &NodeSpec, _: &str| matches!(node.main_role(), Role::ControlPlane | Role::Etcd);
+        all.lists.push((names(&backs_up), own.into_iter().collect()));
+    }
+    if let Some(file) = spec.proxy.as_ref().and_then(|it| it.credentials_file.as_ref())
+        && let Some((login, _)) = report.parsed(
+            "spec.proxy.credentialsFile",
+            credentials(&folder.join(file)),
+            CREDENTIALS_HINT,
+        )
+    {
+        let mut own = all.add_secret(NodeFile::PROXY_CREDENTIALS, &with_login(proxy, &login));
+        all.lists.push((None, vec![own.clone()]));
+        let text = format!("[Service]\nEnvironmentFile=-{}\n", NodeFile::PROXY_CREDENTIALS);
+        let mut drop_in = all.add(NodeFile::PROXY_DROP_IN, text.as_bytes(), 0o644);
+        (own.restart, drop_in.restart) = (Some("containerd".into()), Some("containerd".into()));
+        all.lists.push((names(&|node, _| node.has_kubelet()), vec![own, drop_in]));
+    }
+    if all.contents.files.values().map(|it| it.expose().len()).sum::<usize>() > LARGEST / 3 * 4 + 4
+    {
+        let message = format!("all files together exceed the limit of {} MiB", LARGEST >> 20);
+        report.error("spec.files", message, "install the largest ones as packages");
+    }
+    all
+}
+
+fn is_name(text: &str) -> bool {
+    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "._-@".contains(letter);
+    !text.is_empty() && !text.starts_with('-') && text.chars().all(is_plain)
+}
+
+fn is_hook(target: &str, path: &str, report: &mut Report) -> bool {
+    use HookPoint::{AfterJoin, BeforeDrain, BeforeJoin, BeforeUncordon};
+    let Some((HookPoint::FOLDER, name)) = target.rsplit_once('/') else { return false };
+    let known = [BeforeJoin, AfterJoin, BeforeDrain, BeforeUncordon].map(HookPoint::as_str);
+    if !known.contains(&name) {
+        report.warn(
+            path,
+            format!("quorate runs no hook {name}"),
+            format!("known: {}", known.join(", ")),
+        );
+    }
+    known.contains(&name)
+}
+
+fn unit(given: &str, path: &str, report: &mut Report) -> String {
+    let unit = given.strip_suffix(".service").unwrap_or(given);
+    let is_other =
+        [".socket", ".timer", ".mount", ".target", ".path"].iter().any(|it| unit.ends_with(it));
+    if !is_name(unit) || is_other || ["true", "false"].contains(&unit) {
+        report.error(path, format!("{given:?} is not a service"), "write one such as multipathd");
+    } else if OWN_UNITS.iter().any(|own| unit.split('-').next() == Some(own)) {
+        report.error(path, format!("quorate restarts {unit} itself"), "remove it");
+    }
+    unit.to_owned()
+}
+
+/// YAML has no one meaning for 0644 without quotes.
+fn mode(given: &Value) -> Result<u32, &'static str> {
+    let text = given.as_str().ok_or("the mode is not in quotes")?;
+    let mode = u32::from_str_radix(text.trim_start_matches("0o"), 8).ok();
+    mode.filter(|mode| text.len() >= 3 && *mode <= 0o7777).ok_or("this is not a mode")
+}
+
+/// Returns the lines `NAME=VALUE` of a file, which may be written for a shell.
+fn variables(file: &Path) -> Result<Secret, String> {
+    let mut lines = String::new();
+    for (number, line) in
+        (1..).zip(private(file)?.0.expose().trim_start_matches('\u{feff}').lines())
+    {
+        let line = line.trim().trim_start_matches("export ");
+        if line.is_empty() || line.starts_with('#') {
+            continue;
+        }
+        let pair = line.split_once('=').filter(|(name, _)| is_name(name));
+        let (name, value) =
+            pair.ok_or_else(|| format!("line {number} of {} is not NAME=VALUE", file.display()))?;
+        let unquoted = ['"', '\''].iter().find_map(|it| value.strip_prefix(*it)?.strip_suffix(*it));
+        lines.extend([name, "=", unquoted.unwrap_or(value), "\n"]);
+    }
+    if lines.is_empty() {
+        Err(format!("{} has no variable", file.display()))
+    } else {
+        Ok(Secret::new(lines))
+    }
+}
+
+/// Returns the variables of a proxy with `USER:PASSWORD` in their URLs.
+fn with_login(proxy: &Proxy, login: &Secret) -> String {
+    let encoded = |text: &str| {
+        let one = |byte: u8| match byte {
+            b'0'..=b'9' | b'A'..=b'Z' | b'a'..=b'z' => char::from(byte).to_string(),
+            _ => format!("%{byte:02X}"),
+        };
+        String::from_iter(text.bytes().map(one))
+    };
+    let (user, password) = login.expose().split_once(':').unwrap_or_default();
+    let start = format!("://{}:{}@", encoded(user), encoded(password));
+    let urls = proxy.variables().into_iter().filter(|(_, url)| url.contains("://"));
+    String::from_iter(
+        urls.map(|(name, url)| format!("{name}={}\n", url.replacen("://", &start, 1))),
+    )
+}

@@ -1,0 +1,51 @@
+//! What keeps a running cluster in order: gates, and the files and NTP servers of nodes.
+
+use std::net::IpAddr;
+use std::path::Path;
+
+use quorate_proto::goal::{Gate, Proxy};
+
+use super::gates;
+use super::node_files::{self, Files};
+use super::version::is_dns_name;
+use crate::spec::model::cluster::NodeSpec;
+use crate::spec::parser::file;
+use crate::spec::parser::report::Report;
+
+/// The gates of a cluster, and the files and NTP servers of its nodes.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Upkeep {
+    pub(crate) gates: Vec<Gate>,
+    /// `None` in an applied specification, which has no contents. The nodes then keep their files.
+    pub(crate) files: Option<Files>,
+    pub(crate) ntp_servers: Vec<String>,
+}
+
+pub(in crate::spec) fn upkeep(
+    spec: &file::Spec,
+    nodes: &[(NodeSpec, String)],
+    proxy: &Proxy,
+    folder: &Path,
+    report: &mut Report,
+) -> Upkeep {
+    for (at, server) in spec.ntp_servers.iter().enumerate() {
+        if server.parse::<IpAddr>().is_err() && !is_dns_name(&server.to_lowercase()) {
+            let (path, hint) =
+                (format!("spec.ntpServers[{at}]"), "write one name or address in each item");
+            report.error(&path, format!("{server:?} is not a host"), hint);
+        }
+    }
+    if !spec.ntp_servers.is_empty() && matches!(spec.time_sync, Some(file::TimeSync::None)) {
+        report.error(
+            "spec.ntpServers",
+            "with timeSync: none, quorate configures no NTP client",
+            "remove one of them",
+        );
+    }
+    Upkeep {
+        gates: gates::gates(&spec.updates.gates, folder, report),
+        files: (!spec.is_without_files)
+            .then(|| node_files::files(spec, nodes, proxy, folder, report)),
+        ntp_servers: spec.ntp_servers.clone(),
+    }
+}

@@ -1,0 +1,69 @@
+//! Gates, and the files and credentials of nodes.
+
+use std::os::unix::fs::PermissionsExt as _;
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use quorate_proto::goal::NodeFile;
+
+use super::*;
+
+#[test]
+fn mistakes_are_explained() {
+    let gate = |fields: &str| with(&format!("  updates: {{gates: [{{{fields}}}]}}\n"));
+    let file = |fields: &str| with(&format!("  files: [{{from: binary.asc, {fields}}}]\n"));
+    let cases = [
+        (gate("name: a"), "spec.updates.gates[0]"),
+        (gate("resource: sts, condition: Ready"), "spec.updates.gates[0]"),
+        (gate("name: a, resource: sts, field: status.replicas"), "spec.updates.gates[0]"),
+        (gate("name: a, resource: sts, field: '{.status}', is: 1"), "spec.updates.gates[0].field"),
+        (gate("name: a, alert: Ceph*, prometheus: a/b:1"), "spec.updates.gates[0].alert"),
+        (gate("name: a, resource: sts, field: a, is: '>1'"), "spec.updates.gates[0].is"),
+        (gate("use: rook, query: up"), "spec.updates.gates[0].query"),
+        (gate("use: rook, for: soon"), "spec.updates.gates[0].for"),
+        (gate("name: a, alert: Ceph.*"), "spec.updates.gates[0]"),
+        (
+            gate("name: a, query: up, prometheus: 'prometheus:9090'"),
+            "spec.updates.gates[0].prometheus",
+        ),
+        (gate("name: a, job: calico.yaml"), "spec.updates.gates[0].job"),
+        (file("path: /etc/kubernetes/manifests/etcd.yaml"), "spec.files[0].path"),
+        (file("path: /etc/quorate/backup.env"), "spec.files[0].path"),
+        (file("path: /etc/../etc/hosts"), "spec.files[0].path"),
+        (file("path: /etc/a, mode: rw"), "spec.files[0].mode"),
+        (file("path: /etc/a, restart: etcd"), "spec.files[0].restart"),
+        (file("path: /etc/quorate/hooks/before-drain, mode: '0644'"), "spec.files[0].mode"),
+        (with("  backup: {credentialsFile: binary.asc}\n"), "spec.backup.credentialsFile"),
+        (with("  ntpServers: ['a b']\n"), "spec.ntpServers[0]"),
+        (with("  maintenance: {update: all}\n"), "spec.maintenance.update"),
+    ];
+    assert_snapshot!(messages(Severity::Error, &cases));
+}
+
+#[test]
+fn each_node_gets_only_its_files_and_credentials() {
+    let folder = folder();
+    for (name, text) in [("s3.env", "# keys\nexport KEY='a b'\n"), ("login", "me:p@ss word\n")] {
+        fs::write(folder.path().join(name), text).unwrap();
+        fs::set_permissions(folder.path().join(name), fs::Permissions::from_mode(0o600)).unwrap();
+    }
+    let text = swapped("roles: [worker]", "roles: [worker], files: [{path: /etc/a, from: login}]")
+        + "  files: [{path: /etc/a, from: binary.asc}]\n  backup: {credentialsFile: s3.env}\n  \
+           proxy: {https: 'http://proxy:3128', credentialsFile: login}\n";
+    let files =
+        parse(&text, "cluster.yaml", folder.path()).unwrap().spec.custom.upkeep.files.unwrap();
+    let content = |node: &str, path: &str| {
+        let all =
+            [true, false].map(|is_early| files.of(&node.parse().unwrap(), is_early).files).concat();
+        let encoded = &files.contents.files[&all.iter().find(|it| it.path == path)?.digest];
+        String::from_utf8(BASE64_STANDARD.decode(encoded.expose()).unwrap()).ok()
+    };
+    assert_eq!(content("cp-2", "/etc/a").unwrap(), "abc");
+    assert_eq!(content("worker-07", "/etc/a").unwrap(), "me:p@ss word\n");
+    assert_eq!(content("cp-2", NodeFile::BACKUP_CREDENTIALS).unwrap(), "KEY=a b\n");
+    assert_eq!(content("worker-07", NodeFile::BACKUP_CREDENTIALS), None);
+    let proxy = content("lb-1", NodeFile::PROXY_CREDENTIALS).unwrap();
+    assert!(proxy.starts_with("https_proxy=http://me:p%40ss%20word@proxy:3128\n"), "{proxy}");
+    // The service has no contents, which must not read as no files.
+    let applied = parse_as(&text, "applied", Path::new("/absent"), Variant::WithoutAddons).unwrap();
+    assert_eq!(applied.spec.custom.upkeep.files, None);
+}
