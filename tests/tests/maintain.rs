@@ -245,3 +245,47 @@ fn maintenance_blocks_changes_of_other_control_planes() {
     let expected = Blocked::InMaintenance { node: name("cp-2"), missing: "cp-1".to_owned() };
     assert_eq!(blocked, expected);
 }
+
+/// Reboots five workers with a gate, two at a time. Returns each gate with the reboots before it, and
+/// the drains that wait for it.
+fn gated(not_ready: &str) -> Vec<String> {
+    let (mut world, mut observed) = running_cluster(3, 5);
+    let text = "apiVersion: quorate.dev/v1alpha1\nkind: Cluster\nmetadata: {name: lab}\nspec:
+      kubernetes: {version: v1.35.4}
+      endpoint: {host: 10.0.0.11}
+      network: {plugin: none}
+      nodes: [{name: cp-1, address: 10.0.0.11, roles: [control-plane]}]
+      updates: {gates: [{use: rook}]}";
+    let gated = quorate::spec::parse(text, "cluster.yaml", "".as_ref()).unwrap().spec;
+    (world.spec.custom, world.spec.max_unavailable) = (gated.custom, 2);
+    for node in &world.spec.nodes {
+        let facts = facts_mut(&mut observed, node.name.as_str());
+        facts.machine.boot_id = "boot-1".to_owned();
+        facts.nodes.iter_mut().flatten().for_each(|it| it.ready = it.name != not_ready);
+    }
+    let workers = ["worker-1", "worker-2", "worker-3", "worker-4", "worker-5"];
+    let plan = planned(&steps(&world, &observed, &workers), &observed);
+    let steps = || plan.steps.iter().map(|it| &it.step);
+    let shown = |gate: &Step| {
+        let before = gate.after.iter().filter(|id| id.goal.kind() == Some(Kind::Rebooted));
+        let after = steps().filter(|it| it.after.contains(&gate.id)).filter_map(Step::drained_node);
+        let before = Vec::from_iter(before.map(|id| id.node.as_str())).join(" ");
+        format!("{before} | {}", Vec::from_iter(after.map(ToString::to_string)).join(" "))
+    };
+    steps().filter(|it| it.goal.kind() == Kind::GatesOpen).map(shown).collect()
+}
+
+#[test]
+fn gates_are_read_between_groups_of_workers() {
+    let groups = [
+        " | worker-1 worker-2",
+        "worker-1 worker-2 | worker-3 worker-4",
+        "worker-3 worker-4 | worker-5",
+    ];
+    assert_eq!(gated(""), groups);
+}
+
+#[test]
+fn node_that_is_down_goes_first_and_waits_for_no_gate() {
+    assert_eq!(gated("worker-4")[0], "worker-4 | worker-1 worker-2");
+}

@@ -13,6 +13,7 @@ use async_trait::async_trait;
 use quorate_proto::diagnosis::{Evidence, Objects, Probes, SurveyReply, SurveyStep};
 use quorate_proto::drill::{Measurement, Sample};
 use quorate_proto::goal::{Addon, AddonContent};
+use quorate_proto::inquiry::{Inquiry, Item};
 use quorate_proto::team::{Answer, Change, Reading, TeamState};
 use quorate_proto::wire::node::Document;
 use quorate_proto::wire::node::node_client::NodeClient;
@@ -48,6 +49,10 @@ const EXAMINE: Duration = Duration::from_secs(9);
 const SURVEY: Duration = Duration::from_secs(16);
 /// A control plane may have to fetch Helm and the chart, and has a minute for each.
 const PREVIEW: Duration = Duration::from_secs(150);
+/// A node may fetch its package lists first.
+const INQUIRY: Duration = Duration::from_secs(360);
+/// More than a machine has packages.
+const MOST_ITEMS: usize = 20_000;
 /// Limits of an audit log. A line has a few kilobytes at most, and there are some thousands per
 /// year.
 const AUDIT_LINE: usize = 64 << 10;
@@ -211,6 +216,33 @@ impl Fleet for GrpcFleet {
                 Err(FleetError::Refused { node: node.clone(), why })
             }
         }
+    }
+
+    async fn inquire(&self, node: &NodeName, inquiry: Inquiry) -> Result<Vec<Item>, FleetError> {
+        let is_of_machine = matches!(inquiry, Inquiry::Updates { .. });
+        let mut client = self
+            .client_of(node, if is_of_machine { Knowledge::Machine } else { Knowledge::Cluster })?;
+        let request = self.sign(node, Command::Inquire(Box::new(inquiry)))?;
+        let call = async {
+            let (mut stream, mut events) = (client.ensure(request).await?.into_inner(), Vec::new());
+            while events.len() < MOST_ITEMS
+                && let Some(event) = stream.message().await?
+            {
+                events.push(event);
+            }
+            Ok(Response::new(events))
+        };
+        let mut items = Vec::new();
+        for event in within(node, "inquiry", INQUIRY, call).await? {
+            let event: Event = self.read(node, "an event", &event.event_json)?;
+            if let Event::Output { line } = &event {
+                items.push(self.read(node, "an item", line)?);
+            } else if let Event::Ended { finding, .. } = event {
+                let Finding::Unknown { why } = finding else { return Ok(items) };
+                return Err(FleetError::Refused { node: node.clone(), why });
+            }
+        }
+        Err(unreachable(node, "the answer is incomplete"))
     }
 
     async fn kubeconfig(&self, node: &NodeName) -> Result<Secret, FleetError> {

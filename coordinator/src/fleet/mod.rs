@@ -16,6 +16,7 @@ pub use known::KnownKeys;
 use quorate_proto::diagnosis::{Evidence, Objects, Probes, SurveyReply, SurveyStep};
 use quorate_proto::drill::{Measurement, Sample};
 use quorate_proto::goal::{Addon, AddonContent};
+use quorate_proto::inquiry::{Inquiry, Item};
 use quorate_proto::team::{Answer, Change, Reading, TeamState};
 use quorate_proto::wire::OperationRequest;
 use quorate_proto::{
@@ -47,6 +48,10 @@ pub trait Fleet: Send + Sync {
         _addon: &Addon,
         _content: AddonContent,
     ) -> Result<Vec<Drift>, FleetError> {
+        Err(unsupported(node))
+    }
+    /// Asks a node a question that changes nothing of the cluster.
+    async fn inquire(&self, node: &NodeName, _inquiry: Inquiry) -> Result<Vec<Item>, FleetError> {
         Err(unsupported(node))
     }
     /// Returns the admin kubeconfig from a control plane.
@@ -165,6 +170,11 @@ pub enum FleetError {
 }
 
 impl FleetError {
+    /// Returns whether the fleet of a caller does not implement a call.
+    pub(crate) fn is_unsupported(&self) -> bool {
+        matches!(self, Self::Refused { node, .. } if self.why() == unsupported(node).why())
+    }
+
     /// Returns the cause without the name of the node, for lines that start with it.
     pub fn why(&self) -> String {
         match self {

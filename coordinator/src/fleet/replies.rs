@@ -9,6 +9,7 @@ mod believed;
 mod tests;
 mod text;
 
+use quorate_proto::goal::NodeFiles;
 use quorate_proto::wire::WireError;
 use quorate_proto::{JoinMaterial, NodeName};
 use serde::de::DeserializeOwned;
@@ -82,7 +83,7 @@ impl Standing {
         node: &NodeName,
         material: &JoinMaterial,
     ) -> Result<(), FleetError> {
-        if !material.addons.is_empty() {
+        if material.addons.keys().any(|name| name != NodeFiles::MATERIAL) {
             self.require(node, Knowledge::Cluster)
         } else if material.backup_password.is_some() {
             self.require(node, Knowledge::Etcd)

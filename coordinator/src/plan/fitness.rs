@@ -26,7 +26,10 @@ pub fn fitness_warnings(spec: &ClusterSpec, observed: &Observed) -> Vec<Warning>
     let folders = restricted_folders(spec, observed).into_iter();
     let folders =
         folders.map(|(it, nodes)| Warning::RestrictedFolder { nodes, folder: it.clone() });
+    let running = observed.all_facts().filter_map(|it| it.kubernetes.in_force.version).min();
+    let fault = running.and_then(|from| super::bad_release(from, spec.version));
     folders
+        .chain(fault.map(|it| Warning::Risk { reason: Box::new(it) }))
         .chain(old_containerd(spec, observed))
         .chain(super::versions::old_stacked_etcd(spec, observed))
         .collect()

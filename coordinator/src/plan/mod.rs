@@ -66,10 +66,12 @@ use quorate_proto::{
 };
 pub use quorum::{Change, Count, Refusal, project};
 pub use result::{BlockedStep, PendingStep, Plan, SlotHolder, TakenSlot, Tolerance, Warning};
-pub(crate) use rolling::stop_each_once;
+pub(crate) use rolling::{gates, stop_each_once};
 pub use scope::Scope;
 use serde::{Deserialize, Serialize};
-pub(crate) use versions::{check as check_versions, check_etcd, check_kubelets, older_kubelets};
+pub(crate) use versions::{
+    bad_release, check as check_versions, check_etcd, check_kubelets, older_kubelets,
+};
 pub(crate) use withheld::Confinement;
 
 /// A node, the goal that must be satisfied there, and the steps that come first.

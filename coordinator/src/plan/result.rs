@@ -165,6 +165,10 @@ pub enum Warning {
     Record {
         reason: Box<Diagnostic>,
     },
+    /// Workloads would suffer from a drain, or from the new version.
+    Risk {
+        reason: Box<Diagnostic>,
+    },
 }
 
 impl Warning {

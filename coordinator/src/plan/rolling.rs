@@ -6,6 +6,7 @@
 //! again there before the next node is disrupted. A procedure lists these steps for every control
 //! plane; this module keeps the needed ones, and places them around the disruptive steps.
 
+mod gates;
 mod guards;
 mod order;
 mod unknown;
@@ -17,6 +18,7 @@ use quorate_proto::goal::{
 };
 use quorate_proto::{Finding, Goal, GoalId, NodeName, StepId};
 
+pub(crate) use self::gates::listed as gates;
 pub(super) use self::guards::check;
 pub(super) use self::order::order;
 use super::machines::runs_api_server;

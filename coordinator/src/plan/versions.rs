@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_proto::{NodeName, Version};
+use quorate_proto::{Diagnostic, NodeName, Version};
 
 use super::{Blocked, NodeList, Observed, Warning};
 use crate::spec::ClusterSpec;
@@ -66,6 +66,16 @@ pub(super) fn old_stacked_etcd(spec: &ClusterSpec, observed: &Observed) -> Optio
     let found = observed.all_facts().filter_map(|it| it.kubernetes.servers.as_ref()?.etcd).min()?;
     let changes = spec.is_stacked() && spec.version.minor >= WITH_ETCD_3_6;
     (changes && found < least).then_some(Warning::OldEtcd { found, least })
+}
+
+/// Returns the known fault of a release in an upgrade from another one.
+pub(crate) fn bad_release(from: Version, to: Version) -> Option<Diagnostic> {
+    // kubernetes/kubernetes#134773
+    (from.minor == 33 && to.minor == 34 && to.patch < 2).then(|| {
+        let message =
+            format!("{to} restarts the pods of all StatefulSets after an upgrade from {from}");
+        Diagnostic::new("bad-release", message).hint("upgrade to v1.34.2 or newer instead")
+    })
 }
 
 /// Checks only the kubelets, for a procedure that replaces all API servers together.

@@ -50,6 +50,24 @@ impl Steps for Maintenance {
     }
 
     fn steps(&self, spec: &ClusterSpec, observed: &Observed) -> Result<DesiredSteps, Blocked> {
+        self.around(spec, observed, &|on, boot_id| {
+            let reboot = Reboot { on, boot_id: boot_id.to_owned(), first: self.first.clone() };
+            Goal::Host(HostGoal::Rebooted(Box::new(reboot)))
+        })
+    }
+}
+
+/// Returns the goal of a node, from its data and the ID of its boot.
+type Work<'a> = &'a dyn Fn(KubeNode, &str) -> Goal;
+
+impl Maintenance {
+    /// Returns the steps around the work on each machine.
+    pub(super) fn around(
+        &self,
+        spec: &ClusterSpec,
+        observed: &Observed,
+        work: Work<'_>,
+    ) -> Result<DesiredSteps, Blocked> {
         let state = ClusterState::of_existing(spec, observed)?;
         for node in self.boots.keys() {
             if let Some(why) = observed.why_unreachable(node) {
@@ -58,7 +76,7 @@ impl Steps for Maintenance {
         }
         let primary = &state.primary(spec)?.name;
         let mut builder = StepsBuilder::new(spec, &state);
-        let balancers = self.reboot_balancers(&mut builder, spec);
+        let balancers = self.reboot_balancers(&mut builder, spec, work);
         let nodes = observed.node_list();
         let is_not_ready =
             |node| nodes.as_ref().is_ok_and(|all| all.get(node).is_some_and(|it| !it.ready));
@@ -92,7 +110,7 @@ impl Steps for Maintenance {
                         &balancers,
                     ));
                 }
-                let rebooted = builder.add(name, self.reboot(on.clone(), boot_id), &drained);
+                let rebooted = builder.add(name, work(on.clone(), boot_id), &drained);
                 if node.has_kubelet() {
                     let returned = Goal::Cluster(ClusterGoal::NodeReturned(name.clone()));
                     let after = [&drained[..], std::slice::from_ref(&rebooted)].concat();
@@ -116,13 +134,16 @@ impl Steps for Maintenance {
         builder.add(primary, Goal::Cluster(ClusterGoal::DnsSpread), &all_returned);
         Ok(builder.finish())
     }
-}
 
-impl Maintenance {
     /// Reboots nodes that are only load balancers, one after the other. If they share a virtual IP
     /// address, the others have to lead to an API server before the first one reboots, and the
     /// first one before the others do.
-    fn reboot_balancers(&self, builder: &mut StepsBuilder, spec: &ClusterSpec) -> Vec<StepId> {
+    fn reboot_balancers(
+        &self,
+        builder: &mut StepsBuilder,
+        spec: &ClusterSpec,
+        work: Work<'_>,
+    ) -> Vec<StepId> {
         let nodes = || spec.nodes.iter().filter(|node| node.main_role() == Role::LoadBalancer);
         let rebooting = nodes().filter_map(|node| Some((node, self.boots.get(&node.name)?)));
         let Some(first) = rebooting.clone().next() else { return Vec::new() };
@@ -135,17 +156,12 @@ impl Maintenance {
             steps.extend(answers(builder, node, &[]));
         }
         for (node, boot_id) in rebooting {
-            let reboot = self.reboot(builder.kube(node, Entry::LoadBalancer), boot_id);
+            let reboot = work(builder.kube(node, Entry::LoadBalancer), boot_id);
             steps.push(builder.add(&node.name, reboot, &steps));
             if node.name == first.0.name {
                 steps.extend(answers(builder, node, &steps));
             }
         }
         steps
-    }
-
-    fn reboot(&self, on: KubeNode, boot_id: &str) -> Goal {
-        let reboot = Reboot { on, boot_id: boot_id.to_owned(), first: self.first.clone() };
-        Goal::Host(HostGoal::Rebooted(Box::new(reboot)))
     }
 }

@@ -22,6 +22,7 @@ mod forget;
 mod hand_over;
 mod join;
 mod maintain;
+mod rehearse;
 mod remove;
 mod repair;
 mod repair_scope;
@@ -33,6 +34,7 @@ mod restore_source;
 mod restore_start;
 mod steps;
 mod title;
+mod update;
 mod upgrade;
 
 pub use agent_upgrade::AgentUpgrade;
@@ -50,6 +52,7 @@ pub use maintain::Maintenance;
 use quorate_proto::Goal;
 use quorate_proto::goal::{ClusterGoal, Drain, Kind, Reset, Scheduling};
 use quorate_trust::Role;
+pub use rehearse::Rehearse;
 pub use remove::{Removal, Then};
 pub use repair::{Repair, RepairWork};
 pub use replace::Replacement;
@@ -58,6 +61,7 @@ pub use restore::{AbortRestore, Restoration};
 pub use restore_recovery::Recovery;
 pub use restore_source::From as RestoreFrom;
 pub use title::Title;
+pub use update::Update;
 pub use upgrade::{Upgrade, UpgradedNodes};
 
 use self::bring_up::BringUp;
@@ -65,7 +69,9 @@ use self::destroy::Destruction;
 use self::endpoint_change::EndpointChange;
 use self::steps::prepare;
 use crate::plan::wrong_data::WrongData;
-use crate::plan::{Blocked, ClusterState, Confinement, DesiredSteps, Observed, StepsBuilder, skew};
+use crate::plan::{
+    Blocked, ClusterState, Confinement, DesiredSteps, Observed, StepsBuilder, gates, skew,
+};
 use crate::spec::ClusterSpec;
 
 /// The option of commands that back up the cluster first, as it is appended to them.
@@ -124,6 +130,10 @@ pub enum Procedure {
     Forget(Forget),
     /// One run of `quorate repair` or `quorate node rejoin`.
     Repair(Repair),
+    /// Installs updates of the operating system.
+    Update(Update),
+    /// Starts the API server of the next version with the newest backup.
+    Rehearse(Rehearse),
 }
 
 /// The parts that differ between procedures.
@@ -180,6 +190,8 @@ impl Procedure {
             Self::Destroy => &Destruction,
             Self::Forget(forget) => forget,
             Self::Repair(repair) => repair,
+            Self::Update(update) => update,
+            Self::Rehearse(rehearse) => rehearse,
         }
     }
 
@@ -237,6 +249,27 @@ impl Procedure {
         !is_safe && !isolates && (!wrong.is_contained || self.applies_specification())
     }
 
+    /// Gates hold up no repair, and no procedure that interrupts nothing.
+    fn waits_for_gates(&self) -> bool {
+        let repairs = matches!(
+            self.plain(),
+            Self::Repair(_) | Self::Restore(_) | Self::AbortRestore(_) | Self::Recover(_)
+        );
+        let is_beside = matches!(
+            self.plain(),
+            Self::BackUp(_)
+                | Self::BackupDrill(_)
+                | Self::Cordon(_)
+                | Self::Destroy
+                | Self::Forget(_)
+                | Self::Join(_)
+                | Self::Rehearse(_)
+                | Self::Reset(_)
+                | Self::UpgradeAgents(_)
+        );
+        !repairs && !is_beside
+    }
+
     /// Removes the steps by which an add-on could hold up a procedure that does not change it. The
     /// installation of one waits for its workloads itself, and the network plugin always counts.
     fn without_addons(&self, desired: DesiredSteps, spec: &ClusterSpec) -> DesiredSteps {
@@ -273,6 +306,7 @@ impl Procedure {
             self,
             Self::BackUp(_)
                 | Self::BackupDrill(_)
+                | Self::Rehearse(_)
                 | Self::Restore(_)
                 | Self::Recover(_)
                 | Self::Defrag(_)
@@ -281,6 +315,9 @@ impl Procedure {
             return Err(Blocked::UnmanagedEtcd);
         }
         let mut desired = self.without_addons(self.of().steps(spec, observed)?, spec);
+        if self.waits_for_gates() {
+            desired.steps.extend(gates(spec, observed));
+        }
         desired.warnings.extend(skew::check(spec, &desired.steps, observed)?);
         if self.confinement() == Confinement::None {
             desired.require_all_nodes()?;

@@ -66,10 +66,10 @@ fn is_needed(step: &Step, nodes: &BTreeSet<NodeName>, joins: bool, observed: &Ob
     // The guards read from these whether the other control planes serve.
     let shows_health = kind == Kind::ApiServerReady && facts.is_some_and(|it| it.nodes.is_some());
     let admits = joins && kind == Kind::Firewall && facts.is_some();
-    // The applied specification has no credentials of registries.
+    // The applied specification has no credentials of registries, and no contents of files.
     let is_own = nodes.contains(&step.id.node)
         && ![Kind::EtcdHealthy, Kind::SpecCopied].contains(&kind)
-        && (joins || kind != Kind::Registries);
+        && (joins || ![Kind::Registries, Kind::Files].contains(&kind));
     is_own || shows_health || admits
 }
 

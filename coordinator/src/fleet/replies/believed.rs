@@ -6,6 +6,7 @@
 
 use quorate_proto::diagnosis::{Evidence, Objects, SurveyReply};
 use quorate_proto::drill::Sample;
+use quorate_proto::inquiry::Item;
 use quorate_proto::team::{Answer, TeamState};
 use quorate_proto::{
     CertificateFacts, ClusterSettings, EtcdPki, Event, Facts, Finding, InForce, InstalledAgent,
@@ -85,6 +86,7 @@ fn kubernetes(said: KubernetesFacts, standing: Standing) -> KubernetesFacts {
         additions: said.additions,
         has_firewall: said.has_firewall,
         stopped: said.stopped,
+        updates: said.updates,
         certificates: said.certificates.into_iter().filter(|it| standing.holds(it)).collect(),
         in_force: in_force(said.in_force, standing),
         etcd_pki: etcd_pki(said.etcd_pki, standing),
@@ -202,4 +204,4 @@ macro_rules! believed_whole {
 }
 
 believed_whole!(Finding, Event, SurveyReply, Vec<LogLine>, InstalledAgent, Objects, Sample);
-believed_whole!(TeamState, Answer);
+believed_whole!(TeamState, Answer, Item);

@@ -163,7 +163,9 @@ impl Diagnose for Warning {
                 Diagnostic::new("addon-skipped", format!("add-on {name} is left as it is: {why}"))
                     .hint("run `quorate apply` afterwards")
             }
-            Self::Withheld { reason, .. } | Self::Record { reason } => Diagnostic::clone(reason),
+            Self::Withheld { reason, .. } | Self::Record { reason } | Self::Risk { reason } => {
+                Diagnostic::clone(reason)
+            }
         }
     }
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use quorate_proto::goal::{AddonStage, ClusterGoal, Interruption, Kind};
 use quorate_proto::{Goal, NodeFacts, NodeName, StepId};
 
+use super::gates::Gatekeeper;
 use super::{
     awaits_api, backend, interrupted_node, is_disruptive, is_down, replaces_static_pods,
     stops_api_server, stops_only_controllers,
@@ -15,11 +16,12 @@ use crate::plan::{DesiredSteps, Observed, PendingStep, Step};
 
 /// Orders the disruptive steps by dependencies: first the conditions, then one control plane after
 /// the other, then workers zone by zone, as many simultaneously as the specification allows.
-pub(crate) fn order(steps: &mut [PendingStep], observed: &Observed, desired: &DesiredSteps) {
+pub(crate) fn order(steps: &mut Vec<PendingStep>, observed: &Observed, desired: &DesiredSteps) {
     let mut disruptions = disruptions(steps, observed);
     if disruptions.is_empty() {
         return;
     }
+    let mut gates = Gatekeeper::new(desired, observed);
     let mut graph = Graph { before: positions(steps.iter().map(|it| &it.step)), steps };
     let mut conditions: Vec<usize> = (0..graph.steps.len()).collect();
     conditions.retain(|at| graph.is(*at, |it| is_condition(it, observed)));
@@ -44,7 +46,8 @@ pub(crate) fn order(steps: &mut [PendingStep], observed: &Observed, desired: &De
     // control planes, the leader comes last: its change loses writes that are on their way to it.
     disruptions.sort_by_cached_key(|disruption| {
         let waits = disruption.steps.iter().any(|at| awaited.contains(at));
-        let serves = !waits && !disruption.is_down(graph.steps);
+        let serves =
+            !waits && !disruption.is_down(graph.steps) && !gates.may_wait_for(&disruption.node);
         let is_plane = !disruption.worker;
         let stops_leader = serves && is_plane && disruption.stops_leader(graph.steps, observed);
         let is_member = observed.facts(&disruption.node).is_some_and(runs_external_etcd);
@@ -60,7 +63,8 @@ pub(crate) fn order(steps: &mut [PendingStep], observed: &Observed, desired: &De
         let last = lasts.get(&condition).and_then(|at| disruptions.get_mut(*at));
         last.map_or(&mut first, |it| &mut it.conditions).push(condition);
     }
-    chain(&mut graph, disruptions, first, observed, desired);
+    chain(&mut graph, disruptions, first, &mut gates, observed, desired);
+    steps.append(&mut gates.added);
 }
 
 /// Returns the position of the disruption to which each disruptive step belongs.
@@ -104,6 +108,7 @@ fn chain(
     graph: &mut Graph<'_>,
     disruptions: Vec<Disruption>,
     mut before: Vec<usize>,
+    gates: &mut Gatekeeper<'_>,
     observed: &Observed,
     desired: &DesiredSteps,
 ) {
@@ -111,6 +116,8 @@ fn chain(
     // Workers that may be interrupted simultaneously.
     let mut together: VecDeque<Vec<usize>> = VecDeque::new();
     let mut former_zone = None;
+    // The wait for the gates that these workers share.
+    let mut gate = None;
     for disruption in disruptions {
         // Nodes that are only load balancers are interrupted one at a time.
         let facts = observed.facts(&disruption.node);
@@ -121,7 +128,12 @@ fn chain(
             disruption.worker && !is_alone && facts.is_some_and(|it| it.kubernetes.kubelet_conf);
         let zone = desired.zones.get(&disruption.node);
         let is_other_zone = std::mem::replace(&mut former_zone, zone) != zone;
-        let ends_zone = !together.is_empty() && (is_other_zone || !is_worker);
+        let own = disruption.steps.iter().filter_map(|at| Some(&graph.at(*at)?.1.step));
+        let is_guarded = gates.guards(&disruption.node, own);
+        // Gates would stay closed for as long as one of the workers before is interrupted.
+        let needs_gate = is_guarded && (gate.is_none() || together.len() >= workers);
+        let ends_zone = !together.is_empty() && (is_other_zone || !is_worker || needs_gate);
+        let is_first = ends_zone || together.is_empty();
         let former = if ends_zone {
             together.drain(..).flatten().collect()
         } else if is_worker && together.len() < workers {
@@ -136,8 +148,14 @@ fn chain(
             // zone, the plan of a large cluster would be huge.
             before = disruption.steps.first().copied().into_iter().collect();
         }
+        if is_first {
+            let after =
+                || former.iter().filter_map(|at| Some(graph.at(*at)?.1.step.id.clone())).collect();
+            gate = is_guarded.then(|| gates.add(&disruption.node, after())).flatten();
+        }
         for at in disruption.backend_drains.iter().chain(&disruption.steps) {
             graph.add_edges(*at, &former);
+            graph.steps.get_mut(*at).into_iter().for_each(|it| it.step.after.extend(gate.clone()));
         }
         let last: Vec<usize> = disruption.steps.into_iter().chain(disruption.conditions).collect();
         if is_worker {

@@ -2,7 +2,7 @@
 //! so that it undoes what cluster.yaml no longer has.
 
 use quorate_proto::goal::{
-    Addition, EtcdFolder, FurtherPods, Hardening, HostGoal, Kind, Package, Packages,
+    Addition, EtcdFolder, FurtherPods, Hardening, HostGoal, Kind, Package, Packages, TimeServers,
 };
 use quorate_proto::{Goal, StepId};
 
@@ -11,7 +11,11 @@ use crate::plan::{Observed, StepsBuilder};
 use crate::spec::{ClusterSpec, NodeSpec, Role};
 
 fn has(observed: &Observed, node: &NodeSpec, addition: Addition) -> bool {
-    observed.facts(&node.name).is_some_and(|facts| facts.kubernetes.has(addition))
+    has_record(observed, node, addition.as_str())
+}
+
+fn has_record(observed: &Observed, node: &NodeSpec, name: &str) -> bool {
+    observed.facts(&node.name).is_some_and(|it| it.kubernetes.additions.iter().any(|it| it == name))
 }
 
 /// Returns the goal for the packages of a node's pool.
@@ -19,6 +23,28 @@ pub(super) fn packages(observed: &Observed, node: &NodeSpec) -> Option<Goal> {
     let packages = Vec::from_iter(node.pool.packages.iter().map(|name| Package::any(name)));
     (!packages.is_empty() || has(observed, node, Addition::Packages))
         .then_some(Goal::Host(HostGoal::FurtherPackages(Packages { packages })))
+}
+
+/// Returns the goal for one of the two sets of a node's files.
+pub(super) fn files(
+    spec: &ClusterSpec,
+    observed: &Observed,
+    node: &NodeSpec,
+    is_early: bool,
+) -> Option<Goal> {
+    let files = spec.custom.upkeep.files.as_ref()?.of(&node.name, is_early);
+    (!files.files.is_empty() || has_record(observed, node, files.name()))
+        .then_some(Goal::Host(HostGoal::Files(files)))
+}
+
+pub(super) fn time_servers(
+    spec: &ClusterSpec,
+    observed: &Observed,
+    node: &NodeSpec,
+) -> Option<Goal> {
+    let servers = TimeServers::new(spec.custom.upkeep.ntp_servers.clone());
+    (!servers.servers.is_empty() || has_record(observed, node, TimeServers::RECORD))
+        .then_some(Goal::Host(HostGoal::TimeServers(servers)))
 }
 
 /// Returns the goal that tells a node where etcd has its data, unless that is the default.

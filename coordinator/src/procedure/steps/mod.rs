@@ -150,10 +150,14 @@ impl<'a> ClusterSteps<'a> {
     /// Adds time synchronisation with the lowest priority, so that a control plane can recover
     /// while its NTP servers are unreachable. Nodes with a wrong clock wait for it.
     fn synchronise_clocks(&mut self) {
-        for node in self.spec.nodes.iter().filter(|_| self.spec.time_sync) {
+        for node in &self.spec.nodes {
             // The other packages are installed before, since apt locks its database.
-            let prepared = self.preparation(&node.name);
-            self.builder.add(&node.name, Goal::Host(HostGoal::TimeSync), &prepared);
+            let mut prepared = self.preparation(&node.name);
+            let servers = additions::time_servers(self.spec, self.observed, node);
+            prepared.extend(servers.map(|goal| self.builder.add(&node.name, goal, &prepared)));
+            if self.spec.time_sync {
+                self.builder.add(&node.name, Goal::Host(HostGoal::TimeSync), &prepared);
+            }
         }
     }
 }

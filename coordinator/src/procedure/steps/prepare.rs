@@ -49,6 +49,9 @@ pub(crate) fn prepare(
     let proxy = builder.add(&node.name, Goal::Host(HostGoal::Proxy(spec.proxy_of(node))), &[]);
     let own = spec.sources(observed.facts(&node.name));
     let mut sources = vec![proxy];
+    sources.extend(
+        additions::files(spec, observed, node, true).map(|it| builder.add(&node.name, it, &[])),
+    );
     if let Some(source) = own.packages.cloned() {
         let source = Goal::Host(HostGoal::PackageSource(source));
         sources.push(builder.add(&node.name, source, &sources));
@@ -73,11 +76,13 @@ pub(crate) fn prepare(
     if let Some(balancer) = load_balancer(spec).filter(|_| spec.has_own_balancer(node)) {
         all.push(builder.add(&node.name, balancer, &installed));
     }
+    let mut owners = vec![packages.clone()];
     if node.has_kubelet() {
         let further = additions::packages(observed, node).map(|goal| {
             builder.add_in_group(disk.clone(), &node.name, goal, std::slice::from_ref(&packages))
         });
         all.extend(kernel(builder, spec, node, further.as_slice()));
+        owners.extend(further.clone());
         all.extend(further);
         let [configured, runs] = containerd(builder, spec, node, &packages);
         let registries = Goal::Runtime(RuntimeGoal::Registries(spec.registries.hosts.clone()));
@@ -86,7 +91,7 @@ pub(crate) fn prepare(
             [&sources[..], &[packages.clone(), runs.clone(), registries.clone()]].concat();
         // On a node that has joined, containerd restarts only when all nodes have their images.
         needed.extend((!has_joined).then(|| configured.clone()));
-        let images = images(spec, node, own.images);
+        let images = Goal::Runtime(RuntimeGoal::Images(images(spec, node, own.images)));
         let images = builder.add_in_group(disk.clone(), &node.name, images, &needed);
         all.extend([configured, runs, registries, images].into_iter().chain(inspected));
     }
@@ -101,7 +106,13 @@ pub(crate) fn prepare(
         let needed = [&sources[..], &[packages]].concat();
         all.push(builder.add_in_group(disk, &node.name, installed, &needed));
     }
-    let hook = hooks::of_join(observed, &node.name, HookPoint::BeforeJoin).filter(|_| !has_joined);
+    // Packages create the users and the services of files.
+    all.extend(
+        additions::files(spec, observed, node, false)
+            .map(|it| builder.add(&node.name, it, &owners)),
+    );
+    let hook =
+        hooks::of_join(spec, observed, &node.name, HookPoint::BeforeJoin).filter(|_| !has_joined);
     all.extend(hook.map(|hook| builder.add(&node.name, hook, &all)));
     Prepared { installed, firewall, all }
 }
@@ -242,9 +253,9 @@ fn containerd(
     [configured, runs]
 }
 
-fn images(spec: &ClusterSpec, node: &NodeSpec, archives: &[Archive]) -> Goal {
+pub(crate) fn images(spec: &ClusterSpec, node: &NodeSpec, archives: &[Archive]) -> Images {
     let control_plane = node.roles.contains(&Role::ControlPlane);
-    Goal::Runtime(RuntimeGoal::Images(Images {
+    Images {
         release: Release {
             version: spec.version,
             image_repository: spec.kubeadm.image_repository.clone(),
@@ -253,5 +264,5 @@ fn images(spec: &ClusterSpec, node: &NodeSpec, archives: &[Archive]) -> Goal {
         },
         names: if control_plane { needs::further_images(spec) } else { needs::images_of_all(spec) },
         archives: archives.to_vec(),
-    }))
+    }
 }

@@ -72,7 +72,7 @@ pub(crate) fn label_nodes(
     let labels = Goal::Cluster(ClusterGoal::NodeLabels(nodes.iter().map(labels).collect()));
     let labelled = builder.add(&ready.node, labels, std::slice::from_ref(ready));
     for node in nodes {
-        if let Some(hook) = hooks::of_join(observed, &node.name, HookPoint::AfterJoin) {
+        if let Some(hook) = hooks::of_join(spec, observed, &node.name, HookPoint::AfterJoin) {
             builder.add(&node.name, hook, &[ready.clone(), labelled.clone()]);
         }
     }

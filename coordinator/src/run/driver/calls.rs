@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorate_proto::goal::{ClusterGoal, Material};
+use quorate_proto::goal::{ClusterGoal, HostGoal, Material, NodeFiles};
 use quorate_proto::redact::Lines;
 use quorate_proto::{Event, Goal, JoinMaterial, NodeName, Redactor, Secret, Term, wire};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
@@ -198,6 +198,13 @@ impl Orders {
             let own = self.material.addons.get_key_value(&addon.name);
             let addons = own.map(|(name, content)| (name.clone(), content.clone()));
             return Ok(Some(JoinMaterial { addons: addons.into_iter().collect(), ..empty }));
+        }
+        if let Goal::Host(HostGoal::Files(own)) = goal {
+            let mut content =
+                self.material.addons.get(NodeFiles::MATERIAL).cloned().unwrap_or_default();
+            content.files.retain(|digest, _| own.files.iter().any(|it| it.digest == *digest));
+            let addons = [(NodeFiles::MATERIAL.to_owned(), content)].into();
+            return Ok(Some(JoinMaterial { addons, ..empty }));
         }
         // The goal that creates the token runs on a control plane.
         let joins = !goal.is_of_one_run() && goal.material() != Material::CertificateKey;

@@ -23,6 +23,7 @@ pub use lock::{LockError, LockHolder, RunLock};
 pub use observe::{assess, check, now_ms, survey, watch_for_drift};
 pub(crate) use observe::{assess_as_data, watch_as_observed};
 pub use past::past_runs;
+use quorate_proto::goal::NodeFiles;
 use quorate_proto::{Diagnostic, OperationId, RunId, Secret, Term};
 pub use settled::{SETTLING, settled};
 use tokio::sync::watch;
@@ -147,6 +148,8 @@ async fn carry_out(
     let mut material = material::mint(request.backup_password.clone())?;
     material.registry_credentials.clone_from(&spec.registries.credentials);
     material.addons = spec.addons.contents();
+    let files = spec.custom.upkeep.files.iter();
+    material.addons.extend(files.map(|it| (NodeFiles::MATERIAL.to_owned(), it.contents.clone())));
     let mut calls = Calls::new(Arc::clone(fleet), material, control_planes.collect());
     let target = Target { spec: spec.clone(), planner: Box::new(procedure.clone()) };
     let elapsed_ms = || u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
