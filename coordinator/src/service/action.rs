@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::due::{contents, day};
 use super::duty::Action;
-use super::ledger::{End, Ledger};
+use super::ledger::{End, Ledger, Updates};
 use super::{Cluster, Settings, copies};
 use crate::fleet::Pushed;
 use crate::plan::{Observed, backup_password};
@@ -17,8 +17,9 @@ use crate::procedure::{Defrag, Maintenance, Procedure, Renewal, Title};
 use crate::run::driver::{Record, now_ms};
 use crate::run::{Outcome, RunEvent};
 use crate::site::{RenewalMode, Renewed, Site, due, folder, renew_all};
-use crate::spec::{first_few, plural};
+use crate::spec::{UpdateClass, first_few, plural};
 use crate::store::seconds;
+use crate::workflow::rollout::Rollout;
 use crate::workflow::{FORMER_BOOT, Flow, MaintainRequest, Selection, WorkflowError};
 
 /// An action with all that it needs.
@@ -66,7 +67,10 @@ impl Job<'_> {
             })
         };
         Some(match self.action {
-            Action::Reissue | Action::RenewAgents | Action::Fetch(_) => return None,
+            Action::Reissue | Action::RenewAgents | Action::Fetch(_) | Action::ListUpdates(_) => {
+                return None;
+            }
+            Action::Update { procedure, .. } => Procedure::clone(procedure),
             Action::RenewCertificates => Procedure::Renew(Renewal { before_s: None }),
             Action::Reboot { node, boot_id } => reboot(node, boot_id),
             Action::Return(node) => reboot(node, FORMER_BOOT),
@@ -100,6 +104,11 @@ impl Job<'_> {
                 let done = format!("backups of cluster {cluster} fetched");
                 own("backup fetch DIR", "to fetch backups", &done)
             }
+            Action::ListUpdates(_) => own(
+                "node updates",
+                "to list updates",
+                &format!("updates of cluster {cluster} listed"),
+            ),
             Action::Return(node) => {
                 let (purpose, done) =
                     (format!("to take {node} back"), format!("{node} serves again"));
@@ -107,6 +116,7 @@ impl Job<'_> {
             }
             Action::RenewCertificates
             | Action::Reboot { .. }
+            | Action::Update { .. }
             | Action::Defrag
             | Action::Drill(_) => procedure.map(|it| it.title(cluster)).unwrap_or_default(),
         };
@@ -141,6 +151,8 @@ impl Job<'_> {
         let work = Box::pin(async {
             if let Action::Fetch(nodes) = self.action {
                 self.fetch(nodes, ledger, &mut record).await
+            } else if let Action::ListUpdates(class) = self.action {
+                self.list_updates(*class, ledger, &mut record).await
             } else if *self.action == Action::RenewAgents {
                 self.renew_agents(&mut record).await
             } else {
@@ -157,6 +169,23 @@ impl Job<'_> {
         };
         record.finish(&outcome, now_ms())?;
         Ok(outcome)
+    }
+
+    async fn list_updates(
+        &self,
+        class: UpdateClass,
+        ledger: &mut Ledger,
+        record: &mut Record<'_>,
+    ) -> Failures {
+        let session = &self.cluster.session;
+        let nodes = session.loaded.spec.nodes.iter().map(|it| it.name.clone()).collect();
+        let rollout = Rollout::of(session, self.observed, nodes, class).await?;
+        for turn in &rollout.turns {
+            note(record, &turn.node, format!("has {}", plural(turn.packages.len(), "update")))?;
+        }
+        ledger.updates =
+            Some(Updates { listed_s: seconds(self.now), class, rollout, stopped_at: None });
+        Ok(Vec::new())
     }
 
     async fn renew_agents(&self, record: &mut Record<'_>) -> Failures {

@@ -1,5 +1,7 @@
 //! Decides which duties are due, and whether their actions may start. Pure: values in, values out.
 
+mod updates;
+
 use std::collections::BTreeSet;
 
 use jiff::Timestamp;
@@ -10,7 +12,7 @@ use super::health;
 use super::ledger::Ledger;
 use crate::plan::{Blocked, Observed};
 use crate::procedure::BackupDrill;
-use crate::spec::{ClusterSpec, NodeSpec, Role, first_few};
+use crate::spec::{ClusterSpec, NodeSpec, RebootWindow, Role, first_few};
 use crate::status::{BackupStatus, CertificatesStatus};
 
 /// An agent gets 90 days, and no more than its authority has left.
@@ -210,6 +212,9 @@ impl Judge<'_> {
             return Need::Due { reason, action: self.take_back(node) };
         }
         let Some(window) = &self.spec.reboot_window else { return Need::None };
+        if let Some(need) = window.update.and_then(|class| self.updates(window, class)) {
+            return need;
+        }
         let needs = |node: &&NodeSpec| {
             self.observed.facts(&node.name).is_some_and(|facts| facts.machine.reboot_required)
         };
@@ -223,17 +228,8 @@ impl Judge<'_> {
             let is_known = self.observed.unreachable().next().is_none();
             return if is_known { Need::None } else { Need::Unknown };
         };
-        if !window.is_open(self.situation.now_s) {
-            return waiting("the window is closed".to_owned());
-        }
-        let is_safe = self.is_idle().and_then(|()| health::whole(self.spec, self.observed));
-        if let Some(why) = is_safe.err().or_else(|| self.situation.other_settings.clone()) {
+        if let Err(why) = self.may_interrupt(window) {
             return waiting(why);
-        }
-        if !self.situation.is_window_known {
-            let why = "the cluster has no record of the window: run `quorate agent upgrade`, then \
-                       `quorate apply`";
-            return waiting(why.to_owned());
         }
         let node = nodes.iter().find(|node| self.may_reboot(node).is_ok()).unwrap_or(first);
         match self.may_reboot(node) {
@@ -243,6 +239,21 @@ impl Judge<'_> {
             }
             Err(why) => waiting(why),
         }
+    }
+
+    fn may_interrupt(&self, window: &RebootWindow) -> Result<(), String> {
+        if !window.is_open(self.situation.now_s) {
+            return Err("the window is closed".to_owned());
+        }
+        self.is_idle()?;
+        health::whole(self.spec, self.observed)?;
+        self.situation.other_settings.clone().map_or(Ok(()), Err)?;
+        if !self.situation.is_window_known {
+            let why = "the cluster has no record of the window: run `quorate agent upgrade`, then \
+                       `quorate apply`";
+            return Err(why.to_owned());
+        }
+        Ok(())
     }
 
     fn may_reboot(&self, node: &NodeSpec) -> Result<Action, String> {

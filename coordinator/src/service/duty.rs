@@ -6,7 +6,8 @@ use std::fmt;
 use quorate_proto::NodeName;
 use serde::{Deserialize, Serialize};
 
-use crate::procedure::BackupDrill;
+use crate::procedure::{BackupDrill, Procedure};
+use crate::spec::UpdateClass;
 
 pub(super) const HOUR_S: i64 = 3_600;
 pub(super) const DAY_S: i64 = 24 * HOUR_S;
@@ -25,6 +26,7 @@ pub enum Duty {
     Kubelets,
     /// Copies the backups of the nodes to this machine.
     Fetch,
+    /// Installs updates of the operating system, and reboots.
     Reboot,
     Defrag,
     /// Starts a temporary control plane with the newest backup.
@@ -86,6 +88,12 @@ pub(super) enum Action {
     Reboot {
         node: NodeName,
         boot_id: String,
+    },
+    /// Begins a rollout.
+    ListUpdates(UpdateClass),
+    Update {
+        node: NodeName,
+        procedure: Box<Procedure>,
     },
     /// Lets a node serve again whose reboot has failed or was interrupted. Reboots nothing.
     Return(NodeName),

@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::due::Need;
 use super::duty::{Action, DAY_S, Duty};
+use crate::spec::UpdateClass;
+use crate::workflow::rollout::Rollout;
 
 /// The pause after a first attempt. It doubles with each further one, up to a day.
 const PAUSE_S: i64 = 10 * 60;
@@ -27,6 +29,18 @@ pub struct Ledger {
     /// When the reboot of each node was last attempted, within a day.
     pub(super) rebooted_s: BTreeMap<NodeName, i64>,
     pub(super) other_run: Option<OtherRun>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) updates: Option<Updates>,
+}
+
+/// The rollout of one window.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Updates {
+    pub(super) listed_s: i64,
+    pub(super) class: UpdateClass,
+    pub(super) rollout: Rollout,
+    /// The node whose update has begun, and has not succeeded.
+    pub(super) stopped_at: Option<NodeName>,
 }
 
 /// A duty that is due.
@@ -131,20 +145,27 @@ impl Ledger {
         let due = self.duties.entry(duty).or_default();
         (due.attempts, due.attempted_s) = (due.attempts.saturating_add(1), now_s);
         due.is_open = matches!(duty, Duty::Certificates | Duty::Defrag);
-        if let Action::Reboot { node, .. } = action {
+        if let Action::Reboot { node, .. } | Action::Update { node, .. } = action {
             self.rebooting = Some(node.clone());
             self.rebooted_s.insert(node.clone(), now_s);
+        }
+        if let (Action::Update { node, .. }, Some(updates)) = (action, &mut self.updates) {
+            updates.stopped_at = Some(node.clone());
         }
     }
 
     /// Notes the end of that action.
     pub(super) fn end(&mut self, duty: Duty, action: &Action, end: End, now_s: i64) {
+        if let (Action::Update { node, .. }, Some(updates)) = (action, &mut self.updates) {
+            updates.stopped_at.take_if(|_| !matches!(end, End::Failed(_)));
+            updates.rollout.turns.retain(|it| it.node != *node || end != End::Done);
+        }
         let due = self.duties.entry(duty).or_default();
         match end {
             End::Failed(why) => due.failure = Some(why),
             End::Yielded => {
                 due.attempts = 0;
-                if let Action::Reboot { node, .. } = action {
+                if let Action::Reboot { node, .. } | Action::Update { node, .. } = action {
                     self.rebooted_s.remove(node);
                 }
             }

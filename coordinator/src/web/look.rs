@@ -156,6 +156,14 @@ impl NodeRow {
             (is_cordoned && !found.in_maintenance, "cordoned"),
             (found.drift().is_some(), "drifted"),
             (found.facts.as_ref().is_some_and(|it| it.machine.reboot_required), "needs a reboot"),
+            (
+                found
+                    .facts
+                    .iter()
+                    .filter_map(|it| it.kubernetes.updates.as_ref())
+                    .any(|it| it.security > 0),
+                "has security updates",
+            ),
         ];
         let mut members = status.etcd.iter().flat_map(|etcd| &etcd.members);
         let member = members.find(|it| it.node.as_ref() == Some(&node.name)).map(member_state);

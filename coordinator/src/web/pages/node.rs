@@ -5,6 +5,7 @@ use std::sync::Arc;
 use askama::Template;
 use axum::Extension;
 use axum::extract::{Path, State};
+use quorate_proto::inquiry::UpdateBacklog;
 use quorate_proto::{Component, Drift, Facts, Finding, Right};
 
 use super::{Frame, Page, before_first_look, last_look, render};
@@ -145,6 +146,14 @@ fn facts(node: &NodeStatus, row: &NodeRow) -> Vec<(&'static str, String)> {
             ("Agent", agent_version.clone()),
             ("System", machine.os.clone()),
             ("Kernel", format!("{} {}", machine.kernel, machine.architecture)),
+            (
+                "Updates",
+                kubernetes
+                    .updates
+                    .as_ref()
+                    .map(|it| backlog(it, machine.clock_ms))
+                    .unwrap_or_default(),
+            ),
             ("Processors", machine.cpus.to_string()),
             ("Memory", mebibytes(machine.memory_mib)),
             ("Free disk", mebibytes(machine.disk_free_mib)),
@@ -155,6 +164,17 @@ fn facts(node: &NodeStatus, row: &NodeRow) -> Vec<(&'static str, String)> {
     }
     let known = all.into_iter().filter(|(_, value)| !value.trim().is_empty());
     known.map(|(name, value)| (name, clean(&value))).collect()
+}
+
+fn backlog(updates: &UpdateBacklog, now_ms: u64) -> String {
+    let age = |at_s: i64| roughly((now_ms / 1_000).saturating_sub(at_s.unsigned_abs()));
+    let pending =
+        updates.since_s.map(|it| format!("{} pending for up to {}", updates.all, age(it)));
+    let security = updates
+        .security_since_s
+        .map(|it| format!(", {} for security for up to {}", updates.security, age(it)));
+    let (pending, security) = (pending.as_deref().unwrap_or("none"), security.unwrap_or_default());
+    format!("{pending}{security}; listed {} ago", age(updates.checked_s))
 }
 
 /// Returns the components that a node may run.
