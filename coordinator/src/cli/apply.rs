@@ -17,6 +17,7 @@ use crate::workflow::{self, Applied, Notice, Observer, Problem, SavedPlan, Sessi
 
 /// Create or update the cluster to match its specification
 #[derive(Debug, clap::Args)]
+#[command(arg = super::cluster::skip_gates_arg())]
 pub(super) struct ApplyArgs {
     /// Apply this saved plan from `quorate plan --out`, unless the cluster or the specification has
     /// changed since

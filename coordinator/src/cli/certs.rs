@@ -46,6 +46,7 @@ pub(super) struct StatusArgs {
 /// Certificate authorities are not renewed. Kubelets renew their certificates themselves; pending
 /// requests for serving certificates are approved.
 #[derive(Debug, clap::Args)]
+#[command(arg = super::cluster::skip_gates_arg())]
 pub(super) struct RenewArgs {
     /// Renew only certificates that expire within 120 days
     ///
@@ -67,6 +68,7 @@ pub(super) struct RenewArgs {
 /// and pods do not. Afterwards users' kubeconfigs are invalid. If the command was interrupted, run
 /// it again. The etcd and front-proxy CAs are not rotated.
 #[derive(Debug, clap::Args)]
+#[command(arg = super::cluster::skip_gates_arg())]
 pub(super) struct RotateCaArgs {
     /// Show the next steps without changing anything; further ones follow from their result
     #[arg(long)]

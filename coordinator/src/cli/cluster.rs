@@ -33,6 +33,7 @@ pub(super) struct Target<const CREDENTIALS: bool> {
     selection: Selection,
     pub(super) output: Console,
     pub(super) takes_over: bool,
+    skips_gates: bool,
 }
 
 impl<const CREDENTIALS: bool> Deref for Target<CREDENTIALS> {
@@ -73,6 +74,9 @@ impl<const CREDENTIALS: bool> Target<CREDENTIALS> {
         let session = Session::open(self.load()?, self.paths());
         let mut session = session.map_err(|error| self.explained(&error))?;
         session.takes_over = self.takes_over;
+        if self.skips_gates {
+            session.skip_gates();
+        }
         Ok(session)
     }
 
@@ -127,6 +131,7 @@ impl<const CREDENTIALS: bool> Target<CREDENTIALS> {
             selection: Selection::with(None, chosen),
             output: Console::default(),
             takes_over: false,
+            skips_gates: false,
         }
     }
 
@@ -190,6 +195,14 @@ pub(super) fn take_over_arg() -> Arg {
     flag.help("Stop another operator's run, instead of waiting for it")
 }
 
+const SKIP_GATES: &str = "skip-gates";
+
+/// Returns the flag of the commands that interrupt nodes.
+pub(super) fn skip_gates_arg() -> Arg {
+    let flag = Arg::new(SKIP_GATES).long(SKIP_GATES).action(clap::ArgAction::SetTrue);
+    flag.help("Interrupt nodes without waiting for updates.gates")
+}
+
 fn path_arg(long: &'static str, value: &'static str) -> Arg {
     Arg::new(long).long(long).value_name(value).value_parser(value_parser!(PathBuf))
 }
@@ -226,7 +239,8 @@ impl<const CREDENTIALS: bool> clap::FromArgMatches for Target<CREDENTIALS> {
         })?;
         let format = matches.get_one("output").copied().unwrap_or_default();
         let takes_over = value(matches, TAKE_OVER, ValueSource::CommandLine).unwrap_or(false);
-        Ok(Self { output: console(format, &selection), selection, takes_over })
+        let skips_gates = value(matches, SKIP_GATES, ValueSource::CommandLine).unwrap_or(false);
+        Ok(Self { output: console(format, &selection), selection, takes_over, skips_gates })
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {

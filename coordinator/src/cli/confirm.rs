@@ -2,10 +2,14 @@
 
 use std::io::{self, BufRead, IsTerminal as _};
 
+use quorate_proto::NodeName;
+
 use super::cluster::take_over_arg;
-use super::{CliError, Exit};
+use super::{CliError, ClusterArgs, Exit};
 use crate::context::Selection;
+use crate::plan::Observed;
 use crate::ui;
+use crate::workflow::Session;
 
 /// The consent to a change.
 #[derive(Debug, Clone, Copy, Default, clap::Args)]
@@ -33,6 +37,22 @@ impl Consent {
             return Ok(());
         }
         self.ask(&format!("Cluster {cluster}: {action}?"))
+    }
+
+    /// Does the same after the warnings for the nodes that the command drains.
+    pub(super) async fn confirm_drains(
+        self,
+        args: &ClusterArgs,
+        session: &Session,
+        drained: impl FnOnce(&Observed) -> Vec<NodeName>,
+        action: &str,
+    ) -> Result<(), CliError> {
+        if self.is_needed(args) {
+            let observed = session.observe().await;
+            let warnings = Box::pin(session.drain_warnings(&observed, &drained(&observed))).await;
+            warnings.iter().for_each(|warning| args.output.print_warning(warning));
+        }
+        self.confirm(args, &session.loaded.spec.name, action)
     }
 
     /// Asks a question such as "Apply this plan to cluster lab?", unless `--yes` was given.

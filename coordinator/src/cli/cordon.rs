@@ -19,6 +19,7 @@ use crate::workflow::Session;
 /// Pods of DaemonSets and static pods stay. The data in emptyDir volumes is lost. Several nodes are
 /// all cordoned first, so that no pod moves twice, and then drained one at a time.
 #[derive(Debug, clap::Args)]
+#[command(arg = super::cluster::skip_gates_arg())]
 pub(super) struct DrainArgs {
     #[command(flatten)]
     evictions: EvictionArgs,
@@ -34,13 +35,11 @@ impl DrainArgs {
         let CordonArgs { names, dry_run, cluster } = &self.nodes;
         let session = self.nodes.open()?;
         if !dry_run {
-            self.consent.confirm(
-                cluster,
-                &session.loaded.spec.name,
-                &format!("drain {}", listed(names)),
-            )?;
+            let action = format!("drain {}", listed(names));
+            self.consent.confirm_drains(cluster, &session, |_| names.clone(), &action).await?;
         }
-        if names.len() > 1 && !dry_run {
+        // A gate that stays closed must leave no node cordoned.
+        if names.len() > 1 && !dry_run && session.loaded.spec.custom.upkeep.gates.is_empty() {
             let exit = self.nodes.each(&session, |node| scheduling(node, true)).await?;
             if exit != Exit::Success {
                 return Ok(exit);

@@ -27,6 +27,7 @@ use crate::workflow::{self, DrillCourse, DrillRequest, Notice, Observer, Workflo
 /// while `quorate doctor` finds no problem and the cluster has the redundancy for them. Each fault
 /// ends by itself on its node, even if this command is killed.
 #[derive(Debug, clap::Args)]
+#[command(arg = super::cluster::skip_gates_arg())]
 pub(super) struct DrillArgs {
     /// Inject these faults, instead of all that the cluster can tolerate
     #[arg(long = "fault", value_name = "NAME", num_args = 1.., value_delimiter = ',', value_parser = fault())]

@@ -19,6 +19,7 @@ pub(super) enum EndpointCommand {
 /// new endpoint, and the old one works until you remove it from spec.kubeadm.certSANs. API servers
 /// keep running.
 #[derive(Debug, clap::Args)]
+#[command(arg = super::cluster::skip_gates_arg())]
 pub(super) struct ChangeArgs {
     /// Show the plan without changing anything
     #[arg(long)]

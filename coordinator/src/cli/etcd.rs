@@ -34,6 +34,7 @@ pub(super) struct StatusArgs {
 /// Defragments one member at a time, the leader last. That member serves no requests meanwhile. If
 /// etcd is full, or more than half of its quota is in use, old revisions are compacted first.
 #[derive(Debug, clap::Args)]
+#[command(arg = super::cluster::skip_gates_arg())]
 pub(super) struct DefragArgs {
     /// Show the plan without changing anything
     #[arg(long)]

@@ -1,4 +1,4 @@
-//! `quorate node maintain`: reboots nodes one at a time, or hands them over to a person.
+//! `quorate node maintain`: updates or reboots nodes one at a time, or hands them over to a person.
 
 use jiff::Timestamp;
 use quorate_proto::NodeName;
@@ -9,16 +9,19 @@ use super::confirm::Consent;
 use super::cordon::listed;
 use super::procedure::{judge, run, show};
 use super::{CliError, ClusterArgs, Exit};
+use crate::plan::Observed;
+use crate::spec::UpdateClass;
 use crate::ui::plan_text::Detail;
-use crate::workflow::{HandOverRequest, MaintainRequest, Selection};
+use crate::workflow::{HandOverRequest, MaintainRequest, Selection, UpdateRequest};
 
-/// Reboot nodes one at a time, or drain them for work on their machines
+/// Update or reboot nodes one at a time, or drain them for work on their machines
 ///
 /// Several workers reboot together if updates.maxUnavailable of the specification allows it. Each
 /// node is drained first, and accepts pods again when it is Ready. No control plane is rebooted
 /// while another one is down. With at least three control planes and two load balancers the cluster
 /// remains available. The data in emptyDir volumes is lost.
 #[derive(Debug, clap::Args)]
+#[command(arg = super::cluster::skip_gates_arg())]
 pub(super) struct MaintainArgs {
     /// Names of the nodes
     #[arg(value_name = "NAME", required_unless_present = "all")]
@@ -27,11 +30,17 @@ pub(super) struct MaintainArgs {
     #[arg(long, conflicts_with = "names")]
     all: bool,
     /// Reboot the nodes
-    #[arg(long, required_unless_present_any = ["reboot_if_required", "until_uncordoned"])]
+    #[arg(long, required_unless_present_any = ["reboot_if_required", "until_uncordoned", "update"])]
     reboot: bool,
     /// Reboot only nodes that have a new kernel, or the file /run/reboot-required
     #[arg(long, conflicts_with = "reboot")]
     reboot_if_required: bool,
+    /// Install these updates of the operating system, and reboot the nodes that need it
+    ///
+    /// One node goes first, and the others get the same versions. Held packages and edited
+    /// configuration files stay as they are. A failure stops the command.
+    #[arg(long, value_name = "WHICH", conflicts_with_all = ["reboot", "until_uncordoned", "run", "booted_before"])]
+    update: Option<UpdateClass>,
     /// Drain the nodes one at a time, and wait for each until you have uncordoned it with `kubectl
     /// uncordon` or `quorate node uncordon`
     ///
@@ -66,16 +75,31 @@ impl MaintainArgs {
         let Self { cluster, .. } = self;
         let session = cluster.open()?;
         if !self.dry_run {
-            let action = if self.until_uncordoned { "drain" } else { "drain and reboot" };
+            let action = match (self.until_uncordoned, self.update) {
+                (true, _) => "drain",
+                (false, Some(_)) => "drain, update and reboot",
+                (false, None) => "drain and reboot",
+            };
             let nodes = if self.all { "all nodes".to_owned() } else { listed(&self.names) };
-            self.consent.confirm(
-                cluster,
-                &session.loaded.spec.name,
-                &format!("{action} {nodes}"),
-            )?;
+            let drained = |observed: &Observed| {
+                if self.all { observed.nodes.keys().cloned().collect() } else { self.names.clone() }
+            };
+            self.consent
+                .confirm_drains(cluster, &session, drained, &format!("{action} {nodes}"))
+                .await?;
         }
         let reboots = self.request();
         let MaintainRequest { nodes, evictions, pods, .. } = reboots.clone();
+        if let Some(class) = self.update {
+            let request = UpdateRequest { nodes, class, evictions, pods };
+            if !self.dry_run {
+                return run(cluster, &session, &request, false).await;
+            }
+            let Some(first) = judge(cluster, &session, &request).await?.into_iter().next() else {
+                return Ok(Exit::Success);
+            };
+            return show(cluster, &session, &first, &[], Detail::Full).await;
+        }
         let hand_over = HandOverRequest { nodes, evictions, pods };
         let first = match (self.until_uncordoned, self.dry_run) {
             (false, false) => return run(cluster, &session, &reboots, false).await,

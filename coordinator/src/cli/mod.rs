@@ -50,6 +50,7 @@ mod status;
 mod terminal;
 mod trust;
 mod up;
+mod updates;
 mod upgrade;
 mod verify;
 
@@ -106,11 +107,11 @@ enum Command {
     /// Write, validate and explain a cluster specification
     #[command(subcommand)]
     Spec(spec::SpecCommand),
-    /// Install clusters on nodes that have no access to the internet
+    /// Install clusters in an air-gapped network
     #[command(subcommand)]
     Bundle(bundle::BundleCommand),
     Init(init::InitArgs),
-    /// Copy the state folder
+    /// Copy the state directory
     #[command(subcommand)]
     State(state::StateCommand),
     Adopt(adopt::AdoptArgs),
@@ -120,7 +121,7 @@ enum Command {
     /// Enrol, rejoin, replace, remove, drain and reboot nodes
     #[command(subcommand)]
     Node(node::NodeCommand),
-    /// Issue credentials to operators on other machines, and links to the page
+    /// Issue credentials to operators on other machines, and links to the dashboard
     #[command(subcommand)]
     Operator(operator::OperatorCommand),
     /// Show and renew the certificates of Kubernetes and etcd
@@ -130,7 +131,7 @@ enum Command {
     #[command(subcommand)]
     Backup(backup::BackupCommand),
     Restore(restore::RestoreArgs),
-    /// Show the databases of etcd, and free space in them
+    /// Show the etcd databases, and free space in them
     #[command(subcommand)]
     Etcd(etcd::EtcdCommand),
     /// Manage certificates and the trust between nodes and operators
@@ -221,7 +222,7 @@ mod tests {
         text.replace(folder.to_str().unwrap(), "FOLDER")
     }
 
-    /// The smallest specification.
+    /// The smallest specification. Commands call its agent on the loopback interface.
     pub(crate) const SPEC: &str = "\
 apiVersion: quorate.dev/v1alpha1
 kind: Cluster
@@ -231,6 +232,6 @@ spec:
   endpoint: {host: 10.0.0.11}
   network: {plugin: none}
   nodes:
-  - {name: cp-1, address: 10.0.0.11, roles: [control-plane]}
+  - {name: cp-1, address: 10.0.0.11, agentAddress: 127.0.0.1, agentPort: 1, roles: [control-plane]}
 ";
 }

@@ -1,5 +1,5 @@
 //! `quorate node`: `token` is here, other subcommands are in `nodes`, `claim`, `remove`, `replace`,
-//! `repair`, `cordon` and `maintain`.
+//! `repair`, `cordon`, `maintain` and `updates`.
 
 use std::time::{Duration, SystemTime};
 
@@ -15,6 +15,7 @@ use super::nodes::{ApproveArgs, ListArgs};
 use super::remove::RemoveArgs;
 use super::repair::RejoinArgs;
 use super::replace::ReplaceArgs;
+use super::updates::UpdatesArgs;
 use super::{CliError, Exit, SiteArgs};
 use crate::site::TokenTerms;
 use crate::spec::{self, Role};
@@ -40,6 +41,7 @@ pub(super) enum NodeCommand {
     Uncordon(CordonArgs),
     Drain(DrainArgs),
     Maintain(MaintainArgs),
+    Updates(UpdatesArgs),
 }
 
 /// Create an enrolment token with which a node can enrol once, and print it
@@ -79,6 +81,7 @@ impl NodeCommand {
             Self::Cordon(args) => Box::pin(args.run(true)).await,
             Self::Uncordon(args) => Box::pin(args.run(false)).await,
             Self::Drain(args) => Box::pin(args.run()).await,
+            Self::Updates(args) => Box::pin(args.run()).await,
             Self::Maintain(args) => Box::pin(args.run()).await,
         }
     }

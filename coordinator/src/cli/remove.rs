@@ -17,6 +17,7 @@ use crate::workflow::RemoveRequest;
 /// Use it for a machine that is permanently lost, or whose join did not complete. Remove the node
 /// from the specification first. Without --reset nothing is changed on the machine itself.
 #[derive(Debug, clap::Args)]
+#[command(arg = super::cluster::skip_gates_arg())]
 pub(super) struct RemoveArgs {
     /// Name of the node, which must not be in the specification any more
     name: NodeName,
@@ -51,11 +52,10 @@ impl RemoveArgs {
         let (session, request) = (cluster.open()?, self.request());
         if !self.dry_run {
             let reset = if self.reset { ", and delete its data" } else { "" };
-            self.consent.confirm(
-                cluster,
-                &session.loaded.spec.name,
-                &format!("remove {}{reset}", self.name),
-            )?;
+            let action = format!("remove {}{reset}", self.name);
+            self.consent
+                .confirm_drains(cluster, &session, |_| vec![self.name.clone()], &action)
+                .await?;
             return run(cluster, &session, &request, false).await;
         }
         let procedure = Procedure::Remove(judge(cluster, &session, &request).await?);

@@ -17,6 +17,7 @@ use crate::workflow::{ReplaceCourse, ReplaceRequest};
 /// removed before NEW joins. Kubernetes and etcd are also removed from OLD's machine if its agent
 /// is reachable. Remove OLD from the specification at the end.
 #[derive(Debug, clap::Args)]
+#[command(arg = super::cluster::skip_gates_arg())]
 pub(super) struct ReplaceArgs {
     /// Name of the node to replace
     old: NodeName,

@@ -17,6 +17,7 @@ use crate::workflow::{Applied, SavedPlan, up};
 /// surveys new machines, shows the plan, asks, applies it, and merges the kubeconfig into yours.
 /// Run it again after an interruption, or an edit of the specification.
 #[derive(Debug, clap::Args)]
+#[command(arg = super::cluster::skip_gates_arg())]
 pub(super) struct UpArgs {
     #[command(flatten)]
     consent: Consent,

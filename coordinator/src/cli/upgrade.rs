@@ -1,15 +1,20 @@
 //! `quorate upgrade`: upgrades Kubernetes on a running cluster.
 
 use quorate_proto::{NodeName, Version};
+use tokio::time::Instant;
+use uuid::Uuid;
 
 use super::args::{BackupArgs, EvictionArgs};
 use super::confirm::Consent;
-use super::procedure::{exit_of, judge, print_plan, run};
+use super::procedure::{carry_out, exit_of, judge, print_plan, run};
+use super::terminal::Terminal;
 use super::{CliError, ClusterArgs, Exit, warn};
-use crate::procedure::Procedure;
-use crate::ui;
+use crate::plan::{Observed, older_kubelets};
+use crate::procedure::{BackupDrill, Procedure, Rehearse};
+use crate::status::readiness::Grade;
 use crate::ui::plan_text::{self, Detail};
-use crate::workflow::{Session, UpgradeRequest};
+use crate::ui::{self, upkeep_text};
+use crate::workflow::{Session, UpgradeRequest, WorkflowError, upgrade_check};
 
 /// Upgrade Kubernetes on a running cluster to the version in the specification
 ///
@@ -20,10 +25,27 @@ use crate::workflow::{Session, UpgradeRequest};
 /// An external etcd comes first: it changes to the version in spec.etcd.external, one member after
 /// the other.
 #[derive(Debug, clap::Args)]
+#[command(arg = super::cluster::skip_gates_arg())]
 pub(super) struct UpgradeArgs {
     /// Show the plan without changing anything
     #[arg(long)]
     dry_run: bool,
+    /// Report what would stop the upgrade, or break after it, without changing anything
+    ///
+    /// It checks the path of versions, removed APIs and their clients, the kubeVersion of charts,
+    /// the network plugin, containerd, PodDisruptionBudgets and gates. The exit code is 4 if one of
+    /// them blocks, or is unknown.
+    #[arg(long, group = "trial", conflicts_with_all = ["dry_run", "canary", "pause_after"])]
+    check: bool,
+    /// Do the same, then let the next version's API server read all objects of the newest backup
+    ///
+    /// It runs on the loopback interface of a control plane, with the arguments in the
+    /// specification, and does not touch the cluster.
+    #[arg(long, group = "trial", conflicts_with_all = ["dry_run", "canary", "pause_after"])]
+    rehearse: bool,
+    /// Check or rehearse this version instead of that in the specification
+    #[arg(long, value_name = "VERSION", requires = "trial")]
+    to: Option<Version>,
     /// Replace the components of this node only, to check it before the other nodes
     #[arg(long, value_name = "NODE")]
     canary: Option<NodeName>,
@@ -60,6 +82,9 @@ impl UpgradeArgs {
     pub(super) async fn run(&self) -> Result<Exit, CliError> {
         let session = self.cluster.open()?;
         warn(&session.loaded);
+        if self.check || self.rehearse {
+            return Box::pin(self.try_out(&session)).await;
+        }
         let request = UpgradeRequest {
             via: self.via.clone(),
             file: self.cluster.file.clone(),
@@ -73,11 +98,9 @@ impl UpgradeArgs {
         };
         if !self.dry_run {
             let spec = &session.loaded.spec;
-            self.consent.confirm(
-                &self.cluster,
-                &spec.name,
-                &format!("upgrade to Kubernetes {}", spec.version),
-            )?;
+            let drained = |observed: &Observed| Vec::from_iter(older_kubelets(spec, observed));
+            let action = format!("upgrade to Kubernetes {}", spec.version);
+            self.consent.confirm_drains(&self.cluster, &session, drained, &action).await?;
             return run(&self.cluster, &session, &request, self.timings).await;
         }
         // The plans for later versions depend on the result of the first.
@@ -88,6 +111,29 @@ impl UpgradeArgs {
             }
             None => Ok(Exit::Success),
         }
+    }
+
+    /// Checks the upgrade, and rehearses its first part.
+    async fn try_out(&self, session: &Session) -> Result<Exit, CliError> {
+        let (cluster, to) = (&self.cluster, self.to.unwrap_or(session.loaded.spec.version));
+        let terminal = Terminal::new(&cluster.output);
+        let checked = upgrade_check::check(session, &cluster.file, (&self.via, to), &terminal);
+        let (readiness, first) = Box::pin(checked).await?;
+        cluster.output.print_result(&readiness, || upkeep_text::readiness(&readiness));
+        let exit = if readiness.grade() > Grade::Warning { Exit::Blocked } else { Exit::Success };
+        if !self.rehearse {
+            return Ok(exit);
+        }
+        let spec = &first.loaded.spec;
+        let drill = BackupDrill::of(spec, &first.observe().await).map_err(WorkflowError::from)?;
+        let rehearse = Procedure::Rehearse(Rehearse {
+            id: Uuid::now_v7().to_string(),
+            to: spec.version,
+            drill,
+        });
+        let rehearsed =
+            Box::pin(carry_out(cluster, first, rehearse, Instant::now(), self.timings)).await?;
+        Ok(if rehearsed == Exit::Success { exit } else { rehearsed })
     }
 
     /// Shows the plan, how long its restarts took before, and what etcd tolerates meanwhile.

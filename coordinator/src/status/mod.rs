@@ -9,6 +9,7 @@ mod databases;
 mod etcd;
 mod next;
 mod node;
+pub(crate) mod readiness;
 mod summary;
 #[cfg(test)]
 mod tests;

@@ -30,6 +30,7 @@ pub mod summary;
 mod tests;
 pub(crate) mod timeline;
 pub mod trust_text;
+pub(crate) mod upkeep_text;
 
 use std::io::{self, IsTerminal as _};
 use std::ops::Range;

@@ -290,6 +290,8 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
         self.record_run()?;
         let reboots = if let Procedure::Maintain(it) = procedure.plain() {
             it.boots.keys().next().cloned()
+        } else if let Procedure::Update(it) = procedure.plain() {
+            it.packages.keys().next().cloned()
         } else {
             None
         };

@@ -169,7 +169,7 @@ impl MaintainRequest {
     }
 
     /// Returns the machines of the selected nodes.
-    fn machines<'a>(
+    pub(super) fn machines<'a>(
         &self,
         spec: &'a ClusterSpec,
         observed: &'a Observed,

@@ -9,6 +9,7 @@ pub mod agent_upgrade;
 mod applied;
 mod auto_join;
 pub mod destroy;
+mod drains;
 mod drill;
 mod error;
 mod flow;
@@ -26,13 +27,16 @@ pub(crate) mod repair;
 mod replace;
 mod restore;
 mod roles;
+pub(crate) mod rollout;
 mod rotate_roots;
 mod saved_plan;
 mod selection;
 mod session;
 pub(crate) mod team;
 pub mod up;
+mod update;
 mod upgrade;
+pub(crate) mod upgrade_check;
 
 use std::time::Duration;
 
@@ -61,6 +65,7 @@ use serde::de::DeserializeOwned;
 pub(crate) use session::load;
 pub use session::{Paths, Session};
 use tracing::{Instrument as _, info_span};
+pub(crate) use update::UpdateRequest;
 pub use upgrade::UpgradeRequest;
 
 use crate::procedure::Procedure;

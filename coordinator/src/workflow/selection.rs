@@ -20,7 +20,7 @@ pub enum Selection {
 
 impl Selection {
     /// Returns the named nodes, or all suitable ones, in the order of the specification.
-    pub(super) fn of<'s>(
+    pub(crate) fn of<'s>(
         &self,
         spec: &'s ClusterSpec,
         is_suitable: impl Fn(&NodeSpec) -> bool,

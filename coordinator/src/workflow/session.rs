@@ -45,6 +45,7 @@ pub struct Session {
     trust: Option<TrustCalls>,
     /// Whether its commands take the lease from another one, instead of waiting.
     pub(crate) takes_over: bool,
+    skips_gates: bool,
 }
 
 impl Paths {
@@ -95,14 +96,35 @@ impl Session {
         let fleet = Arc::new(GrpcFleet::over(channels.clone(), paths.anchors()?));
         let trust = TrustCalls::over(channels);
         let calls = Some(trust.clone());
-        Ok((Self { loaded, fleet, paths, operator, site, trust: calls, takes_over: false }, trust))
+        Ok((
+            Self {
+                loaded,
+                fleet,
+                paths,
+                operator,
+                site,
+                trust: calls,
+                takes_over: false,
+                skips_gates: false,
+            },
+            trust,
+        ))
     }
 
     /// Opens the state folder, and calls nodes through this fleet. Its runs neither send the trust
     /// bundle nor renew the certificates of agents.
     pub fn over(loaded: Loaded, paths: Paths, fleet: Arc<dyn Fleet>) -> Result<Self, SiteError> {
         let (operator, site) = paths.open()?;
-        Ok(Self { loaded, fleet, paths, operator, site, trust: None, takes_over: false })
+        Ok(Self {
+            loaded,
+            fleet,
+            paths,
+            operator,
+            site,
+            trust: None,
+            takes_over: false,
+            skips_gates: false,
+        })
     }
 
     /// Opens the same cluster with another specification, such as one without a removed node.
@@ -111,7 +133,17 @@ impl Session {
             Some(_) => Self::open(loaded, self.paths.clone()),
             None => Self::over(loaded, self.paths.clone(), Arc::clone(&self.fleet)),
         };
-        Ok(Self { takes_over: self.takes_over, ..session? })
+        let mut session = Self { takes_over: self.takes_over, ..session? };
+        if self.skips_gates {
+            session.skip_gates();
+        }
+        Ok(session)
+    }
+
+    /// Lets no run of this session, or of those derived from it, wait for gates.
+    pub(crate) fn skip_gates(&mut self) {
+        self.skips_gates = true;
+        self.loaded.spec.custom.upkeep.gates.clear();
     }
 
     /// Opens it again with new credentials. Those of a session expire within a day.
@@ -248,6 +280,14 @@ impl Session {
             (assessed, _) => assessed?,
         };
         Box::pin(super::preview::complete(self, &mut found)).await;
+        let drained = Vec::from_iter(
+            found.plan.steps.iter().filter_map(|it| it.step.drained_node()).cloned(),
+        );
+        let risks = Box::pin(self.drain_warnings(&found.observed, &drained)).await;
+        found
+            .plan
+            .warnings
+            .extend(risks.into_iter().map(|it| Warning::Risk { reason: Box::new(it) }));
         let other =
             self.password_tag()?.and_then(|it| backup_password::warning(it, &found.observed));
         found.plan.warnings.extend(other);
