@@ -22,7 +22,7 @@ impl Cluster {
         cluster
     }
 
-    fn move_in(&self) {
+    pub(crate) fn move_in(&self) {
         self.in_node(
             "cp-2",
             &format!(

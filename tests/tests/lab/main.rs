@@ -62,5 +62,6 @@ mod topologies;
 mod trust;
 mod upgrade;
 mod upgrade_chain;
+mod upkeep;
 mod web;
 mod wrong_data;

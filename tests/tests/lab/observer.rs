@@ -83,11 +83,17 @@ pub(crate) fn fewest_replicas<T>(command: impl FnOnce() -> T) -> (T, Option<usiz
     })
 }
 
-/// Counts the processes of the StatefulSet. The API would not show a machine that reboots.
 fn replicas() -> usize {
-    let processes = fs::read_dir("/proc").unwrap().flatten();
-    let lines = processes.filter_map(|process| fs::read(process.path().join("cmdline")).ok());
-    lines.filter(|line| line == b"/pause\0tenant-db\0").count()
+    replica_processes().len()
+}
+
+/// Returns the processes of the StatefulSet. The API would not show a machine that reboots.
+pub(crate) fn replica_processes() -> Vec<u32> {
+    let is_replica = |it: &fs::DirEntry| {
+        fs::read(it.path().join("cmdline")).is_ok_and(|it| it == b"/pause\0tenant-db\0")
+    };
+    let processes = fs::read_dir("/proc").unwrap().flatten().filter(is_replica);
+    processes.filter_map(|it| it.file_name().to_str()?.parse().ok()).collect()
 }
 
 fn text<'a>(value: &'a Value, pointer: &str) -> &'a str {
