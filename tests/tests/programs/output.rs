@@ -52,7 +52,7 @@ const LINES: &[(&str, i32)] = &[
     ("node cordon cp-1", 4),
     ("node uncordon cp-1", 4),
     ("node drain cp-1 cp-2", 2),
-    ("node updates", 1),
+    ("node updates", 0),
     ("node maintain cp-1 --reboot --dry-run", 2),
     ("agent upgrade -f missing.yaml", 3),
     ("logs cp-1 kubelet --context none", 2),

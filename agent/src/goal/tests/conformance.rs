@@ -83,7 +83,9 @@ fn samples() -> Vec<Sample> {
         sample(time_servers(), FakeHost::bare),
         sample(files::goal(Some("first")), files::with_own_file),
         sample(rehearsed(), || {
-            FakeHost::with_packages(&["containerd", "kubeadm", "kubelet", "restic"])
+            let host = FakeHost::with_packages(&["containerd", "kubeadm", "kubelet", "restic"]);
+            host.state().put("/etc/quorate/backup.key", "password");
+            host
         }),
         sample(api_server_files(), FakeHost::bare),
         sample(firewall(), || {
