@@ -13,8 +13,8 @@ use k8s_openapi::api::core::v1::{
 use kube::ResourceExt as _;
 use kube::api::ListParams;
 use kube::core::{Selector, SelectorExt as _};
-use quorate_proto::NodeName;
 use quorate_proto::inquiry::Item;
+use quorate_proto::{NodeName, quantity};
 
 use crate::host::{Host, Result};
 use crate::kubernetes::{all, full_name, list, nodes, pods};
@@ -109,7 +109,9 @@ impl Place {
             labels: node.labels().clone(),
             taints: nodes::repelling_taints(node).cloned().collect(),
             is_open: nodes::is_ready(node) && !nodes::is_cordoned(node),
-            free: allocatable.map(|(name, it)| (name.clone(), quantity(&it.0))).collect(),
+            free: allocatable
+                .map(|(name, it)| (name.clone(), quantity(&it.0).unwrap_or_default()))
+                .collect(),
         }
     }
 
@@ -144,7 +146,9 @@ impl Tenant {
         let mut requests = Amounts::from([("pods".to_owned(), 1.0)]);
         let of = |container: &Container| {
             let all = container.resources.iter().flat_map(|it| it.requests.iter().flatten());
-            Vec::from_iter(all.map(|(name, it)| (name.clone(), quantity(&it.0))))
+            Vec::from_iter(
+                all.map(|(name, it)| (name.clone(), quantity(&it.0).unwrap_or_default())),
+            )
         };
         let is_sidecar = |it: &&Container| it.restart_policy.is_some();
         let sidecars = spec.init_containers.iter().flatten().filter(is_sidecar);
@@ -235,17 +239,6 @@ fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
     covers(&toleration.key, &taint.key)
         && covers(&toleration.effect, &taint.effect)
         && (toleration.operator.as_deref() == Some("Exists") || own == its)
-}
-
-/// Parses a quantity of Kubernetes, such as `100m` or `2Gi`.
-fn quantity(text: &str) -> f64 {
-    let number = text.trim_end_matches(char::is_alphabetic);
-    let unit = text.strip_prefix(number).unwrap_or_default();
-    let base: f64 = if unit.ends_with('i') { 1024.0 } else { 1000.0 };
-    let units = (-3..).zip(["n", "u", "m", "", "kK", "M", "G", "T", "P", "E"]);
-    let mut units = units.filter(|(_, it)| unit.starts_with(|first| it.contains(first)));
-    number.parse::<f64>().unwrap_or_default()
-        * base.powi(units.next().map_or(0, |(power, _)| power))
 }
 
 #[cfg(test)]
