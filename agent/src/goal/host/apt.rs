@@ -73,14 +73,7 @@ impl PackageManager for Apt {
         }
         let activity = "dpkg --configure -a, after an interruption";
         work.progress.doing(ActivityKind::Packages, activity);
-        let options = ["--force-confdef", "--force-confold", "--configure", "--pending"];
-        let mut command = Command::new("dpkg", &options).within(DEADLINE);
-        command.env = environment();
-        match run(host, &Unit::new(Profile::Packages, command), work).await {
-            // apt repairs packages whose dependencies were never unpacked.
-            Ok(()) | Err(HostError::Failed { .. }) => {}
-            Err(error) => return Err(error),
-        }
+        configure_pending(host, work, DEADLINE).await?;
         let command = with_sources(host, apt_get(&["--fix-broken", "install"])).await?;
         let unit = Unit::new(Profile::Packages, command);
         download::patiently(host, work, ActivityKind::Packages, || run(host, &unit, work)).await?;
@@ -258,6 +251,16 @@ impl PackageManager for Apt {
         let files = vec![(file.name.clone(), Secret::new(file.text.clone()))];
         let command = command.within(LISTS_DEADLINE);
         run(host, &Unit::new(Profile::Packages, command).with_files(files), work).await
+    }
+}
+
+/// Completes an interrupted dpkg. apt repairs, or reports again, the packages that fail here.
+async fn configure_pending(host: &dyn Host, work: &Work<'_>, deadline: Duration) -> Result<()> {
+    let options = ["--force-confdef", "--force-confold", "--configure", "--pending"];
+    let command = Command { env: environment(), ..Command::new("dpkg", &options) };
+    match run(host, &Unit::new(Profile::Packages, command.within(deadline)), work).await {
+        Ok(()) | Err(HostError::Failed { .. }) => Ok(()),
+        Err(error) => Err(error),
     }
 }
 

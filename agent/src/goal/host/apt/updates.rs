@@ -6,9 +6,9 @@ use std::time::Duration;
 use quorate_proto::ActivityKind;
 use quorate_proto::inquiry::PendingUpdate;
 
-use super::{JOURNAL, apt_get, environment, parse_states, run, with_sources, with_status};
+use super::{JOURNAL, apt_get, configure_pending, parse_states, run, with_sources, with_status};
 use crate::goal::Work;
-use crate::host::{Command, Host, HostError, Profile, Result, Unit};
+use crate::host::{Command, Host, Profile, Result, Unit};
 
 /// For several kernels, with their initramfs and modules of DKMS.
 const DEADLINE: Duration = Duration::from_hours(1);
@@ -37,14 +37,9 @@ pub(super) async fn pending(host: &dyn Host) -> Result<Vec<PendingUpdate>> {
 }
 
 pub(super) async fn upgrade(host: &dyn Host, work: &Work<'_>, due: &[PendingUpdate]) -> Result<()> {
-    // apt refuses to run after an interrupted dpkg, and reports again what fails here.
+    // apt refuses to run after an interrupted dpkg.
     if !host.list(JOURNAL).await?.is_empty() {
-        let options = ["--force-confdef", "--force-confold", "--configure", "--pending"];
-        let command = Command { env: environment(), ..Command::new("dpkg", &options) };
-        match run(host, &Unit::new(Profile::Packages, command.within(DEADLINE)), work).await {
-            Ok(()) | Err(HostError::Failed { .. }) => {}
-            Err(error) => return Err(error),
-        }
+        configure_pending(host, work, DEADLINE).await?;
     }
     work.progress.doing(ActivityKind::Packages, format!("apt-get upgrades {} packages", due.len()));
     let mut command = apt_get(&["--only-upgrade", "--no-install-recommends", "install", "--"]);
