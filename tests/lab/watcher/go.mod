@@ -1,0 +1,3 @@
+module quorate.dev/lab/watcher
+
+go 1.26
