@@ -316,6 +316,18 @@ impl LinuxHost {
     }
 }
 
+/// Returns the leader that most voters of the newest term report.
+///
+/// A member without a connection to the others may still report the leader of an older term. It
+/// may also report none in the current term, which its pre-votes do not raise.
+fn leader(voters: &[&StatusResponse]) -> Option<u64> {
+    let term = voters.iter().map(|status| status.raft_term).max()?;
+    let newest = voters.iter().filter(|status| status.raft_term == term);
+    let (led, leaderless): (Vec<u64>, Vec<u64>) =
+        newest.map(|status| status.leader).partition(|leader| *leader != 0);
+    led.first().copied().filter(|_| led.len() > leaderless.len())
+}
+
 /// Combines the list of members with the status that each reports.
 fn judge(cluster_id: u64, members: Vec<Member>, statuses: &[Option<StatusResponse>]) -> EtcdFacts {
     let of_this_cluster =
@@ -323,9 +335,7 @@ fn judge(cluster_id: u64, members: Vec<Member>, statuses: &[Option<StatusRespons
     let voters = members.iter().zip(statuses).filter(|(member, _)| !member.is_learner);
     let answers: Vec<&StatusResponse> =
         voters.filter_map(|(_, status)| status.as_ref()).filter(of_this_cluster).collect();
-    // A member without connection to the others still reports the leader of an older term.
-    let newest = answers.iter().max_by_key(|status| status.raft_term);
-    let leader = newest.map(|status| status.leader).filter(|leader| *leader != 0);
+    let leader = leader(&answers);
     let healthy = |status: &Option<StatusResponse>| {
         // Alarms, such as NOSPACE, are among a status's errors.
         let is_healthy =
@@ -398,6 +408,26 @@ mod tests {
         let facts = judge(7, members, &statuses);
         assert_eq!(facts.leader, Some(2));
         assert_eq!(healthy(&facts), [true, true, false, false]);
+    }
+
+    #[test]
+    fn isolated_member_does_not_hide_the_leader() {
+        for isolated in 0..3 {
+            let members = vec![member(1, "a"), member(2, "b"), member(3, "c")];
+            let leader = if isolated == 0 { 2 } else { 1 };
+            let statuses =
+                [0, 1, 2].map(|at| Some(status(5, if at == isolated { 0 } else { leader })));
+            let facts = judge(7, members, &statuses);
+            assert_eq!(facts.leader, Some(leader));
+            assert_eq!(healthy(&facts), [0, 1, 2].map(|at| at != isolated));
+        }
+    }
+
+    #[test]
+    fn leader_without_followers_is_none() {
+        let members = vec![member(1, "a"), member(2, "b"), member(3, "c")];
+        let statuses = [Some(status(5, 0)), Some(status(5, 0)), Some(status(5, 3))];
+        assert_eq!(judge(7, members, &statuses).leader, None);
     }
 
     #[test]
