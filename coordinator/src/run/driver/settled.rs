@@ -20,9 +20,9 @@ use crate::spec::ClusterSpec;
 /// Kubelets report changes every ten seconds.
 pub const SETTLING: Duration = Duration::from_secs(30);
 
-/// Checks every step of the specification. Repeats this for up to `SETTLING` while all nodes are
-/// reachable and the only differences are ones that Kubernetes resolves itself. `waiting` is called
-/// once, with the first findings.
+/// Checks every step of the specification. If the only differences are ones that Kubernetes resolves
+/// itself, repeats this for up to `SETTLING`, until there are none or a node is unreachable. `waiting`
+/// is called once, with the first findings.
 ///
 /// # Errors
 /// Returns the observed nodes, and the reasons why the steps cannot be planned.
@@ -39,7 +39,9 @@ pub async fn settled(
         let checked = check(fleet, spec, &Procedure::BringUp, seen).await;
         let checked = checked.and_then(|it| it.desired.require_all_nodes().map(|()| it));
         let checked = checked.map_err(|blocked| (observed, blocked.reasons()))?;
-        if !may_settle(&checked) || began.elapsed() >= SETTLING {
+        // What was satisfied a moment ago, such as a member before an election, may return too.
+        let has_waited = waiting.is_none();
+        if !may_settle(&checked, has_waited) || began.elapsed() >= SETTLING {
             return Ok(checked);
         }
         if let Some(report) = waiting.take() {
@@ -49,9 +51,9 @@ pub async fn settled(
     }
 }
 
-fn may_settle(Checks { desired, findings, observed, .. }: &Checks) -> bool {
+fn may_settle(Checks { desired, findings, observed, .. }: &Checks, has_waited: bool) -> bool {
     let mut differing = desired.differing(findings).peekable();
     observed.unreachable().next().is_none()
         && differing.peek().is_some()
-        && differing.all(|(step, _)| step.goal.is_awaited())
+        && (has_waited || differing.all(|(step, _)| step.goal.is_awaited()))
 }

@@ -38,6 +38,23 @@ async fn briefly_unready_pods_are_awaited() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn brief_difference_does_not_end_the_wait() {
+    let site = Site::new();
+    site.apply().await;
+    site.fleet.forget("cp-1", "system-pods-ready");
+    let fleet = site.fleet.clone();
+    tokio::spawn(async move {
+        sleep(Duration::from_secs(5)).await;
+        fleet.forget("cp-2", "sysctls");
+        sleep(Duration::from_secs(3)).await;
+        fleet.regain("cp-2", "sysctls");
+        fleet.regain("cp-1", "system-pods-ready");
+    });
+    let (_, differing, reported) = check(&site).await;
+    assert_eq!((differing, reported), (vec![], 1));
+}
+
+#[tokio::test(start_paused = true)]
 async fn lasting_difference_is_reported() {
     let site = Site::new();
     site.apply().await;
