@@ -55,6 +55,19 @@ impl Status {
         Ok(bits.map(|bits| Self { bits, owners: words.map(str::to_owned).collect() }))
     }
 
+    /// Does the same, and refuses a path at which no file of cluster.yaml may be written.
+    async fn of_target(host: &dyn Host, path: &str) -> Result<Option<Self>> {
+        if let Some(why) = NodeFile::objection(path) {
+            return Err(HostError::Refused(format!("{path} {why}: remove it from cluster.yaml")));
+        }
+        match Self::of(host, path).await? {
+            Some(status) if !status.is_file_or_link() => Err(HostError::Refused(format!(
+                "{path} is a directory or a device: name a file in cluster.yaml"
+            ))),
+            status => Ok(status),
+        }
+    }
+
     fn is_file_or_link(&self) -> bool {
         [0o100_000, 0o120_000].contains(&(self.bits & 0o170_000))
     }
@@ -83,17 +96,9 @@ async fn differences(
     entry: Option<&Entry>,
 ) -> Result<Vec<Drift>> {
     let path = &file.path;
-    if let Some(why) = NodeFile::objection(path) {
-        return Err(HostError::Refused(format!("{path} {why}: remove it from cluster.yaml")));
-    }
-    let Some(status) = Status::of(host, path).await? else {
+    let Some(status) = Status::of_target(host, path).await? else {
         return Ok(vec![Drift::new(path, "missing", "as specified")]);
     };
-    if !status.is_file_or_link() {
-        return Err(HostError::Refused(format!(
-            "{path} is a directory or a device: name a file in cluster.yaml"
-        )));
-    }
     let replaced = format!("as specified, with a copy in {ORIGINALS}");
     let Some(entry) = entry else {
         return Ok(vec![Drift::new(path, "not written by quorate", replaced).foreign()]);
@@ -231,8 +236,7 @@ impl<'a> Change<'a> {
     async fn put(&mut self, file: &NodeFile) -> Result<()> {
         let (host, path) = (self.host, file.path.as_str());
         let known = self.record.get(path).cloned();
-        let is_right = differences(host, file, known.as_ref()).await?.is_empty();
-        let (status, found) = (Status::of(host, path).await?, digest(host, path).await?);
+        let (status, found) = (Status::of_target(host, path).await?, digest(host, path).await?);
         let has_content = found.as_ref() == Some(&file.digest);
         let mut entry = known.clone().unwrap_or_default();
         (entry.restart, entry.is_secret) = (file.restart.clone(), file.is_secret);
@@ -242,9 +246,7 @@ impl<'a> Change<'a> {
         } else if found.is_some() && !has_content && found != entry.digest {
             self.keep_edits(path).await?;
         }
-        if is_right
-            || (has_content && status.as_ref().is_some_and(|it| it.differences(file).is_empty()))
-        {
+        if has_content && status.as_ref().is_some_and(|it| it.differences(file).is_empty()) {
             return self.set(path, Entry { digest: found, ..entry }).await;
         }
         let sent = self.work.material.and_then(|it| it.addons.get(NodeFiles::MATERIAL));
