@@ -144,7 +144,7 @@ add_base_repository() {
 make_rpms() {
     local key closure minor debs
     # `quorate bundle create` needs the last two.
-    TOOLS=$'createrepo_c createrepo-c\ndnf dnf\nrpm2archive rpm2cpio' install_missing
+    TOOLS=$'createrepo_c createrepo-c\ndnf dnf\nrpmkeys rpm\nrpm2archive rpm2cpio' install_missing
     if [[ $1 == "$DNF_5" ]]; then
         artefact "rpm-$1" dnf_root "$DEBIAN_13" "$ROOT_PACKAGES,$DNF_PACKAGES" "$1"
     else
