@@ -4,15 +4,12 @@
 
 INTERNET_HOSTS=(pkgs.k8s.io registry.k8s.io ghcr.io packages.cdn.test images.cdn.test)
 
-# standin_program OUT SOURCE-DIGEST
-standin_program() { CGO_ENABLED=0 go build -C "$LAB/internet" -buildvcs=false -trimpath -o "$1"; }
-
 # make_internet VERSION...
 make_internet() {
     local version
     TOOLS='openssl openssl' install_missing
     artefact outside outside_programs
-    artefact internet standin_program "$(cat "$LAB"/internet/* | sha256sum)"
+    make_own internet
     for version; do make_further_version "$version"; done
 }
 

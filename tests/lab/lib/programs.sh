@@ -93,10 +93,11 @@ make_further_version() {
     make_images_of "$1"
 }
 
-# watcher_program OUT SOURCE-DIGEST
-watcher_program() { CGO_ENABLED=0 go build -C "$LAB/watcher" -buildvcs=false -trimpath -o "$1"; }
+# own_program OUT DIRECTORY SOURCE-DIGEST
+own_program() { CGO_ENABLED=0 go build -C "$LAB/$2" -buildvcs=false -trimpath -o "$1"; }
 
-make_watcher() { artefact watcher watcher_program "$(cat "$LAB"/watcher/* | sha256sum)"; }
+# make_own DIRECTORY: builds a Go program of the lab.
+make_own() { artefact "$1" own_program "$1" "$(cat "$LAB/$1"/* | sha256sum)"; }
 
 # Everything that `lab prepare` builds. Each line of output is one step; the steps are listed first,
 # then executed.
@@ -104,7 +105,7 @@ prepare_all() {
     local version step steps=(make_keys "make_debian $DEBIAN")
     for version in "${VERSIONS[@]}"; do steps+=("make_kubernetes $version"); done
     [[ -z $CONTAINERD_2 ]] || steps+=("make_containerd $UBUNTU_CONTAINERD" "make_containerd $NEWEST_CONTAINERD")
-    steps+=(make_coredns make_flanneld make_flannel_cni make_pause make_watcher make_debs make_repositories make_images)
+    steps+=(make_coredns make_flanneld make_flannel_cni make_pause 'make_own watcher' make_debs make_repositories make_images)
     STEPS=${#steps[@]}
     for step in "${steps[@]}"; do
         STEP=$((STEP + 1))
