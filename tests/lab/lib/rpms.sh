@@ -143,7 +143,7 @@ add_base_repository() {
 # make_rpms SUITE: builds a root file system with the dnf of a suite, and all its repositories.
 make_rpms() {
     local key closure minor debs
-    # `quorate bundle create` needs the last two.
+    # `quorate bundle create` needs the last three.
     TOOLS=$'createrepo_c createrepo-c\ndnf dnf\nrpmkeys rpm\nrpm2archive rpm2cpio' install_missing
     if [[ $1 == "$DNF_5" ]]; then
         artefact "rpm-$1" dnf_root "$DEBIAN_13" "$ROOT_PACKAGES,$DNF_PACKAGES" "$1"
