@@ -4,7 +4,8 @@
 use std::path::Path;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let protos = ["node.proto", "enrol.proto", "trust.proto", "etcd.proto", "cri.proto"];
+    let protos =
+        ["node.proto", "enrol.proto", "trust.proto", "etcd.proto", "cri.proto", "containerd.proto"];
     for proto in protos {
         println!("cargo:rerun-if-changed={proto}");
     }

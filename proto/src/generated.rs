@@ -33,3 +33,8 @@ pub mod etcd {
 pub mod cri {
     tonic::include_proto!("runtime.v1");
 }
+
+/// Of containerd.proto: the list of containerd's images.
+pub mod containerd {
+    tonic::include_proto!("containerd.services.images.v1");
+}

@@ -85,5 +85,7 @@ async fn new_workers_cost_the_other_nodes_nothing() {
     assert_eq!(fleet.changes()[3..5], changes[3..], "the first workers have changed");
     let many = idle_apply(&fleet).await;
     assert_eq!(many[..2], few[..2], "programs");
+    // The fake machine caches no output between calls, so these are more than on a node.
+    assert!(few[0] <= 26 && few[1] <= 14, "{:?} programs", &few[..2]);
     assert!(many[2] <= few[2] + 6 * 2, "{} and {} requests", few[2], many[2]);
 }

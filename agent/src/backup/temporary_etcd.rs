@@ -104,9 +104,7 @@ async fn newest_image(host: &dyn Host) -> Result<String> {
 
 /// Returns the images of etcd that containerd has.
 async fn images(host: &dyn Host) -> Result<Vec<String>> {
-    let list = Command::new("ctr", &["--namespace=k8s.io", "images", "ls", "--quiet"]);
-    let images = host.output_of(&list).await?;
-    Ok(images.lines().filter(|image| image.contains("/etcd:")).map(str::to_owned).collect())
+    Ok(host.image_names().await?.into_iter().filter(|image| image.contains("/etcd:")).collect())
 }
 
 /// Returns the version in a tag such as `3.6.6-0`.

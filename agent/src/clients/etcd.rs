@@ -4,7 +4,7 @@ mod agreement;
 mod keys;
 mod space;
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -16,8 +16,9 @@ use quorate_proto::generated::etcd::{
     Member, MemberAddRequest, MemberListRequest, MemberPromoteRequest, MemberRemoveRequest,
     MoveLeaderRequest, StatusRequest, StatusResponse,
 };
-use quorate_proto::{Divergence, EtcdDatabase, EtcdFacts, EtcdMember};
+use quorate_proto::{Divergence, EtcdDatabase, EtcdFacts, EtcdMember, Sha256};
 use rustls::ClientConfig;
+use rustls::client::Resumption;
 use tonic::transport::{Channel, Endpoint, Uri};
 use tonic::{Code, Status};
 
@@ -26,7 +27,7 @@ use super::etcd_snapshot;
 use super::tls::{self, Authority};
 use crate::host::linux::LinuxHost;
 use crate::host::{
-    Comparison, Etcd, EtcdValue, HostError, MemberChange, OWN_MEMBER as OWN, Result, Upkeep,
+    Comparison, Etcd, EtcdValue, HostError, MemberChange, OWN_MEMBER as OWN, Result, Upkeep, shared,
 };
 use crate::kubeadm::paths::{ETCD_CA, ETCD_CLIENT, ETCD_SERVER};
 
@@ -45,9 +46,12 @@ impl Etcd for LinuxHost {
     /// Lists the members at this node's own member or, as a learner does not serve the list, at
     /// `peers`; then requests the status of each.
     async fn etcd(&self, peers: &[String]) -> Result<EtcdFacts> {
-        let config = Arc::new(credentials().await?);
-        let list = first_list(&config, &[&OWN.map(str::to_owned), peers]).await?;
-        Ok(self.facts(&config, list).await)
+        let query = async {
+            let config = Arc::new(credentials().await?);
+            let list = first_list(&config, &[&OWN.map(str::to_owned), peers]).await?;
+            Ok(self.facts(&config, list).await)
+        };
+        shared::once(format!("etcd {peers:?}"), query).await
     }
 
     async fn etcd_at(&self, urls: &[String]) -> Result<EtcdFacts> {
@@ -170,6 +174,10 @@ async fn first_channel(config: &Arc<ClientConfig>, urls: &[String]) -> Result<Ch
 const IDENTITIES: [&str; 3] =
     ["/etc/kubernetes/pki/etcd/healthcheck-client", ETCD_SERVER, ETCD_CLIENT];
 
+/// The latest credentials, with the digests of their files. Loading an RSA key validates it, which
+/// takes longer than a request.
+static LOADED: Mutex<Option<([Sha256; 3], ClientConfig)>> = Mutex::new(None);
+
 async fn credentials() -> Result<ClientConfig> {
     let ca = tls::file(ETCD_CA).await?;
     let mut found = Err(HostError::Refused("this node has no certificate for etcd".to_owned()));
@@ -181,12 +189,20 @@ async fn credentials() -> Result<ClientConfig> {
     }
     let (path, certificate) = found?;
     let key = tls::secret_file(&format!("{path}.key")).await?;
+    let files = [&ca, &certificate, key.expose().as_bytes()].map(Sha256::of);
+    let mut loaded = LOADED.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some((_, config)) = loaded.as_ref().filter(|(of, _)| *of == files) {
+        return Ok(config.clone());
+    }
     let mut config = tls::client_config(&Authority {
         ca_pem: &ca,
         certificate_pem: &certificate,
         key_pem: key.expose().as_bytes(),
     })?;
     config.alpn_protocols = vec![b"h2".to_vec()];
+    // A resumed session would hide that a certificate has expired.
+    config.resumption = Resumption::disabled();
+    *loaded = Some((files, config.clone()));
     Ok(config)
 }
 

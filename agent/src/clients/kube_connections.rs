@@ -4,7 +4,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use http::header::{HOST, HeaderValue, USER_AGENT};
+use http::header::{ACCEPT, HOST, HeaderValue, USER_AGENT};
 use http::{Method, Request, Response};
 use http_body_util::{BodyExt as _, Either, Full, Limited};
 use hyper::body::{Bytes, Incoming};
@@ -17,7 +17,7 @@ use tower::BoxError;
 
 use super::tls;
 use crate::host::linux::Servers;
-use crate::host::{self, HostError, Result};
+use crate::host::{self, HostError, Result, shared};
 
 /// A running API server answers a read within milliseconds, and a starting one may take seconds.
 pub(super) const DEADLINE: Duration = Duration::from_secs(5);
@@ -28,6 +28,7 @@ const LARGEST_ANSWER: usize = 128 << 20;
 /// An older connection may lead to a machine that is gone.
 const REUSED_WITHIN: Duration = Duration::from_secs(10);
 const MOST_IDLE: usize = 8;
+const LARGEST_SHARED: usize = 256 << 10;
 
 pub(super) struct Connections {
     server: String,
@@ -48,8 +49,29 @@ impl Connections {
 
     async fn send(
         self: Arc<Self>,
-        mut request: Request<Body>,
+        request: Request<Body>,
     ) -> Result<Response<Either<Incoming, Full<Bytes>>>> {
+        let query = request.uri().query().unwrap_or_default();
+        let has = |option: &str| query.split('&').any(|it| it.starts_with(option));
+        if has("watch=true") {
+            return Ok(self.head(request).await?.1.map(Either::Left));
+        }
+        // The further pages of large lists would fill the memory.
+        let response = if request.method() == Method::GET && !has("continue=") {
+            // Each client has credentials of its own.
+            let key = format!("{self:p} {} {:?}", request.uri(), request.headers().get(ACCEPT));
+            shared::once_if(key, is_shared, Box::pin(self.whole(request))).await?
+        } else {
+            self.whole(request).await?
+        };
+        Ok(response.map(|body| Either::Right(Full::new(body))))
+    }
+
+    /// Sends a request, and returns its connection when the response begins.
+    async fn head(
+        &self,
+        mut request: Request<Body>,
+    ) -> Result<(SendRequest<Body>, Response<Incoming>)> {
         let server = HeaderValue::try_from(&self.server).map_err(|error| self.lost(error))?;
         let agent = HeaderValue::from_static(concat!("quorate/", env!("CARGO_PKG_VERSION")));
         request.headers_mut().extend([(HOST, server), (USER_AGENT, agent)]);
@@ -63,9 +85,11 @@ impl Connections {
         let (sender, response) =
             self.servers.answer(&self.server, &name(&self.server), deadline, head).await?;
         tracing::debug!(%method, %uri, status = response.status().as_u16(), "Kubernetes API");
-        if uri.query().is_some_and(|query| query.split('&').any(|it| it == "watch=true")) {
-            return Ok(response.map(Either::Left));
-        }
+        Ok((sender, response))
+    }
+
+    async fn whole(&self, request: Request<Body>) -> Result<Response<Bytes>> {
+        let (sender, response) = self.head(request).await?;
         let (head, body) = response.into_parts();
         let body = timeout(LONG_DEADLINE, Limited::new(body, LARGEST_ANSWER).collect()).await;
         let body = body.map_err(|error| self.lost(error))?.map_err(|error| self.lost(error))?;
@@ -73,7 +97,7 @@ impl Connections {
         if idle.len() < MOST_IDLE {
             idle.push((Instant::now(), sender));
         }
-        Ok(Response::from_parts(head, Either::Right(Full::new(body.to_bytes()))))
+        Ok(Response::from_parts(head, body.to_bytes()))
     }
 
     async fn connection(&self) -> Result<SendRequest<Body>> {
@@ -97,6 +121,11 @@ impl Connections {
     fn lost(&self, error: impl Into<BoxError>) -> HostError {
         HostError::unreachable(&name(&self.server), error)
     }
+}
+
+/// A request that is repeated after another status has to reach the server.
+fn is_shared(response: &Response<Bytes>) -> bool {
+    matches!(response.status().as_u16(), 200 | 404) && response.body().len() <= LARGEST_SHARED
 }
 
 pub(super) fn name(server: &str) -> String {

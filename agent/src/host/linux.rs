@@ -199,7 +199,12 @@ impl Commands for LinuxHost {
     }
 
     async fn run_remembered(&self, command: &Command) -> Result<Output> {
-        let stamp = memory::stamp(command, &self.path);
+        self.query_database(command, &[]).await
+    }
+
+    async fn query_database(&self, command: &Command, paths: &[&str]) -> Result<Output> {
+        let database = Vec::from_iter(paths.iter().map(|path| self.at(path)));
+        let stamp = memory::stamp(command, &self.path, &database);
         if let Some(output) = self.memory.get(command, stamp.as_ref()) {
             return Ok(output);
         }

@@ -9,6 +9,7 @@ pub(crate) mod kube;
 pub mod linux;
 pub mod progress;
 mod services;
+pub(crate) mod shared;
 pub(crate) mod stored;
 pub(crate) mod systemd;
 pub mod work;
@@ -129,6 +130,11 @@ pub trait Commands: Send + Sync {
     /// Runs a query whose output depends only on the program and its input, such as its version.
     /// The last successful output is cached in memory until one of them changes.
     async fn run_remembered(&self, command: &Command) -> Result<Output> {
+        self.run(command).await
+    }
+    /// Runs a query of a database that consists of these files and directories. Its output is
+    /// cached until the program or one of them changes.
+    async fn query_database(&self, command: &Command, _paths: &[&str]) -> Result<Output> {
         self.run(command).await
     }
     /// Returns the folder for files that belong to a cached output. Like the cache, it belongs to

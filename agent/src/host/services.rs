@@ -28,6 +28,10 @@ pub trait Cri: Send + Sync {
     /// Pulls an image as the kubelet does: with the proxy and the mirrors of containerd.
     /// `ctr` would use none of them. `credentials` are `USER:PASSWORD` in base64.
     async fn pull_image(&self, name: &str, credentials: Option<&Secret>) -> Result<()>;
+    /// Returns the names of the images in containerd's namespace for Kubernetes.
+    async fn image_names(&self) -> Result<Vec<String>> {
+        Err(super::HostError::unreachable("containerd", "this host does not list images"))
+    }
 }
 
 /// The cluster's etcd.

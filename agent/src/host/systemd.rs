@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_proto::Drift;
 
-use super::{Command, Host, HostError, Result};
+use super::{Command, Host, HostError, Result, shared};
 
 /// systemd's own timeout for the start of a service is 90 s.
 const DEADLINE: Duration = Duration::from_secs(100);
@@ -49,7 +49,8 @@ impl ServiceState {
     pub(crate) async fn of(host: &dyn Host, unit: &str) -> Result<Self> {
         let properties = "--property=Type,LoadState,ActiveState,UnitFileState,InvocationID";
         let args = ["show", properties, "--", &format!("{unit}.service")];
-        let shown = host.output_of(&Command::new("systemctl", &args)).await?;
+        let command = Command::new("systemctl", &args);
+        let shown = shared::once(command.line(), host.output_of(&command)).await?;
         let value = |key: &str| {
             let mut lines = shown.lines();
             let value = lines.find_map(|line| line.strip_prefix(key)?.strip_prefix('='));

@@ -12,7 +12,7 @@ use tracing::Instrument as _;
 
 use super::Goals;
 use crate::executor::failure;
-use crate::host::Host;
+use crate::host::{Host, shared};
 
 /// Timeout of a check. A check that takes longer waits for an unreachable peer.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
@@ -42,7 +42,7 @@ pub(super) async fn all(host: &dyn Host, implementations: Goals, goals: &[Goal])
     for goal in goals {
         checks.push(check(goal).boxed());
     }
-    join_all(checks).await
+    shared::among(join_all(checks)).await
 }
 
 /// Checks one goal.

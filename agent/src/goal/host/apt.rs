@@ -12,12 +12,12 @@ use quorate_proto::inquiry::PendingUpdate;
 use quorate_proto::{ActivityKind, Secret};
 
 use super::package_manager::{
-    PackageManager, RUNTIMES, SourceFile, State, Versions, is_runtime, os_release,
+    Fetch, PackageManager, RUNTIMES, SourceFile, State, Versions, is_runtime, os_release,
     with_alternatives,
 };
 use super::proxy;
 use crate::goal::{Work, download};
-use crate::host::{Command, Host, HostError, Profile, Result, Unit};
+use crate::host::{Command, Host, HostError, Profile, Result, Unit, shared};
 
 /// Half an hour, for slow mirrors.
 const DEADLINE: Duration = Duration::from_secs(1800);
@@ -32,6 +32,7 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(600);
 const TOO_OLD: [(&str, &str); 4] =
     [("debian", "10"), ("debian", "11"), ("ubuntu", "18.04"), ("ubuntu", "20.04")];
 
+const STATUS: &str = "/var/lib/dpkg/status";
 /// It has files while dpkg runs, and after an interruption.
 const JOURNAL: &str = "/var/lib/dpkg/updates";
 /// Debian and Ubuntu do not have these packages.
@@ -44,13 +45,9 @@ pub(super) struct Apt;
 #[async_trait]
 impl PackageManager for Apt {
     async fn states(&self, host: &dyn Host, of: &[Package]) -> Result<BTreeMap<String, State>> {
-        let format = "--showformat=${Package}\\t${Version}\\t${db:Status-Abbrev}\\n";
         let names = with_alternatives(of);
         let runtime = of.iter().find(|package| is_runtime(&package.name));
-        let args: Vec<&str> = ["--show", format, "--"].into_iter().chain(names).collect();
-        // Status 1 means that a package is unknown. The output then lacks it.
-        let output = host.run(&Command::new("dpkg-query", &args)).await?;
-        let mut states = parse_states(&output.stdout);
+        let mut states = parse_states(&all_packages(host).await?, |name| names.contains(&name));
         let installed =
             RUNTIMES.iter().find(|name| states.get(**name).is_some_and(|it| it.installed));
         if let Some((wanted, state)) = runtime.zip(installed.and_then(|name| states.remove(*name)))
@@ -81,8 +78,7 @@ impl PackageManager for Apt {
     }
 
     async fn obstacle(&self, host: &dyn Host) -> Result<Option<String>> {
-        let all = ["--show", "--showformat=${Package}\\t${Version}\\t${db:Status-Abbrev}\\n"];
-        let listed = host.run(&Command::new("dpkg-query", &all)).await?.stdout;
+        let listed = all_packages(host).await?;
         let (mut names, mut why) = (with_status(&listed, 'F'), "its script postinst has failed");
         let unpacked = with_status(&listed, 'U');
         if names.is_empty() && !unpacked.is_empty() {
@@ -284,10 +280,19 @@ fn with_status(listed: &str, status: char) -> Vec<&str> {
     listed.lines().filter(has).filter_map(|line| line.split('\t').next()).collect()
 }
 
-fn parse_states(listed: &str) -> BTreeMap<String, State> {
+/// Returns a line with the name, the version and the status of each package that dpkg knows.
+async fn all_packages(host: &dyn Host) -> Result<String> {
+    let format = "--showformat=${Package}\\t${Version}\\t${db:Status-Abbrev}\\n";
+    let command = Command::new("dpkg-query", &["--show", format]);
+    let query =
+        async { host.query_database(&command, &[STATUS, JOURNAL]).await?.success(&command) };
+    shared::once(command.line(), query).await
+}
+
+fn parse_states(listed: &str, is_wanted: impl Fn(&str) -> bool) -> BTreeMap<String, State> {
     let state = |line: &str| -> Option<(String, State)> {
         let mut fields = line.split('\t');
-        let (name, version) = (fields.next()?, fields.next()?);
+        let (name, version) = (fields.next().filter(|it| is_wanted(it))?, fields.next()?);
         let mut abbrev = fields.next()?.chars(); // wanted, status, and error if there is one
         let (held, status) = (abbrev.next() == Some('h'), abbrev.next()?);
         let known = !matches!(status, 'n' | 'c'); // not installed; only its configuration is left
@@ -452,7 +457,7 @@ mod tests {
     fn dpkg_output_has_version_state_and_hold() {
         let listed = "kubelet\t1.35.4-1.1\thi \nkubeadm\t1.35.4-1.1\tii \nhaproxy\t2.6\tiF \n\
                       gone\t\tun \nold\t1.0\trc \nbroken\t1\tiiR\nno tabs here\n";
-        let states = parse_states(listed);
+        let states = parse_states(listed, |_| true);
         let state = |name: &str, version: &str, installed, held| State {
             name: name.to_owned(),
             version: version.to_owned(),

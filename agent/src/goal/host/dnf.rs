@@ -23,6 +23,13 @@ use crate::host::{Command, Host, Profile, Result, Unit};
 /// Half an hour, for slow mirrors.
 const DEADLINE: Duration = Duration::from_secs(1800);
 const REPOSITORIES: &str = "/etc/yum.repos.d";
+/// rpm's database before and since Fedora 36. A transaction first writes only SQLite's log.
+const DATABASE: [&str; 4] = [
+    "/var/lib/rpm/rpmdb.sqlite",
+    "/var/lib/rpm/rpmdb.sqlite-wal",
+    "/usr/lib/sysimage/rpm/rpmdb.sqlite",
+    "/usr/lib/sysimage/rpm/rpmdb.sqlite-wal",
+];
 const PLUGIN: &str = "/etc/dnf/plugins/versionlock.conf";
 /// Without it, dnf may ignore a repository that it cannot fetch or verify.
 const STRICT: &str = "--setopt=*.skip_if_unavailable=False";
@@ -255,7 +262,7 @@ async fn installed(host: &dyn Host, name: &str) -> Result<Vec<Installed>> {
     let format = "--queryformat=%{INSTALLTIME} %{NAME}.%{ARCH} %{VERSION}-%{RELEASE} %{NVRA}\\n";
     // Some names are only provided, such as containerd by containerd.io.
     let query = ["--query", "--whatprovides", format, "--", rpm_name(name)];
-    let output = host.run(&Command::new("rpm", &query)).await?;
+    let output = host.query_database(&Command::new("rpm", &query), &DATABASE).await?;
     Ok(if output.status == 0 { parse_installed(&output.stdout) } else { Vec::new() })
 }
 

@@ -74,10 +74,9 @@ pub(super) async fn client(
     Ok(None)
 }
 
-/// systemd-detect-virt exits with a status other than 0 outside a container.
+/// systemd writes this file when it starts in a container, and systemd-detect-virt reads it.
 pub(super) async fn in_container(host: &dyn Host) -> Result<bool> {
-    let detect = Command::new("systemd-detect-virt", &["--container"]);
-    Ok(host.run(&detect).await?.status == 0)
+    Ok(host.read("/run/systemd/container").await?.is_some())
 }
 
 #[cfg(test)]

@@ -125,16 +125,7 @@ async fn of_release(goal: &Images, host: &dyn Host) -> Result<BTreeSet<String>> 
 
 /// Returns the images that containerd has for Kubernetes.
 async fn existing(host: &dyn Host) -> Result<BTreeSet<String>> {
-    let command = Command::new("ctr", &["--namespace=k8s.io", "images", "ls", "--quiet"]);
-    let output = host.run(&command).await?;
-    if output.status != 0 {
-        let why = output.stderr.trim().to_owned();
-        return Err(HostError::Unreachable {
-            service: "containerd".to_owned(),
-            source: why.into(),
-        });
-    }
-    Ok(output.stdout.lines().map(|line| line.trim().to_owned()).collect())
+    Ok(host.image_names().await?.into_iter().collect())
 }
 
 /// Returns whether an archive can contain a missing image. One without a list of names can contain

@@ -154,11 +154,12 @@ fn simulate_upgrade(apt: &Apt) -> Output {
 }
 
 fn query(apt: &Apt, names: &[&str]) -> Output {
-    if let (Some(name), []) = (&apt.half_configured, names) {
-        return printed(format!("{name}\t1\tiF \n"));
-    }
     let mut output = printed("");
-    for name in names {
+    let all = Vec::from_iter(apt.installed.keys().map(String::as_str));
+    if let (Some(name), []) = (&apt.half_configured, names) {
+        output.stdout = format!("{name}\t1\tiF \n");
+    }
+    for name in if names.is_empty() { &all } else { names } {
         if let Some(found) = apt.installed.get(*name) {
             let wanted = if found.held { 'h' } else { 'i' };
             let status = if found.configured { 'i' } else { 'U' };

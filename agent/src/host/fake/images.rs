@@ -49,10 +49,6 @@ pub(super) fn run(state: &mut State, program: &str, args: &[&str]) -> Result<Out
         {
             Ok(printed("Error:\n\tMessage:\tinvalid plugin config\n"))
         }
-        (_, ["--namespace=k8s.io", "images", "ls", "--quiet"]) => {
-            let names: Vec<&str> = state.images.held.iter().map(String::as_str).collect();
-            Ok(printed(names.join("\n")))
-        }
         (_, ["--namespace=k8s.io", "images", "import", path]) => {
             let names = state.text(path);
             state.change(format!("importing {path}"))?;

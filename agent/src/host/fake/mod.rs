@@ -447,6 +447,14 @@ impl Cri for FakeHost {
         state.images.held.insert(name.to_owned());
         Ok(())
     }
+
+    async fn image_names(&self) -> Result<Vec<String>, HostError> {
+        let state = self.state();
+        if !state.systemd.active("containerd") {
+            return Err(HostError::unreachable("containerd", "connection refused"));
+        }
+        Ok(state.images.held.iter().cloned().collect())
+    }
 }
 
 #[async_trait]

@@ -33,7 +33,6 @@ impl State {
             }
             "/usr/lib/apt/apt-helper" => Ok(apt::download(self, &args)),
             "systemctl" => systemd::run(self, &args),
-            "systemd-detect-virt" => Ok(systemd::detect_container(self)),
             "timedatectl" => Ok(systemd::clock_status(self)),
             "modprobe" | "rmmod" | "swapoff" => kernel::run(self, &command.program, &args),
             "curl" if args.last().is_some_and(|url| url.starts_with("https://127.0.0.1")) => {

@@ -182,14 +182,6 @@ pub(super) fn finish_reloads(state: &mut State) {
     }
 }
 
-/// Runs `systemd-detect-virt --container`.
-pub(super) fn detect_container(state: &State) -> Output {
-    match state.files.get("/run/systemd/container") {
-        Some(name) => printed(String::from_utf8_lossy(name)),
-        None => failed(1, "none\n"),
-    }
-}
-
 /// Runs `timedatectl show --property=NTPSynchronized --value`.
 pub(super) fn clock_status(state: &State) -> Output {
     let clients = ["chrony", "systemd-timesyncd", "ntpsec", "ntp"];

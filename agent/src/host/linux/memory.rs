@@ -2,23 +2,41 @@
 //! again and again, and kubeadm starts slowly.
 
 use std::collections::HashMap;
+use std::fs::Metadata;
+use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
 
 use quorate_proto::Sha256;
 
 use crate::host::{Command, Output};
 
 /// Limit of cached outputs: goals determine some of the arguments.
-const MAX_OUTPUTS: usize = 16;
+const MAX_OUTPUTS: usize = 48;
+/// Two changes of a file within one tick of the kernel's clock have the same time.
+const SETTLED: Duration = Duration::from_millis(100);
 
-/// Identifies a version of a program's file, and a standard input.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Stamp {
+struct FileVersion {
     inode: u64,
     length: u64,
     changed: (i64, i64),
+}
+
+impl FileVersion {
+    fn of(meta: &Metadata) -> Self {
+        Self { inode: meta.ino(), length: meta.len(), changed: (meta.ctime(), meta.ctime_nsec()) }
+    }
+}
+
+/// Identifies a version of a program's file, of the files that it reads, and a standard input.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Stamp {
+    program: FileVersion,
+    /// `None` for a file that does not exist.
+    database: Vec<Option<FileVersion>>,
     /// Only a digest, because the input may be secret.
     stdin: Option<Sha256>,
 }
@@ -58,11 +76,22 @@ fn key(command: &Command) -> String {
     env.concat() + &command.line()
 }
 
-/// Returns the stamp of a command, whose program is in `path`.
-pub(super) fn stamp(command: &Command, path: &str) -> Option<Stamp> {
+/// Returns the stamp of a command, whose program is in `path`; `None` if its output must not be
+/// cached.
+pub(super) fn stamp(command: &Command, path: &str, database: &[PathBuf]) -> Option<Stamp> {
     let mut folders = path.split(':').map(PathBuf::from);
     let meta = folders.find_map(|folder| std::fs::metadata(folder.join(&command.program)).ok())?;
-    let changed = (meta.ctime(), meta.ctime_nsec());
+    let version = |path: &PathBuf| match std::fs::metadata(path) {
+        Ok(meta) => {
+            (meta.modified().ok()?.elapsed().ok()? > SETTLED).then(|| Some(FileVersion::of(&meta)))
+        }
+        Err(error) => (error.kind() == ErrorKind::NotFound).then_some(None),
+    };
+    let database: Vec<_> = database.iter().map(version).collect::<Option<_>>()?;
+    // A database in another place would change unnoticed.
+    if !database.is_empty() && database.iter().all(Option::is_none) {
+        return None;
+    }
     let stdin = command.stdin.as_ref().map(|text| Sha256::of(text.expose().as_bytes()));
-    Some(Stamp { inode: meta.ino(), length: meta.len(), changed, stdin })
+    Some(Stamp { program: FileVersion::of(&meta), database, stdin })
 }

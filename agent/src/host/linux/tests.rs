@@ -141,6 +141,33 @@ async fn output_is_cached_until_program_changes() {
 }
 
 #[tokio::test]
+async fn output_is_cached_until_database_changes() {
+    let place = Place::new();
+    place.program("tool", "echo >> $ROOT/asked; cat $ROOT/database");
+    let (command, database) = (Command::new("tool", &[]), place.root.path().join("database"));
+    let ask = async |path| {
+        let output = place.host.query_database(&command, &[path]).await.unwrap();
+        (output.stdout, fs::read(place.root.path().join("asked")).unwrap().len())
+    };
+    let write = |text, time| {
+        fs::write(&database, text).unwrap();
+        fs::File::open(&database).unwrap().set_modified(time).unwrap();
+    };
+    let (now, hour) = (std::time::SystemTime::now(), Duration::from_secs(3_600));
+    write("a", now - hour);
+    assert_eq!(
+        [ask("/database").await, ask("/database").await],
+        [("a".into(), 1), ("a".into(), 1)]
+    );
+    write("ab", now - hour);
+    assert_eq!(ask("/database").await, ("ab".into(), 2));
+    // Its next change could get the same time.
+    write("abc", now + hour);
+    assert_eq!([ask("/database").await.1, ask("/database").await.1], [3, 4]);
+    assert_eq!([ask("/elsewhere").await.1, ask("/elsewhere").await.1], [5, 6]);
+}
+
+#[tokio::test]
 async fn cached_output_depends_on_input() {
     let place = Place::new();
     place.program("tool", "cat");

@@ -6,7 +6,9 @@ use std::time::Duration;
 use quorate_proto::ActivityKind;
 use quorate_proto::inquiry::PendingUpdate;
 
-use super::{JOURNAL, apt_get, configure_pending, parse_states, run, with_sources, with_status};
+use super::{
+    JOURNAL, all_packages, apt_get, configure_pending, parse_states, run, with_sources, with_status,
+};
 use crate::goal::Work;
 use crate::host::{Command, Host, Profile, Result, Unit};
 
@@ -18,9 +20,8 @@ pub(super) async fn pending(host: &dyn Host) -> Result<Vec<PendingUpdate>> {
     let trial = Command::new("apt-get", &["--simulate", "--with-new-pkgs", "upgrade"]);
     let trial = with_sources(host, trial.within(Duration::from_secs(120))).await?;
     let mut updates = parse_simulation(&host.output_of(&trial).await?);
-    let all = ["--show", "--showformat=${Package}\\t${Version}\\t${db:Status-Abbrev}\\n"];
-    let listed = host.output_of(&Command::new("dpkg-query", &all)).await?;
-    let states = parse_states(&listed);
+    let listed = all_packages(host).await?;
+    let states = parse_states(&listed, |_| true);
     for name in ['F', 'H', 'U'].into_iter().flat_map(|status| with_status(&listed, status)) {
         let version = states.get(name).map_or("", |state| &state.version);
         let same = || PendingUpdate::new(name, version, version);
