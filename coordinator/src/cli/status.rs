@@ -12,7 +12,7 @@ use super::args::StrictArgs;
 use super::cluster::also_as;
 use super::{CliError, ClusterArgs, Exit};
 use crate::kubeconfig;
-use crate::run::driver::{RunLock, now_ms, survey};
+use crate::run::driver::{RunLock, last_survey, now_ms, survey};
 use crate::status::{self, Runs, Status};
 use crate::store::Store;
 use crate::ui::{self, Output, status_text};
@@ -79,14 +79,19 @@ impl StatusArgs {
     }
 
     async fn status(&self, session: &Session) -> Result<Found, CliError> {
-        let survey = survey(&session.fleet, &session.loaded.spec, None).await;
+        let (fleet, spec) = (&session.fleet, &session.loaded.spec);
+        let survey = if self.watch {
+            survey(fleet, spec, None).await
+        } else {
+            last_survey(fleet, spec).await
+        };
         // The facts are shown even if these cannot be read.
         let recorded = |store: &Store| Runs {
             holder: or_warn("the active run is unknown", RunLock::holder(&self.cluster.state)),
             recorded: or_warn("past runs are unknown", store.runs()),
         };
         let runs = session.store()?.as_ref().map(recorded).unwrap_or_default();
-        let (spec, output) = (&session.loaded.spec, &self.cluster.output);
+        let output = &self.cluster.output;
         let status = Status::of(spec, &survey, &runs, now_ms());
         let verdict =
             if runs.holder.is_none() { session.verdict(&survey, false).await } else { None };

@@ -1,7 +1,7 @@
-//! One lazily connected channel for each node, shared by all its calls.
+//! One channel for each node, which its first call creates and all its calls share.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use arc_swap::ArcSwap;
 use quorate_proto::{NodeName, in_one_line};
@@ -16,13 +16,31 @@ use crate::ssh::JumpHosts;
 /// The list of more nodes has several pages.
 const LARGE: usize = 250;
 
+#[derive(Debug)]
+struct Link {
+    route: Route,
+    /// The keys that the node must use instead of the known ones.
+    keys: Option<NodeKeys>,
+    channel: Mutex<Option<Channel>>,
+}
+
+impl Link {
+    fn new(route: Route, keys: Option<NodeKeys>) -> Self {
+        Self { route, keys, channel: Mutex::default() }
+    }
+
+    fn channel(&self) -> MutexGuard<'_, Option<Channel>> {
+        self.channel.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
 /// The channels to the nodes of one specification.
 #[derive(Debug, Clone)]
 pub struct Channels {
     dialler: Dialler,
     /// Of the operator; renewed during long runs.
     pub(super) credentials: Arc<ArcSwap<Credentials>>,
-    nodes: Arc<BTreeMap<NodeName, (Route, Channel)>>,
+    nodes: Arc<BTreeMap<NodeName, Link>>,
     /// The control planes of a large cluster, whose facts have the list of all nodes.
     pub(super) listing: Arc<BTreeSet<NodeName>>,
     /// How far cluster.yaml lets each node be believed. Empty before there is such a file.
@@ -59,12 +77,7 @@ impl Channels {
         known: &KnownKeys,
     ) -> Result<Self, TrustError> {
         let dialler = Dialler::new(*site, Arc::clone(credentials))?;
-        let nodes = agents.map(|(node, route)| {
-            let (known, name) = (known.clone(), node.clone());
-            let channel = dialler.channel(route.clone(), &node, move || known.of_node(&name));
-            (node, (route, channel))
-        });
-        let nodes = Arc::new(nodes.collect());
+        let nodes = Arc::new(agents.map(|(node, route)| (node, Link::new(route, None))).collect());
         let (credentials, known) = (Arc::clone(credentials), known.clone());
         let (listing, specified) = Default::default();
         Ok(Self { dialler, credentials, nodes, listing, specified, known })
@@ -88,11 +101,8 @@ impl Channels {
 
     /// Returns a new channel to one node, which must use one of these keys.
     pub(super) fn shown(&self, node: &NodeName, keys: &NodeKeys) -> Self {
-        let only = self.nodes.get(node).map(|(route, _)| {
-            let keys = keys.clone();
-            let channel = self.dialler.channel(route.clone(), node, move || Ok(keys.clone()));
-            (node.clone(), (route.clone(), channel))
-        });
+        let link = |it: &Link| (node.clone(), Link::new(it.route.clone(), Some(keys.clone())));
+        let only = self.nodes.get(node).map(link);
         Self { nodes: Arc::new(only.into_iter().collect()), ..self.clone() }
     }
 
@@ -103,10 +113,20 @@ impl Channels {
 
     /// Returns the channel to a node.
     pub(super) fn of(&self, node: &NodeName) -> Result<Channel, FleetError> {
-        let known = self.nodes.get(node).map(|(_, channel)| channel.clone());
-        known.ok_or_else(|| FleetError::Refused {
+        let link = self.nodes.get(node).ok_or_else(|| FleetError::Refused {
             node: node.clone(),
             why: "it is not in the specification".to_owned(),
-        })
+        })?;
+        let create = || {
+            let (shown, known, name) = (link.keys.clone(), self.known.clone(), node.clone());
+            let keys = move || shown.clone().map_or_else(|| known.of_node(&name), Ok);
+            self.dialler.channel(link.route.clone(), node, keys)
+        };
+        Ok(link.channel().get_or_insert_with(create).clone())
+    }
+
+    /// Closes the connection to a node once its calls have ended.
+    pub(super) fn close(&self, node: &NodeName) {
+        self.nodes.get(node).into_iter().for_each(|link| *link.channel() = None);
     }
 }

@@ -145,6 +145,10 @@ impl Fleet for GrpcFleet {
         Ok(facts)
     }
 
+    fn disconnect(&self, node: &NodeName) {
+        self.channels.close(node);
+    }
+
     async fn check(&self, node: &NodeName, goals: &[Goal]) -> Result<Vec<Finding>, FleetError> {
         let mut client = self.client(node)?;
         // Only the requests whose turn it is are in memory.

@@ -41,6 +41,8 @@ pub trait Fleet: Send + Sync {
         order: OperationRequest,
         events: UnboundedSender<Event>,
     ) -> Result<(), FleetError>;
+    /// Frees the connection to a node. A later call opens another one.
+    fn disconnect(&self, _node: &NodeName) {}
     /// Returns what the installation of a chart would delete and replace in its release.
     async fn preview_chart(
         &self,

@@ -21,7 +21,7 @@ use std::time::Duration;
 
 pub use lock::{LockError, LockHolder, RunLock};
 pub use observe::{assess, check, now_ms, survey, watch_for_drift};
-pub(crate) use observe::{assess_as_data, watch_as_observed};
+pub(crate) use observe::{assess_as_data, last_survey, watch_as_observed};
 pub use past::past_runs;
 use quorate_proto::goal::NodeFiles;
 use quorate_proto::{Diagnostic, OperationId, RunId, Secret, Term};

@@ -14,7 +14,7 @@ use crate::fleet::{Fleet, FleetError};
 use crate::plan::{Blocked, ClockOffset, Observation, Observed, Step};
 use crate::procedure::Procedure;
 use crate::run::machine::{Assessment, Checks, Goals, Survey};
-use crate::spec::ClusterSpec;
+use crate::spec::{ClusterSpec, NodeSpec, Role};
 
 /// The pause before nodes are checked again.
 pub(super) const PAUSE: Duration = Duration::from_secs(1);
@@ -24,7 +24,27 @@ pub(super) const CHECKS: usize = 512;
 /// Requests the facts of all nodes in parallel. After a claim no older operation can start on a
 /// reachable node, so the result stays complete.
 pub async fn survey(fleet: &Arc<dyn Fleet>, spec: &ClusterSpec, claim: Option<&Term>) -> Survey {
-    let requests = spec.nodes.iter().map(|node| describe(fleet, &node.name, claim));
+    collect(spec, |node| describe(fleet, &node.name, claim)).await
+}
+
+/// Does the same for a command that makes no further call to workers. The connections to thousands
+/// of them would be most of its memory.
+pub(crate) async fn last_survey(fleet: &Arc<dyn Fleet>, spec: &ClusterSpec) -> Survey {
+    collect(spec, |node| async move {
+        let answer = describe(fleet, &node.name, None).await;
+        if node.main_role() == Role::Worker {
+            fleet.disconnect(&node.name);
+        }
+        answer
+    })
+    .await
+}
+
+async fn collect<'a, F: Future<Output = Result<Observation, FleetError>>>(
+    spec: &'a ClusterSpec,
+    request: impl FnMut(&'a NodeSpec) -> F,
+) -> Survey {
+    let requests = spec.nodes.iter().map(request);
     let mut survey = Survey::default();
     for (node, answer) in spec.nodes.iter().zip(join_all(requests).await) {
         survey.take(node.name.clone(), answer);
