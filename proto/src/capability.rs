@@ -87,8 +87,13 @@ impl Capability {
     /// Also finds the pods that a drain leaves without a node.
     pub const UPGRADE_CHECK: Self =
         Self::new("upgrade-check", "0.3.0", "`quorate upgrade --check` and --rehearse");
+    pub const DOWNLOADS: Self = Self::new("downloads", "0.3.0", "the download of the next kubelet");
+    /// Passes the certificate authorities between control planes before an API server runs.
+    pub const TRANSFER: Self = Self::new("transfer", "0.3.0", "the transfer of the authorities");
 
     const ALL: &[Self] = &[
+        Self::DOWNLOADS,
+        Self::TRANSFER,
         Self::GATES,
         Self::NODE_FILES,
         Self::OS_UPDATES,
@@ -144,6 +149,11 @@ impl Capability {
 
     fn of_kind(kind: Kind) -> Option<Self> {
         const ADDED: &[(Capability, &[Kind])] = &[
+            (Capability::DOWNLOADS, &[Kind::PackagesDownloaded]),
+            (
+                Capability::TRANSFER,
+                &[Kind::AuthoritiesRequested, Kind::AuthoritiesSealed, Kind::AuthoritiesReceived],
+            ),
             (Capability::GATES, &[Kind::GatesOpen]),
             (Capability::NODE_FILES, &[Kind::Files, Kind::TimeServers]),
             (Capability::OS_UPDATES, &[Kind::Updated]),

@@ -14,7 +14,7 @@ use crate::diagnosis::RestrictedFolder;
 use crate::digest::Sha256;
 use crate::etcd_data::EtcdData;
 use crate::etcd_database::EtcdDatabase;
-use crate::goal::Addition;
+use crate::goal::{Addition, TransferFacts};
 use crate::goal_id::GoalId;
 use crate::id::{NodeName, OperationId, Term};
 use crate::inquiry::UpdateBacklog;
@@ -167,6 +167,9 @@ pub struct KubernetesFacts {
     /// `None` if the node has not listed the updates of its operating system yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub updates: Option<UpdateBacklog>,
+    /// Only while a new cluster is brought up.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub transfer: Option<TransferFacts>,
 }
 
 impl KubernetesFacts {

@@ -7,6 +7,7 @@ mod kubelets;
 mod neighbours;
 mod packages;
 mod repair;
+mod transfer;
 mod unknown;
 mod withheld;
 pub(crate) mod wrong_data;

@@ -29,3 +29,4 @@ pub fn kubelet_flags(file: &[u8]) -> BTreeMap<String, String> {
     let words = line.unwrap_or_default().trim_matches('"').split_whitespace();
     manifest::args(words)
 }
+pub(crate) mod transfer;

@@ -21,7 +21,7 @@ use crate::kubeadm::kubeconfig::Kubeconfig;
 use crate::kubeadm::{
     ADMIN_CONF, CA_KEY, ETCD_CA, ETCD_CA_KEY, ETCD_CLIENT, ETCD_CONFIG, ETCD_ISSUED, ETCD_SERVER,
     KUBELET_CONF, KUBELET_CONFIG, KUBELET_FLAGS, KUBELET_PEM, MANIFESTS, SUPER_ADMIN_CONF,
-    additions, etcd_folder, kubelet_flags, manifest, pki,
+    additions, etcd_folder, kubelet_flags, manifest, pki, transfer,
 };
 use crate::kubernetes::{nodes, workloads};
 use crate::node::balancers;
@@ -72,6 +72,7 @@ pub async fn kubernetes(host: &dyn Host) -> Result<KubernetesFacts> {
         additions: additions::names(host).await?,
         updates: super::updates::backlog(host).await,
         has_firewall: firewall::is_in_use(host).await.ok(),
+        transfer: transfer::facts(host).await?,
         ..KubernetesFacts::default()
     };
     Ok(KubernetesFacts { stopped: stopped(host, &facts).await?, ..facts })

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use quorate_proto::goal::{ClusterGoal, Lifetime, Material};
+use quorate_proto::goal::{ClusterGoal, Kind, Lifetime, Material};
 use quorate_proto::{Finding, Goal, NodeName, StepId, UnderWay};
 
 use super::membership::{self, MembershipPlan};
@@ -305,7 +305,10 @@ fn connect(steps: &mut [PendingStep], membership: &MembershipPlan) {
     let ids: Vec<StepId> = steps.iter().map(|pending| pending.step.id.clone()).collect();
     let known: BTreeSet<&StepId> = ids.iter().collect();
     let downloads = |step: &Step| {
-        !step.goal.creates_token() && step.goal.material() == Material::TokenAndCertificates
+        let is_received = |id: &StepId| id.goal.kind() == Some(Kind::AuthoritiesReceived);
+        !step.goal.creates_token()
+            && step.goal.material() == Material::TokenAndCertificates
+            && !step.after.iter().any(is_received)
     };
     let download = steps.iter().any(|pending| downloads(&pending.step));
     // A member that comes back may wait for a token, and that for the primary's own member.

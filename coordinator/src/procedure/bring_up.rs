@@ -1,4 +1,4 @@
-//! Lists the steps of `quorate apply`, for new and existing clusters. `steps` reads from top to
+//! Lists the steps of `quorate apply`, for new and existing clusters. `list` reads from top to
 //! bottom.
 
 use quorate_proto::goal::Evictions;
@@ -30,8 +30,24 @@ impl Steps for BringUp {
     }
 
     fn steps(&self, spec: &ClusterSpec, observed: &Observed) -> Result<DesiredSteps, Blocked> {
+        Ok(self.list(ClusterSteps::checked(spec, observed, &[])?))
+    }
+}
+
+impl BringUp {
+    /// Lists only the steps that can block a plan before any check.
+    pub(super) fn outline(
+        spec: &ClusterSpec,
+        observed: &Observed,
+    ) -> Result<DesiredSteps, Blocked> {
         let mut steps = ClusterSteps::checked(spec, observed, &[])?;
-        steps.prepare_machines(&spec.nodes);
+        steps.leave_out_current_workers();
+        Ok(Self::DEFAULT.list(steps))
+    }
+
+    fn list(&self, mut steps: ClusterSteps<'_>) -> DesiredSteps {
+        steps.request_authorities();
+        steps.prepare_all_machines();
         let balancers = steps.configure_load_balancers();
         let etcd = steps.start_external_etcd(&[]);
         let planes = steps.start_control_planes(&balancers, etcd, &[]);
@@ -40,6 +56,6 @@ impl Steps for BringUp {
         steps.delete_bootstrap_token(&planes);
         encryption::rewrite_secrets(&mut steps, &planes);
         let verified = steps.verify_cluster(&balancers, &planes, &workers, &network);
-        Ok(steps.finish(&planes, verified))
+        steps.finish(&planes, verified)
     }
 }

@@ -293,6 +293,25 @@ impl Procedure {
         spec: &ClusterSpec,
         observed: &Observed,
     ) -> Result<DesiredSteps, Blocked> {
+        self.guarded(spec, observed, || self.of().steps(spec, observed))
+    }
+
+    /// Lists those steps of a bring-up that can block its plan before any check, which are few in a
+    /// large cluster. Their dependencies are incomplete.
+    pub(crate) fn outline_of_bring_up(
+        spec: &ClusterSpec,
+        observed: &Observed,
+    ) -> Result<DesiredSteps, Blocked> {
+        Self::BringUp.guarded(spec, observed, || BringUp::outline(spec, observed))
+    }
+
+    /// Lists steps between the checks that all procedures have.
+    fn guarded(
+        &self,
+        spec: &ClusterSpec,
+        observed: &Observed,
+        steps: impl FnOnce() -> Result<DesiredSteps, Blocked>,
+    ) -> Result<DesiredSteps, Blocked> {
         if !matches!(
             self,
             Self::Restore(_) | Self::AbortRestore(_) | Self::UpgradeAgents(_) | Self::Destroy
@@ -314,7 +333,7 @@ impl Procedure {
         if needs_etcd && !spec.manages_etcd() {
             return Err(Blocked::UnmanagedEtcd);
         }
-        let mut desired = self.without_addons(self.of().steps(spec, observed)?, spec);
+        let mut desired = self.without_addons(steps()?, spec);
         if self.waits_for_gates() {
             desired.steps.extend(gates(spec, observed));
         }

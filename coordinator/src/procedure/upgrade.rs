@@ -139,7 +139,8 @@ impl Steps for Upgrade {
     fn steps(&self, spec: &ClusterSpec, observed: &Observed) -> Result<DesiredSteps, Blocked> {
         ClusterState::of_existing(spec, observed)?;
         let mut steps = ClusterSteps::checked(spec, observed, &VERSIONS)?;
-        steps.prepare_machines(&spec.nodes);
+        steps.prepare_all_machines();
+        steps.download_kubelets();
         let balancers = steps.configure_load_balancers();
         let saved = save_etcd(&mut steps.builder, spec, observed, self.backup);
         let etcd = steps.start_external_etcd(&saved);

@@ -148,7 +148,7 @@ pub(crate) fn blocked(spec: &ClusterSpec, survey: &Survey) -> Vec<Diagnostic> {
     let observed = &survey.observed;
     let checked = survey
         .check_trusted(spec)
-        .and_then(|()| Procedure::BringUp.desired_steps(spec, observed))
+        .and_then(|()| Procedure::outline_of_bring_up(spec, observed))
         .and_then(|it| it.require_all_nodes().and_then(|()| check_joins(&it, observed)));
     checked.err().iter().flat_map(Blocked::diagnostics).collect()
 }

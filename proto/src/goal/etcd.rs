@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 use super::Goal;
-use super::host::ConfigFile;
+use super::host::{ConfigFile, HostGoal};
 use super::kubeadm::{KubeNode, KubeadmGoal};
 use crate::backup::{Occasion, Restore, RestoreSource};
 use crate::digest::Sha256;
@@ -233,6 +233,11 @@ impl Goal {
         if let Self::Kubeadm(KubeadmGoal::NextAuthority, node) = self {
             return node.cluster.ca_rotation.as_ref().map(|rotation| &rotation.holder);
         }
+        if let Self::Host(HostGoal::AuthoritiesSealed(it) | HostGoal::AuthoritiesReceived(it)) =
+            self
+        {
+            return Some(&it.peer);
+        }
         let Self::Etcd(goal) = self else { return None };
         if let EtcdGoal::EtcdCertificateIssued(signing) = goal {
             Some(&signing.subject.node)
@@ -251,6 +256,12 @@ impl Goal {
         {
             let sealed = facts.kubernetes.ca_rotation.sealed_key.clone();
             rotation.sealed_key = sealed.unwrap_or_default();
+        }
+        let of_peer = facts.kubernetes.transfer.as_ref();
+        if let Self::Host(HostGoal::AuthoritiesSealed(goal)) = self {
+            goal.of_peer = of_peer.and_then(|it| it.request.clone());
+        } else if let Self::Host(HostGoal::AuthoritiesReceived(goal)) = self {
+            goal.of_peer = of_peer.and_then(|it| it.sealed.get(&goal.on.node).cloned());
         }
         let (pki, Self::Etcd(goal)) = (&facts.kubernetes.etcd_pki, self) else { return };
         if let EtcdGoal::EtcdCertificateIssued(signing) = goal {

@@ -9,6 +9,7 @@ use super::custom::EtcdFolder;
 use super::files::{NodeFiles, TimeServers};
 use super::kubeadm::KubeNode;
 use super::repair::{Mending, Vacating};
+use super::transfer::Transfer;
 use super::updates::OsUpdate;
 use crate::agent_package::PackageForm;
 use crate::digest::Sha256;
@@ -54,6 +55,14 @@ pub enum HostGoal {
     Files(NodeFiles),
     TimeServers(TimeServers),
     Updated(Box<OsUpdate>),
+    /// The package manager has these packages in its cache, or has installed them.
+    PackagesDownloaded(Packages),
+    /// A control plane of a new cluster has a key with which it can receive the authorities.
+    AuthoritiesRequested,
+    /// The init control plane has encrypted the authorities for that key.
+    AuthoritiesSealed(Box<Transfer>),
+    /// The control plane has the authorities, and the key for service accounts.
+    AuthoritiesReceived(Box<Transfer>),
 }
 
 /// A control plane has these static pods beside those of kubeadm, and no other that quorate wrote.

@@ -15,6 +15,7 @@ mod repair;
 mod runtime;
 mod subnets;
 mod table;
+mod transfer;
 mod updates;
 mod validate;
 
@@ -53,6 +54,7 @@ pub use repair::{Action, Component, Mending, Vacated, Vacating};
 pub use runtime::{Archive, Containerd, ContainerdVersion, Images, Registry, Release, RuntimeGoal};
 pub use subnets::{Subnets, SubnetsError};
 pub use table::{Interruption, Kind, Lifetime, Material, Traits};
+pub use transfer::{Transfer, TransferFacts};
 pub use updates::{OsUpdate, Rehearsal};
 pub use validate::{Invalid, NODES};
 
@@ -107,6 +109,9 @@ impl Goal {
             Self::Host(HostGoal::Mended(goal)) => Some(&goal.on),
             Self::Host(HostGoal::Vacated(goal)) => Some(&goal.on),
             Self::Host(HostGoal::Updated(goal)) => Some(&goal.on),
+            Self::Host(HostGoal::AuthoritiesSealed(goal) | HostGoal::AuthoritiesReceived(goal)) => {
+                Some(&goal.on)
+            }
             Self::Etcd(EtcdGoal::Rehearsed(goal)) => Some(&goal.on),
             Self::Host(_)
             | Self::Runtime(_)

@@ -329,6 +329,19 @@ table! {
             => text("installing updates", "updates are installed, and the node serves")
                 .by_hand("apt list --upgradable || dnf list --upgrades").within_s(4_500)
                 .interrupts(Interruption::Machine).before_disruptions();
+        PackagesDownloaded "packages-downloaded"
+            => text("downloading the next kubelet", "the next kubelet is downloaded")
+                .by_hand("find /var/cache -name 'kubelet*'").within_s(900).before_disruptions();
+        AuthoritiesRequested "authorities-requested"
+            => text("requesting the certificate authorities", "the certificate authorities are requested")
+                .within_s(60).lives(Lifetime::WhileNeeded);
+        AuthoritiesSealed "authorities-sealed" named |transfer| transfer.peer.as_str(),
+            => text("encrypting the certificate authorities for {}",
+                "the certificate authorities are encrypted for {}")
+                .within_s(60).lives(Lifetime::WhileNeeded);
+        AuthoritiesReceived "authorities-received"
+            => text("receiving the certificate authorities", "the certificate authorities are received")
+                .by_hand("ls /etc/kubernetes/pki");
     }
 
     Runtime(RuntimeGoal) {

@@ -94,9 +94,11 @@ impl Goal {
     /// Returns the packages that the goal names.
     pub fn packages(&self) -> &[Package] {
         match self {
-            Self::Host(HostGoal::Packages(goal) | HostGoal::FurtherPackages(goal)) => {
-                &goal.packages
-            }
+            Self::Host(
+                HostGoal::Packages(goal)
+                | HostGoal::FurtherPackages(goal)
+                | HostGoal::PackagesDownloaded(goal),
+            ) => &goal.packages,
             Self::Host(HostGoal::PackagesAvailable(goal)) => &goal.packages,
             Self::Host(HostGoal::Updated(goal)) => &goal.packages,
             Self::Runtime(RuntimeGoal::ContainerdVersion(goal)) => {

@@ -41,10 +41,10 @@ const INIT_PHASES: [&str; 12] = [
     "init phase mark-control-plane",
     "init phase addon",
 ];
-/// Phases that need no token run as phases of `kubeadm init`. The download of certificates is
-/// tested on cp-2, because it is in the same operation as the preflight phase.
+/// Phases that need no token run as phases of `kubeadm init`. The preflight of a join is tested on
+/// the worker, because here it is in the same operation as the download of certificates.
 const JOIN_PHASES: [&str; 8] = [
-    "join phase preflight",
+    "join phase control-plane-prepare download-certs",
     "init phase certs",
     "init phase kubeconfig",
     "join phase kubelet-start",
@@ -188,14 +188,18 @@ fn everywhere(fault: Fault) -> Journey {
     // The coordinator is not killed in preflight and download-certs, which begin longer operations.
     // The next run would see their further phases late, and could be killed when it has already
     // requested the next operation, whose start no run would see.
-    let is_due = |phase: &&&str| fault != Fault::Coordinator || !phase.ends_with("preflight");
+    let is_due = |phase: &&&str| {
+        fault != Fault::Coordinator
+            || !(phase.ends_with("preflight") || phase.ends_with("download-certs"))
+    };
     let phases = |node, phases: &[&'static str]| {
         phases.iter().filter(is_due).map(|phase| Moment::phase(node, phase)).collect::<Vec<_>>()
     };
     let points = |moments: Vec<Moment>| moments.into_iter().map(|moment| (fault, moment)).collect();
     let mut first = phases(INIT_PLANE, &INIT_PHASES);
     if fault != Fault::Coordinator {
-        first.push(Moment::phase(SECOND_PLANE, "join phase control-plane-prepare download-certs"));
+        // It is part of the transfer of the authorities.
+        first.push(Moment::phase(SECOND_PLANE, "init phase preflight"));
     }
     let of_worker = worker.into_iter().chain(phases(WORKER, &WORKER_PHASES)).collect();
     life(points(first), points(phases(JOINER, &JOIN_PHASES)), points(of_worker))

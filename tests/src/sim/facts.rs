@@ -57,6 +57,7 @@ impl SimCluster {
             },
             etcd: self.etcd_facts(name),
         };
+        facts.capabilities.retain(|name| self.lacking.iter().all(|it| it.name != name));
         self.describe_credentials(name, &mut facts.kubernetes);
         self.describe_restore(name, &mut facts.kubernetes);
         node.unread.hide_facts(&mut facts);

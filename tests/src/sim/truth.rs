@@ -82,6 +82,7 @@ impl SimCluster {
             // The simulated machines are new, and need neither a proxy nor a mirror.
             Goal::Host(HostGoal::Inspected(_) | HostGoal::Proxy(_))
             | Goal::Runtime(RuntimeGoal::Registries(_)) => true,
+            Goal::Host(HostGoal::AuthoritiesReceived(_)) => self.node(node).authority.is_some(),
             Goal::Host(HostGoal::Rebooted(reboot)) => self.has_rebooted(node, reboot),
             Goal::Host(_)
             | Goal::Runtime(_)
@@ -253,6 +254,13 @@ impl SimCluster {
                 }
             }
             Goal::Kubeadm(KubeadmGoal::NodeRegistered, _) => self.node_mut(node).registered = true,
+            Goal::Host(HostGoal::AuthoritiesReceived(transfer)) => {
+                let is_sent = self.has_applied(node, Kind::AuthoritiesRequested)
+                    && self.has_applied(&transfer.peer, Kind::AuthoritiesSealed);
+                let sent = self.node(&transfer.peer).authority.filter(|_| is_sent);
+                let own = &mut self.node_mut(node).authority;
+                *own = own.or(sent);
+            }
             Goal::Host(_) | Goal::Runtime(_) | Goal::Balancer(_) => self.record_applied(node, goal),
             Goal::Etcd(EtcdGoal::EtcdMemberRemoved(removal)) => {
                 self.etcd.members.retain(|member| member.node != removal.node);

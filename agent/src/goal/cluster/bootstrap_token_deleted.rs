@@ -6,7 +6,7 @@ use quorate_proto::{ActivityKind, Drift, Finding};
 use super::bootstrap_token::{CERTIFICATES, delete_tokens, has_certificates, own_tokens};
 use crate::goal::Work;
 use crate::host::{Host, Result};
-use crate::kubeadm::{ADMIN_CONF, manifest};
+use crate::kubeadm::{ADMIN_CONF, manifest, transfer};
 
 pub(super) async fn check(host: &dyn Host, _: &KubeNode) -> Result<Finding> {
     if has_no_cluster(host).await? {
@@ -20,6 +20,7 @@ pub(super) async fn check(host: &dyn Host, _: &KubeNode) -> Result<Finding> {
 }
 
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, _: &KubeNode) -> Result<()> {
+    transfer::end(host).await?;
     if has_no_cluster(host).await? {
         return Ok(());
     }

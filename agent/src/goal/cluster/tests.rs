@@ -40,6 +40,7 @@ mod scheduling;
 mod sealing;
 mod serving;
 mod tenants;
+mod transfer;
 mod upgrade;
 mod upkeep;
 
@@ -77,6 +78,7 @@ pub(in crate::goal) fn ordered() -> Vec<Goal> {
     goals.push(reset::goal());
     goals.extend(upkeep::goals());
     goals.extend(remedies::goals());
+    goals.extend(transfer::goals());
     goals.push(Goal::Kubeadm(KubeadmGoal::NodeRegistered, sample::node(Entry::Init)));
     goals.push(readiness::pod_network());
     goals.push(upgrade::apis_of("v1.36.4"));

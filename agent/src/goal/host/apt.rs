@@ -167,16 +167,25 @@ impl PackageManager for Apt {
         updates::upgrade(host, work, due).await
     }
 
-    async fn install(&self, host: &dyn Host, missing: &[&Package], work: &Work<'_>) -> Result<()> {
+    async fn fetch(
+        &self,
+        host: &dyn Host,
+        missing: &[&Package],
+        how: Fetch,
+        work: &Work<'_>,
+    ) -> Result<()> {
         let named = |package: &&Package| match &package.version {
             Some(version) => format!("{}={version}", package.name),
             None => package.name.clone(),
         };
         let names: Vec<String> = missing.iter().map(named).collect();
-        work.progress.doing(ActivityKind::Packages, format!("apt-get install {}", names.join(" ")));
+        let only = if how == Fetch::Download { "--download-only " } else { "" };
+        let shown = format!("apt-get {only}install {}", names.join(" "));
+        work.progress.doing(ActivityKind::Packages, shown);
         let mut args =
             vec!["--no-install-recommends", "--allow-change-held-packages", "install", "--"];
         args.extend(names.iter().map(String::as_str));
+        args.splice(..0, only.split_whitespace());
         if missing.iter().any(|it| matches!(&*it.name, "kubeadm" | "kubectl")) {
             // The goal has decided whether these may go back.
             args.insert(0, "--allow-downgrades");

@@ -15,7 +15,9 @@ use quorate_proto::inquiry::PendingUpdate;
 use quorate_proto::{Secret, openpgp};
 use toml_edit::{DocumentMut, Item};
 
-use super::package_manager::{PackageManager, SourceFile, State, Versions, with_alternatives};
+use super::package_manager::{
+    Fetch, PackageManager, SourceFile, State, Versions, with_alternatives,
+};
 use super::proxy;
 use crate::goal::{Work, download};
 use crate::host::{Command, Host, Profile, Result, Unit};
@@ -161,7 +163,13 @@ impl PackageManager for Dnf {
         updates::upgrade(*self, host, work, due).await
     }
 
-    async fn install(&self, host: &dyn Host, packages: &[&Package], work: &Work<'_>) -> Result<()> {
+    async fn fetch(
+        &self,
+        host: &dyn Host,
+        packages: &[&Package],
+        how: Fetch,
+        work: &Work<'_>,
+    ) -> Result<()> {
         let named = |package: &&Package| match &package.version {
             Some(version) => format!("{}-{}", package.name, upstream(version)),
             None => rpm_name(&package.name).to_owned(),
@@ -169,13 +177,14 @@ impl PackageManager for Dnf {
         let names: Vec<String> = packages.iter().map(named).collect();
         let options =
             ["install", "--setopt=install_weak_deps=False", self.without_excludes(), "--"];
-        let args: Vec<&str> = options.into_iter().chain(names.iter().map(String::as_str)).collect();
+        let mut args = Vec::from_iter(options.into_iter().chain(names.iter().map(String::as_str)));
+        args.splice(1..1, (how == Fetch::Download).then_some("--downloadonly"));
         let pinned = packages.iter().filter(|package| package.version.is_some());
         let pinned = with_alternatives(pinned.copied());
         // dnf installs no other version of a locked package.
         let locked = self.unlock(host, work, &pinned).await?;
         let installed = self.run(host, work, &args, Vec::new()).await;
-        if installed.is_err() && !locked.is_empty() {
+        if (installed.is_err() || how == Fetch::Download) && !locked.is_empty() {
             self.hold(host, &locked, work).await?;
         }
         installed

@@ -23,6 +23,7 @@ mod package_remedy;
 mod package_source;
 pub(in crate::goal) mod packages;
 mod packages_available;
+mod packages_downloaded;
 pub(in crate::goal) mod proxy;
 mod rebooted;
 pub(in crate::goal) mod reset;
@@ -36,6 +37,7 @@ pub(in crate::goal) mod updated;
 use quorate_proto::goal::HostGoal;
 
 use self::agent::{confirmed as agent_confirmed, installed as agent_installed};
+use super::kubeadm::transfer::{received, requested, sealed};
 use super::modules;
 use super::repair::{mended, vacated};
 
@@ -50,6 +52,10 @@ modules!(HostGoal {
     HostGoal::PackageSource(source) => package_source(source),
     HostGoal::Packages(goal) => packages(goal),
     HostGoal::PackagesAvailable(goal) => packages_available(goal),
+    HostGoal::PackagesDownloaded(goal) => packages_downloaded(goal),
+    HostGoal::AuthoritiesRequested => requested(),
+    HostGoal::AuthoritiesSealed(goal) => sealed(goal),
+    HostGoal::AuthoritiesReceived(goal) => received(goal),
     HostGoal::ServiceRunning(service) => service_running(service),
     HostGoal::FurtherPackages(goal) => further_packages(goal),
     HostGoal::FurtherPods(goal) => further_pods(goal),

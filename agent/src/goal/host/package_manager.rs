@@ -73,6 +73,14 @@ pub(in crate::goal) struct State {
     pub held: bool,
 }
 
+/// What happens with downloaded packages.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::goal) enum Fetch {
+    Install,
+    /// They stay in the cache.
+    Download,
+}
+
 /// Installable versions by package.
 pub(super) type Versions = BTreeMap<String, Vec<String>>;
 
@@ -123,8 +131,14 @@ pub(in crate::goal) trait PackageManager: Sync {
     /// Installs updates. It asks nothing, and keeps edited configuration.
     async fn upgrade(&self, host: &dyn Host, work: &Work<'_>, due: &[PendingUpdate]) -> Result<()>;
 
-    /// Installs or upgrades packages without removing others.
-    async fn install(&self, host: &dyn Host, packages: &[&Package], work: &Work<'_>) -> Result<()>;
+    /// Installs or upgrades packages without removing others, or only downloads what that needs.
+    async fn fetch(
+        &self,
+        host: &dyn Host,
+        packages: &[&Package],
+        how: Fetch,
+        work: &Work<'_>,
+    ) -> Result<()>;
 
     /// Excludes packages from upgrades of the system.
     async fn hold(&self, host: &dyn Host, names: &[&str], work: &Work<'_>) -> Result<()>;

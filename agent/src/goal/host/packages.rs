@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 use quorate_proto::goal::{Package, Packages};
 use quorate_proto::{ActivityKind, Drift, Finding};
 
-use super::package_manager::{PackageManager, State, Versions, package_manager, with_alternatives};
+use super::package_manager::{
+    Fetch, PackageManager, State, Versions, package_manager, with_alternatives,
+};
 use super::package_remedy::{explained, no_source};
 use crate::goal::{Work, download};
 use crate::host::{Host, HostError, Result};
@@ -56,7 +58,7 @@ pub(in crate::goal) async fn apply(
     let missing = missing(&goal.packages, &states);
     if !missing.is_empty() {
         refuse_downgrades(manager, host, &missing, &states).await?;
-        let attempt = || install(manager, host, &missing, &states, work);
+        let attempt = || fetch(manager, host, &missing, &states, Fetch::Install, work);
         download::patiently(host, work, ActivityKind::Packages, attempt)
             .await
             .map_err(explained)?;
@@ -145,26 +147,27 @@ async fn takes_back_upgrade(
     Ok(package.accepts(version) || !manager.is_newer(host, version, wanted).await?)
 }
 
-/// Installs packages. The package lists are fetched at the first installation, for an unknown
+/// Installs or downloads packages. The package lists are fetched the first time, for an unknown
 /// version, and after a failure.
-async fn install(
+pub(super) async fn fetch(
     manager: &dyn PackageManager,
     host: &dyn Host,
     missing: &[&Package],
     states: &BTreeMap<String, State>,
+    how: Fetch,
     work: &Work<'_>,
 ) -> Result<()> {
     if host.read(REFRESHED).await?.is_some()
         && let Some(selected) = select_all(missing, states, &manager.versions(host, missing).await?)
     {
-        match manager.install(host, &Vec::from_iter(&selected), work).await {
+        match manager.fetch(host, &Vec::from_iter(&selected), how, work).await {
             Err(HostError::Failed { .. }) => {}
             result => return result,
         }
     }
     let Search { selected, unfetched } = search(manager, host, missing, states, work).await?;
     host.write(REFRESHED, b"", 0o600).await?;
-    let installed = manager.install(host, &Vec::from_iter(&selected), work).await;
+    let installed = manager.fetch(host, &Vec::from_iter(&selected), how, work).await;
     let Err(HostError::Failed { output, .. }) = &installed else { return installed };
     let unknown = missing.iter().find(|it| is_reported_unknown(&it.name, output));
     // Old lists name files that the mirror no longer has.

@@ -71,24 +71,7 @@ pub(super) async fn check(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<()> {
     guard::refuse_foreign_data(host, node, work.material).await?;
     let joins = node.entry != Entry::Init;
-    if guard::is_pristine(host).await? {
-        let (preflight, mut node) = ("preflight", node.clone());
-        // kubeadm requires an empty directory, but that of a disk for etcd has lost+found, and a
-        // reset keeps the previous data there.
-        let ignored = &mut node.cluster.ignore_preflight_errors;
-        let folder = etcd_folder::path(host).await?;
-        let names = host.list(&folder).await?;
-        let is_harmless = |name: &String| name == "lost+found" || name.starts_with("before-");
-        if !names.is_empty() && names.iter().all(is_harmless) && *ignored != ["all"] {
-            ignored.push(format!("DirAvailable-{}", folder.replace('/', "-")));
-        }
-        if joins {
-            phase::join(host, work, &node, preflight).await?;
-        } else {
-            unmanaged_etcd::refuse_used(host, &node).await?;
-            phase::init(host, work, &node, preflight).await?;
-        }
-    }
+    preflight(host, work, node, joins).await?;
     if joins && !shared_drifts(host, node).await?.is_empty() {
         unmanaged_etcd::download(host, work, node).await?;
     }
@@ -121,19 +104,51 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> 
     wait::until(check, host, work, &what, RELOAD_TIMEOUT).await
 }
 
+/// Runs the checks of `kubeadm join` or `kubeadm init`, unless the node has files of a cluster.
+pub(super) async fn preflight(
+    host: &dyn Host,
+    work: &Work<'_>,
+    node: &KubeNode,
+    of_join: bool,
+) -> Result<()> {
+    if !guard::is_pristine(host).await? {
+        return Ok(());
+    }
+    let mut node = node.clone();
+    // kubeadm requires an empty directory, but that of a disk for etcd has lost+found, and a
+    // reset keeps the previous data there.
+    let ignored = &mut node.cluster.ignore_preflight_errors;
+    let folder = etcd_folder::path(host).await?;
+    let names = host.list(&folder).await?;
+    let is_harmless = |name: &String| name == "lost+found" || name.starts_with("before-");
+    if !names.is_empty() && names.iter().all(is_harmless) && *ignored != ["all"] {
+        ignored.push(format!("DirAvailable-{}", folder.replace('/', "-")));
+    }
+    if of_join {
+        return phase::join(host, work, &node, "preflight").await;
+    }
+    unmanaged_etcd::refuse_used(host, &node).await?;
+    phase::init(host, work, &node, "preflight").await
+}
+
 /// Returns whether kubeadm creates the certificates of this authority: those for an external etcd
 /// have goals of their own.
 fn is_of_kubeadm(node: &KubeNode, authority: &str) -> bool {
     authority != "etcd/ca" || node.cluster.is_stacked()
 }
 
-/// Returns the shared files that are missing.
-async fn shared_drifts(host: &dyn Host, node: &KubeNode) -> Result<Vec<Drift>> {
-    let mut drifts = unmanaged_etcd::missing(host, node).await?;
+/// Returns the files of kubeadm that all control planes share.
+pub(super) fn shared_paths(node: &KubeNode) -> Vec<String> {
     let authorities = AUTHORITIES.iter().filter(|name| is_of_kubeadm(node, name));
     let files = authorities.flat_map(|name| [format!("{name}.crt"), format!("{name}.key")]);
-    for file in files.chain(["sa.key".to_owned(), "sa.pub".to_owned()]) {
-        let path = format!("{PKI}/{file}");
+    let files = files.chain(["sa.key".to_owned(), "sa.pub".to_owned()]);
+    files.map(|file| format!("{PKI}/{file}")).collect()
+}
+
+/// Returns the shared files that are missing.
+pub(super) async fn shared_drifts(host: &dyn Host, node: &KubeNode) -> Result<Vec<Drift>> {
+    let mut drifts = unmanaged_etcd::missing(host, node).await?;
+    for path in shared_paths(node) {
         let content = host.read(&path).await?.unwrap_or_default();
         if !is_pem(&content) {
             drifts.push(Drift::new(path, "missing", "present"));

@@ -5,6 +5,7 @@ pub(in crate::goal) mod admin_kubeconfig;
 pub(in crate::goal) mod api_server;
 mod ca_rotation;
 mod certificates;
+mod cipher;
 mod controllers;
 mod controllers_ready;
 pub(in crate::goal) mod crashes;
@@ -25,6 +26,7 @@ pub(in crate::goal) mod node_registered;
 pub(in crate::goal) mod pods;
 mod static_pods;
 pub(in crate::goal) mod successors;
+pub(in crate::goal) mod transfer;
 mod trusted_authorities;
 mod unmanaged_etcd;
 

@@ -2,11 +2,9 @@
 //!
 //! Only this run and the control planes to which it sends its join material can decrypt it.
 
-use aws_lc_rs::aead::{AES_256_GCM, Aad, NONCE_LEN, Nonce, RandomizedNonceKey};
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use quorate_proto::{ActivityKind, Drift, Finding, JoinMaterial, Secret, unhex};
 
+use super::cipher;
 use crate::goal::Work;
 use crate::host::{Host, HostError, Result};
 use crate::kubeadm::{NEXT, phase};
@@ -35,23 +33,12 @@ fn path() -> String {
 
 /// Returns the text that [`open`] decrypts.
 fn seal(material: &JoinMaterial, key: &Secret) -> Option<String> {
-    let mut text = key.expose().as_bytes().to_vec();
-    let nonce = cipher(material)?.seal_in_place_append_tag(Aad::empty(), &mut text).ok()?;
-    Some(STANDARD.encode([nonce.as_ref(), text.as_slice()].concat()))
+    cipher::seal(&unhex(material.certificate_key.expose())?, key)
 }
 
 /// Decrypts a key; `None` if it was encrypted with other join material.
 pub(super) fn open(material: &JoinMaterial, sealed: &str) -> Option<Secret> {
-    let sealed = STANDARD.decode(sealed).ok()?;
-    let (nonce, text) = sealed.split_at_checked(NONCE_LEN)?;
-    let (nonce, mut text) = (Nonce::try_assume_unique_for_key(nonce).ok()?, text.to_vec());
-    let key = cipher(material)?.open_in_place(nonce, Aad::empty(), &mut text).ok()?;
-    String::from_utf8(key.to_vec()).ok().map(Secret::new)
-}
-
-fn cipher(material: &JoinMaterial) -> Option<RandomizedNonceKey> {
-    let key = unhex(material.certificate_key.expose())?;
-    RandomizedNonceKey::new(&AES_256_GCM, &key).ok()
+    cipher::open(&unhex(material.certificate_key.expose())?, sealed)
 }
 
 #[cfg(test)]

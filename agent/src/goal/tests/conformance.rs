@@ -66,6 +66,7 @@ fn samples() -> Vec<Sample> {
         sample(additions::etcd_folder(Some("/data/etcd")), FakeHost::bare),
         sample(additions::hardened(true), additions::with_open_files),
         sample(packages(), FakeHost::bare),
+        sample(packages::downloaded("1.36.2"), packages::with_next_kubelet),
         sample(packages::upstream(), packages::with_upstream),
         sample(
             packages::available(&[Package::pinned("containerd", "2.2.1")], None),

@@ -73,6 +73,29 @@ async fn check(goal: &Goal, host: &FakeHost) -> Finding {
     of(goal).check(host).await.unwrap()
 }
 
+pub(super) fn downloaded(version: &str) -> Goal {
+    let packages = vec![Package::pinned("kubelet", version)];
+    Goal::Host(HostGoal::PackagesDownloaded(Packages { packages }))
+}
+
+pub(super) fn with_next_kubelet() -> FakeHost {
+    let host = FakeHost::with_packages(&["kubelet"]);
+    offer(&host, "kubelet", &["1.36.2-1.1", "1.36.3-1.1"]);
+    host
+}
+
+#[tokio::test]
+async fn download_installs_nothing() {
+    let host = with_next_kubelet();
+    let before = host.state().apt.installed("kubelet");
+    apply(&downloaded("1.36.2"), &host).await.unwrap();
+    assert_eq!(host.state().apt.installed("kubelet"), before);
+    assert!(host.history().iter().any(|it| it == "downloading kubelet 1.36.2-1.1"));
+    assert!(matches!(check(&downloaded("1.36.3"), &host).await, Finding::Drifted(_)));
+    let unknown = apply(&downloaded("1.36.4"), &host).await;
+    assert!(matches!(unknown, Err(HostError::Refused(_))), "{unknown:?}");
+}
+
 #[tokio::test]
 async fn version_without_revision_accepts_any() {
     let host = FakeHost::bare();

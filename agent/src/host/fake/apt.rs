@@ -257,6 +257,10 @@ fn get(state: &mut State, args: &[&str], operands: &[&str]) -> Result<Output, Ho
         if is_older && !args.contains(&"--allow-downgrades") {
             return Ok(failed(100, "E: Packages were downgraded without --allow-downgrades.\n"));
         }
+        if args.contains(&"--download-only") {
+            state.change(format!("downloading {name} {version}"))?;
+            continue;
+        }
         state.change(format!("unpacking {name} {version}"))?;
         let installed = Installed { version, configured: false, held: false };
         state.apt.installed.insert(name.to_owned(), installed);

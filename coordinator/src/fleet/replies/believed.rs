@@ -102,6 +102,7 @@ fn kubernetes(said: KubernetesFacts, standing: Standing) -> KubernetesFacts {
             api_server: standing.of_cluster(servers.api_server),
             encryption: standing.of_cluster(servers.encryption),
         }),
+        transfer: standing.of_cluster(said.transfer),
         super_admin: standing.of_cluster(said.super_admin),
         ca_rotation: standing.of_cluster(said.ca_rotation),
         troubled_workloads: standing.of_cluster(said.troubled_workloads),

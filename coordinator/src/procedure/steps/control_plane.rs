@@ -55,6 +55,7 @@ impl<'a> ClusterSteps<'a> {
         after: &[StepId],
     ) -> ControlPlanes<'a> {
         let credentials = self.write_credentials(self.primary, &external_etcd, None, &[]);
+        self.seal_authorities();
         let primary = self.start_control_plane(credentials, after);
         let serving = std::slice::from_ref(&primary.serving);
         let endpoint =
@@ -111,10 +112,13 @@ impl<'a> ClusterSteps<'a> {
         after: &[StepId],
     ) -> Chain<'a> {
         let prepared = [&self.prepare_control_plane(node, external_etcd), after].concat();
-        let mut chain = self.chain(node, token);
+        let received = self.receive_authorities(node, &prepared);
+        // A node that has the authorities needs no API server for its certificates.
+        let mut chain = self.chain(node, token.filter(|_| received.is_none()));
+        let prepared = [&prepared, received.as_slice()].concat();
         chain.phase(&mut self.builder, KubeadmGoal::Certificates, &prepared);
         chain.phase(&mut self.builder, KubeadmGoal::Kubeconfigs, &[]);
-        chain
+        Chain { token: token.cloned(), ..chain }
     }
 
     /// Continues the steps of a control plane up to its own API server.

@@ -42,7 +42,7 @@ impl<'a> ClusterSteps<'a> {
             }
             nodes.push(drained);
         }
-        for node in self.spec.with_role(Role::Worker) {
+        for node in self.listed.clone().into_iter().filter(|it| it.roles.contains(&Role::Worker)) {
             let drained = self.drain(node, planes, evictions);
             workers.push(self.join_worker(node, planes, &drained.before_kubelet, after));
             nodes.push(drained);

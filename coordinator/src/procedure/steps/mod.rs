@@ -15,12 +15,13 @@ mod etcd;
 pub(super) mod kubelets;
 pub(super) mod packages;
 pub(super) mod prepare;
+mod transfer;
 pub(super) mod workers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_proto::goal::{ClusterGoal, HostGoal, KubeNode};
-use quorate_proto::{Diagnose as _, Goal, NodeName, StepId};
+use quorate_proto::{Capability, Diagnose as _, Facts, Goal, NodeName, StepId};
 
 pub(super) use self::control_plane::{Chain, ControlPlanes};
 use self::prepare::{Prepared, prepare};
@@ -44,6 +45,10 @@ pub(crate) struct ClusterSteps<'a> {
     prepared: BTreeMap<&'a NodeName, Prepared>,
     /// Nodes whose kubelet has another minor version than the specification.
     older_kubelets: BTreeSet<NodeName>,
+    /// The control planes that have requested the authorities of a new cluster.
+    recipients: Vec<&'a NodeSpec>,
+    /// The nodes that get steps: all, unless some were left out.
+    listed: Vec<&'a NodeSpec>,
 }
 
 impl<'a> ClusterSteps<'a> {
@@ -104,7 +109,40 @@ impl<'a> ClusterSteps<'a> {
             nodes: observed.node_list(),
             prepared: BTreeMap::new(),
             older_kubelets: older_kubelets(spec, observed),
+            recipients: Vec::new(),
+            listed: spec.nodes.iter().collect(),
         })
+    }
+
+    /// Leaves out the workers whose steps can block no plan, since their agents understand all.
+    pub(crate) fn leave_out_current_workers(&mut self) {
+        let all = Capability::of_this_release();
+        let is_current = |facts: &Facts| facts.capabilities.is_superset(&all);
+        self.listed.retain(|node| {
+            node.roles.iter().any(|role| *role != Role::Worker)
+                || !self.observed.facts(&node.name).is_some_and(is_current)
+        });
+    }
+
+    /// Prepares all machines that are not left out.
+    pub(crate) fn prepare_all_machines(&mut self) {
+        self.prepare_machines(self.listed.clone());
+    }
+
+    /// Downloads the kubelet of each node whose kubelet changes, so that no drain waits for that.
+    pub(crate) fn download_kubelets(&mut self) {
+        for node in self.spec.kubernetes_nodes() {
+            let Some(goal) = packages::next_kubelet(node, self.spec, self.observed) else {
+                continue;
+            };
+            // dnf empties its cache after an installation.
+            let after = self.installation(&node.name);
+            let downloaded = self.builder.add(&node.name, goal, &after);
+            self.prepared
+                .get_mut(&node.name)
+                .into_iter()
+                .for_each(|it| it.all.push(downloaded.clone()));
+        }
     }
 
     /// Prepares machines in parallel. Later steps of these nodes wait for that.
@@ -137,7 +175,7 @@ impl<'a> ClusterSteps<'a> {
 
     /// Ends a restore once the cluster is `verified`, schedules backups, and returns all steps.
     pub(crate) fn finish(mut self, planes: &ControlPlanes<'_>, verified: StepId) -> DesiredSteps {
-        for node in self.spec.kubernetes_nodes() {
+        for node in self.listed.iter().filter(|it| it.has_kubelet()) {
             additions::harden(&mut self.builder, self.spec, self.observed, node, &verified);
         }
         let members = planes.members();
@@ -150,7 +188,7 @@ impl<'a> ClusterSteps<'a> {
     /// Adds time synchronisation with the lowest priority, so that a control plane can recover
     /// while its NTP servers are unreachable. Nodes with a wrong clock wait for it.
     fn synchronise_clocks(&mut self) {
-        for node in &self.spec.nodes {
+        for node in &self.listed {
             // The other packages are installed before, since apt locks its database.
             let mut prepared = self.preparation(&node.name);
             let servers = additions::time_servers(self.spec, self.observed, node);

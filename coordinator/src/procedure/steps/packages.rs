@@ -1,6 +1,6 @@
 //! The versions of packages that each agent is asked for, and the search for them in a plan.
 
-use quorate_proto::goal::{Availability, HostGoal, KubeNode, KubeadmGoal, Package};
+use quorate_proto::goal::{Availability, HostGoal, KubeNode, KubeadmGoal, Package, Packages};
 use quorate_proto::{Capability, Goal, NodeName};
 
 use crate::plan::Observed;
@@ -20,6 +20,20 @@ pub(super) fn version<'a>(node: &NodeName, spec: &'a ClusterSpec, observed: &Obs
 pub(crate) fn kubelet_started(mut on: KubeNode, spec: &ClusterSpec, observed: &Observed) -> Goal {
     version(&on.node, spec, observed).clone_into(&mut on.cluster.package_version);
     Goal::Kubeadm(KubeadmGoal::KubeletStarted, on)
+}
+
+/// Returns the goal that downloads the specified kubelet; `None` unless the node runs another one,
+/// and its agent can do that.
+pub(super) fn next_kubelet(
+    node: &NodeSpec,
+    spec: &ClusterSpec,
+    observed: &Observed,
+) -> Option<Goal> {
+    let facts = observed.facts(&node.name).filter(|it| it.supports(Capability::DOWNLOADS))?;
+    let held = &facts.kubernetes;
+    held.kubelet_version.filter(|it| held.kubelet_conf && *it != spec.version)?;
+    let packages = vec![Package::pinned("kubelet", version(&node.name, spec, observed))];
+    Some(Goal::Host(HostGoal::PackagesDownloaded(Packages { packages })))
 }
 
 /// Returns the goal that searches for those packages of a node that its distribution may lack;

@@ -11,6 +11,7 @@ use super::{addons, certificates, failure, put, write};
 use crate::host::fake::{State, printed};
 use crate::host::{Command, HostError, Output};
 use crate::kubeadm::kubeconfig::Kubeconfig;
+use crate::kubeadm::manifest;
 use crate::kubeadm::paths::{
     ADMIN_CONF, BOOTSTRAP_CONF, CA, KUBELET_CONF, KUBELET_CONFIG, KUBELET_FLAGS, KUBELET_PEM,
     MANIFESTS, PKI,
@@ -272,7 +273,7 @@ fn rotating(state: &State, settings: &Settings) -> String {
 fn kubelet_start(state: &mut State, settings: &Settings) -> Result<(), HostError> {
     if settings.joins {
         if !state.files.contains_key(CA) {
-            let ca = state.cluster.shared().sealed.get(CA).cloned().unwrap_or_default();
+            let ca = discovered_authority(state, settings).unwrap_or_default();
             write(state, CA, ca)?;
         }
         let token = json!({"token": settings.token});
@@ -292,6 +293,14 @@ fn kubelet_start(state: &mut State, settings: &Settings) -> Result<(), HostError
         wait_bootstrap(state, settings)?;
     }
     Ok(())
+}
+
+/// Returns the certificate in the file for discovery.
+fn discovered_authority(state: &State, settings: &Settings) -> Option<String> {
+    let path = settings.documents.first()?.pointer("/discovery/file/kubeConfigPath")?.as_str()?;
+    let file = manifest::yaml(state.files.get(path)?);
+    let data = file.pointer("/clusters/0/cluster/certificate-authority-data")?.as_str()?;
+    String::from_utf8(STANDARD.decode(data).ok()?).ok()
 }
 
 fn kubelet_config(settings: &Settings) -> String {
