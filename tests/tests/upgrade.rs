@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use insta::assert_snapshot;
 use quorate::plan::{Blocked, DesiredSteps, Observed, Plan, Scope, Step};
-use quorate::procedure::{Procedure, Upgrade, UpgradedNodes};
+use quorate::procedure::{Procedure, Upgrade, UpgradePreparation, UpgradedNodes};
 use quorate::spec::{ClusterSpec, Role};
 use quorate::ui::plan_text;
 use quorate_proto::goal::{HostGoal, Kind, Package};
@@ -85,6 +85,37 @@ fn kubelets_change_on_drained_nodes_after_all_api_servers() {
     let order = plan.steps.iter().map(|pending| pending.step.id.to_string());
     let order = order.filter(|step| restarts.iter().any(|goal| step.contains(goal)));
     assert_snapshot!(order.collect::<Vec<_>>().join("\n"));
+}
+
+#[test]
+fn kubelets_are_downloaded_before_the_first_restart() {
+    let (world, mut observed) = to("v1.36.0");
+    facts_mut(&mut observed, "worker-2").capabilities.remove("downloads");
+    let plan = plan::planned(&steps(&world.spec, &observed).unwrap(), &observed, |step| {
+        let missing = Drift::new("kubelet", "not downloaded", "downloaded");
+        let is_download = step.goal.kind() == Kind::PackagesDownloaded;
+        if is_download { Finding::Drifted(vec![missing]) } else { outdated(step) }
+    });
+    let order = in_order(&plan);
+    let restart = order.iter().position(|it| it.ends_with("static-pods")).unwrap();
+    let nodes = order[..restart].iter().filter_map(|it| it.strip_suffix("/packages-downloaded"));
+    assert_eq!(Vec::from_iter(nodes), ["cp-1", "cp-2", "cp-3", "worker-1"]);
+}
+
+#[test]
+fn preparation_only_fetches() {
+    let (world, observed) = to("v1.36.0");
+    let preparation = UpgradePreparation::of(&Upgrade::of(&world.spec));
+    let desired = Procedure::PrepareUpgrade(preparation).desired_steps(&world.spec, &observed);
+    let plan = plan::planned(&desired.unwrap(), &observed, |_| {
+        Finding::Drifted(vec![Drift::new("version", "older", "newer")])
+    });
+    assert!(plan.steps.iter().all(|it| it.step.goal.interrupts().is_none()));
+    let order = in_order(&plan);
+    for node in ["cp-1", "worker-2"] {
+        let place = |goal| order.iter().position(|it| *it == format!("{node}/{goal}")).unwrap();
+        assert!(place("packages") < place("images").min(place("packages-downloaded")));
+    }
 }
 
 #[test]

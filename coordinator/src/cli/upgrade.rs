@@ -6,11 +6,11 @@ use uuid::Uuid;
 
 use super::args::{BackupArgs, EvictionArgs};
 use super::confirm::Consent;
-use super::procedure::{carry_out, exit_of, judge, print_plan, run};
+use super::procedure::{carry_out, exit_of, judge, print_plan, run, show};
 use super::terminal::Terminal;
 use super::{CliError, ClusterArgs, Exit, warn};
 use crate::plan::{Observed, older_kubelets};
-use crate::procedure::{BackupDrill, Procedure, Rehearse};
+use crate::procedure::{BackupDrill, Procedure, Rehearse, UpgradePreparation};
 use crate::status::readiness::Grade;
 use crate::ui::plan_text::{self, Detail};
 use crate::ui::{self, upkeep_text};
@@ -43,6 +43,12 @@ pub(super) struct UpgradeArgs {
     /// specification, and does not touch the cluster.
     #[arg(long, group = "trial", conflicts_with_all = ["dry_run", "canary", "pause_after"])]
     rehearse: bool,
+    /// Only fetch the packages and images on all nodes, which interrupts nothing
+    ///
+    /// This installs the new kubeadm and kubectl, and downloads the new kubelet. With --via, it
+    /// prepares the first version.
+    #[arg(long, conflicts_with_all = ["trial", "canary", "pause_after"])]
+    prepare: bool,
     /// Check or rehearse this version instead of that in the specification
     #[arg(long, value_name = "VERSION", requires = "trial")]
     to: Option<Version>,
@@ -96,6 +102,9 @@ impl UpgradeArgs {
             pods: self.evictions.pods(),
             backup: self.first.backup,
         };
+        if self.prepare {
+            return Box::pin(self.prepare(&session, &request)).await;
+        }
         if !self.dry_run {
             let spec = &session.loaded.spec;
             let drained = |observed: &Observed| Vec::from_iter(older_kubelets(spec, observed));
@@ -111,6 +120,20 @@ impl UpgradeArgs {
             }
             None => Ok(Exit::Success),
         }
+    }
+
+    /// Prepares the first pending version.
+    async fn prepare(&self, session: &Session, request: &UpgradeRequest) -> Result<Exit, CliError> {
+        let (cluster, began) = (&self.cluster, Instant::now());
+        let Some((first, upgrade)) = judge(cluster, session, request).await?.into_iter().next()
+        else {
+            return Ok(Exit::Success);
+        };
+        let procedure = Procedure::PrepareUpgrade(UpgradePreparation::of(&upgrade));
+        if self.dry_run {
+            return show(cluster, &first, &procedure, &[], Detail::Grouped).await;
+        }
+        carry_out(cluster, first, procedure, began, self.timings).await
     }
 
     /// Checks the upgrade, and rehearses its first part.

@@ -36,6 +36,7 @@ mod steps;
 mod title;
 mod update;
 mod upgrade;
+mod upgrade_preparation;
 
 pub use agent_upgrade::AgentUpgrade;
 pub use back_up::BackUp;
@@ -63,6 +64,7 @@ pub use restore_source::From as RestoreFrom;
 pub use title::Title;
 pub use update::Update;
 pub use upgrade::{Upgrade, UpgradedNodes};
+pub use upgrade_preparation::UpgradePreparation;
 
 use self::bring_up::BringUp;
 use self::destroy::Destruction;
@@ -134,6 +136,8 @@ pub enum Procedure {
     Update(Update),
     /// Starts the API server of the next version with the newest backup.
     Rehearse(Rehearse),
+    /// Fetches the packages and images of an upgrade.
+    PrepareUpgrade(UpgradePreparation),
 }
 
 /// The parts that differ between procedures.
@@ -192,6 +196,7 @@ impl Procedure {
             Self::Repair(repair) => repair,
             Self::Update(update) => update,
             Self::Rehearse(rehearse) => rehearse,
+            Self::PrepareUpgrade(preparation) => preparation,
         }
     }
 
@@ -226,7 +231,7 @@ impl Procedure {
         let plain = self.plain();
         if matches!(plain, Self::BringUp | Self::Replace(_)) {
             Confinement::Steps
-        } else if matches!(plain, Self::Upgrade(_) | Self::Renew(_)) {
+        } else if matches!(plain, Self::Upgrade(_) | Self::PrepareUpgrade(_) | Self::Renew(_)) {
             Confinement::Nodes
         } else {
             Confinement::None
@@ -263,6 +268,7 @@ impl Procedure {
                 | Self::Destroy
                 | Self::Forget(_)
                 | Self::Join(_)
+                | Self::PrepareUpgrade(_)
                 | Self::Rehearse(_)
                 | Self::Reset(_)
                 | Self::UpgradeAgents(_)

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use quorate_tests::lab::{FIRST, NEXT_MINOR, NEXT_PATCH, Watch, text};
+use serde_json::{Value, json};
 
 use crate::cluster::{CONTROL_PLANES, Cluster, WORKERS};
 use crate::runbook::Runbook;
@@ -19,6 +20,7 @@ const CORDONED: &str = "{.items[*].spec.unschedulable}";
 fn cluster_serves_during_upgrades() {
     let cluster = Cluster::lived_in();
     let watch = Watch::start(&cluster.lab);
+    prepare(&cluster, FIRST, NEXT_MINOR);
     begin(&cluster, FIRST, NEXT_MINOR);
     let backup = cluster.backup_before("upgrade");
     cluster.must(&["upgrade", "--pause-after", "cp-3"]);
@@ -65,6 +67,27 @@ fn of_nodes(cluster: &Cluster, path: &str) -> String {
 
 fn api_version(cluster: &Cluster, node: &str) -> String {
     cluster.in_node(node, "curl --silent --insecure https://127.0.0.1:6443/version")
+}
+
+/// Fetches everything, and puts the version back in cluster.yaml.
+fn prepare(cluster: &Cluster, former: &str, next: &str) {
+    cluster.edit(&[(former, next)]);
+    cluster.must(&["upgrade", "--prepare"]);
+    assert_eq!(of_nodes(cluster, KUBELETS), [former; 5].join(" "));
+    let planned = cluster.must(&["upgrade", "--dry-run", "--output=json"]);
+    let planned: Value = serde_json::from_str(&planned).unwrap();
+    let satisfied = planned.pointer("/plan/satisfied").and_then(Value::as_array).unwrap();
+    for node in [&CONTROL_PLANES[..], &WORKERS].concat() {
+        let cached = cluster.in_node(node, "ls /var/cache/apt/archives");
+        assert!(
+            cached.contains(&format!("kubelet_{}", next.trim_start_matches('v'))),
+            "{node}: {cached}"
+        );
+        for goal in ["packages", "packages-downloaded", "images"] {
+            assert!(satisfied.contains(&json!({"node": node, "goal": goal})), "{node}/{goal}");
+        }
+    }
+    cluster.edit(&[(next, former)]);
 }
 
 /// Upgrades a canary.

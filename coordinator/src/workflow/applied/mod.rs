@@ -148,7 +148,9 @@ fn affects(procedure: &Procedure) -> bool {
     procedure.applies_specification()
         || matches!(
             procedure.plain(),
-            Procedure::Upgrade(_) | Procedure::Recover(Recovery::ControlPlane)
+            Procedure::Upgrade(_)
+                | Procedure::PrepareUpgrade(_)
+                | Procedure::Recover(Recovery::ControlPlane)
         )
 }
 
