@@ -12,7 +12,7 @@ use super::{
 };
 use crate::fleet::Fleet;
 use crate::plan::wrong_data::WrongData;
-use crate::plan::{Clocks, ClusterState, Observed};
+use crate::plan::{Clocks, ClusterState, Observed, votes};
 use crate::procedure::unfinished_restore;
 use crate::run::driver::{Survey, now_ms, survey};
 use crate::spec::{ClusterSpec, NodeSpec, Role};
@@ -41,7 +41,7 @@ impl Report {
 
 /// Returns the verdict for these facts; `None` if they show no trouble, or `apply` has work left.
 ///
-/// Only trouble on a reachable node costs further calls. `is_suspect` says that checks have shown
+/// Only trouble on a running machine costs further calls. `is_suspect` says that checks have shown
 /// some.
 pub(crate) async fn of(
     fleet: &Arc<dyn Fleet>,
@@ -59,7 +59,9 @@ pub(crate) async fn of(
     if !exists(observed) || is_changing || is_restoring || spec.nodes.iter().any(is_new) {
         return None;
     }
-    let gathered = if is_suspect || is_troubled(spec, observed) {
+    // Its machine may be running, which the probes of other nodes show.
+    let still_votes = observed.unreachable().any(|(node, _)| votes(node, observed));
+    let gathered = if is_suspect || still_votes || is_troubled(spec, observed) {
         Box::pin(gather_after(survey.clone(), fleet, spec)).await
     } else if observed.unreachable().next().is_some() {
         Gathered { survey: survey.clone(), ..Gathered::default() }
