@@ -55,6 +55,8 @@ pub(super) fn of(
         )
     } else if busy || !up {
         format!("run `quorate apply` {how}")
+    } else if let Some((node, program)) = nodes.iter().find_map(stopped) {
+        format!("run `quorate repair`, because {program} is not running on {node}")
     } else if nodes
         .iter()
         .filter_map(|it| it.facts.as_ref())
@@ -68,6 +70,10 @@ pub(super) fn of(
          something does not work"
             .to_owned()
     }
+}
+
+fn stopped(node: &NodeStatus) -> Option<(&NodeName, &String)> {
+    Some((&node.node, node.facts.as_ref()?.kubernetes.stopped.first()?))
 }
 
 /// Returns what makes unreachable nodes reachable. A machine that refuses connections is running

@@ -287,6 +287,19 @@ fn unspecified_node_is_named() {
 }
 
 #[test]
+fn stopped_service_is_not_nothing_to_do() {
+    let mut site = Site::half_way();
+    site.spec.nodes.retain(|it| ["cp-1", "cp-2"].contains(&it.name.as_str()));
+    for node in ["cp-1", "cp-2"] {
+        let nodes = ["cp-1", "cp-2"].map(|it| known(it, true, "v1.35.4"));
+        site.facts(node).nodes = Some(nodes.into());
+    }
+    assert!(!site.status().next.contains("quorate repair"));
+    site.facts("cp-2").kubernetes.stopped = vec!["haproxy".to_owned()];
+    assert!(site.status().next.contains("quorate repair"), "{}", site.status().next);
+}
+
+#[test]
 fn bare_machines_are_not_initialised() {
     let status = Site::bare().status();
     assert!(status.nodes.iter().all(|node| node.stage == Stage::Bare));
