@@ -132,16 +132,21 @@ fn practice(result: &PracticeResult, hints: &Hints) -> String {
     )
 }
 
+/// Returns a line of evidence without control characters, and marks it if it is truncated.
+pub(super) fn cut(line: &str) -> String {
+    let line = plain(line);
+    let end = if line.chars().count() > WIDTH { "..." } else { "" };
+    line.chars().take(WIDTH).chain(end.chars()).collect()
+}
+
 /// Returns the first few lines, below each other after a label.
 fn lines(label: &str, lines: &[String]) -> String {
-    let cut = |line: &String| {
-        let line = plain(line);
-        let end = if line.chars().count() > WIDTH { "..." } else { "" };
-        line.chars().take(WIDTH).chain(end.chars()).collect::<String>()
-    };
     let more = lines.len().checked_sub(LINES).filter(|more| *more > 0);
-    let shown =
-        lines.iter().take(LINES).map(cut).chain(more.map(|more| format!("and {more} more")));
+    let shown = lines
+        .iter()
+        .take(LINES)
+        .map(|it| cut(it))
+        .chain(more.map(|more| format!("and {more} more")));
     let labels = std::iter::once(format!("{label}:")).chain(std::iter::repeat(String::new()));
     let width = label.len() + 1;
     labels.zip(shown).map(|(label, line)| format!("{label:width$} {line}\n")).collect()

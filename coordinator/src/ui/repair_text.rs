@@ -2,12 +2,10 @@
 
 use quorate_proto::plain;
 
+use super::doctor_text::cut;
 use super::hints::Hints;
 use super::{first_few, plural};
 use crate::doctor::prescription::{Prescription, RepairReport, Trouble};
-
-/// Most characters of a line of evidence.
-const WIDTH: usize = 200;
 
 /// Returns the remedies that come next, and the problems that need a person.
 pub(crate) fn proposal(report: &RepairReport, hints: &Hints) -> String {
@@ -51,7 +49,6 @@ fn manual(report: &RepairReport, hints: &Hints) -> String {
 fn heading(Trouble { text, nodes, evidence, .. }: &Trouble) -> String {
     let nodes = Vec::from_iter(nodes.iter().map(ToString::to_string));
     let nodes = if nodes.is_empty() { String::new() } else { first_few(&nodes, 4) + ": " };
-    let line =
-        |it: &String| format!("  evidence: {}\n", String::from_iter(plain(it).chars().take(WIDTH)));
+    let line = |it: &String| format!("  evidence: {}\n", cut(it));
     format!("{nodes}{}\n{}", plain(text), evidence.first().map(line).unwrap_or_default())
 }
