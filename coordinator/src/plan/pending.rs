@@ -120,7 +120,7 @@ fn plan(
         }
     }
     rolling::check(&mut plan, desired, observed)?;
-    rolling::wait_for_running(&mut plan, observed);
+    rolling::wait_for_running(&mut plan, observed, &membership.first);
     rolling::keep_needed(&mut plan, observed);
     connect(&mut plan.steps, &membership);
     rolling::order(&mut plan.steps, observed, desired);

@@ -23,7 +23,7 @@ pub(super) use self::guards::check;
 pub(super) use self::order::order;
 use super::machines::runs_api_server;
 use super::result::PendingStep;
-use super::{Observed, Plan, Step};
+use super::{ConcurrencyGroup, Observed, Plan, Step};
 
 /// Whether a step changes files that a running service of a joined node uses. A step whose check
 /// has no result may do so.
@@ -141,8 +141,9 @@ fn is_down(finding: &Finding) -> bool {
 }
 
 /// Removes disruptive steps of other nodes, and the steps that need them, while an operation of an
-/// earlier run interrupts a service: they are planned again in the next round.
-pub(super) fn wait_for_running(plan: &mut Plan, observed: &Observed) {
+/// earlier run interrupts a service: they are planned again in the next round. `first_members` are
+/// the steps that all other changes of etcd's membership follow.
+pub(super) fn wait_for_running(plan: &mut Plan, observed: &Observed, first_members: &[StepId]) {
     let interrupting = plan.under_way.iter().filter(|(_, operation)| {
         operation.goal.kind().is_some_and(|kind| kind.traits().interrupts.is_some())
     });
@@ -151,6 +152,9 @@ pub(super) fn wait_for_running(plan: &mut Plan, observed: &Observed) {
         return;
     }
     postpone(plan, |it| interrupted_node(it, observed).is_some_and(|node| !nodes.contains(node)));
+    if first_members.iter().any(|first| plan.steps.iter().all(|it| it.step.id != *first)) {
+        postpone(plan, |it| it.step.group == ConcurrencyGroup::Membership);
+    }
     // A node stays drained during its operation, also if no step of this plan follows that.
     let mut unplanned = nodes;
     for PendingStep { step, .. } in &plan.steps {
