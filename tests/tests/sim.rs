@@ -189,13 +189,13 @@ fn accepted_older_term_is_caught() {
 #[test]
 fn missing_claim_is_caught() {
     let rules = Rules { claims: false, ..Rules::ALL };
-    finds_from(&[180], rules, FaultRates::SLOW, &["workers join at the same time"]);
+    finds_from(&[23], rules, FaultRates::SLOW, &["workers join at the same time"]);
 }
 
 #[test]
 fn lost_ledger_is_caught() {
     let rules = Rules { ledger: false, ..Rules::ALL };
-    finds(rules, FaultRates::SLOW, &["runs two operations at the same time"]);
+    finds_from(&[11], rules, FaultRates::SLOW, &["runs two operations at the same time"]);
 }
 
 #[test]
@@ -278,5 +278,5 @@ fn kubelet_before_api_servers_is_caught() {
 #[test]
 fn wait_of_an_abandoned_run_is_caught() {
     let rules = Rules { abandoned_waits: false, ..Rules::ALL };
-    finds_from(&[29], rules, FaultRates::SLOW, &["waits for an operation of an older run"]);
+    finds_from(&[34], rules, FaultRates::SLOW, &["waits for an operation of an older run"]);
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use quorate::engine::{Dispatch, Engine, Input};
 use quorate::plan::Plan;
-use quorate_proto::goal::{ClusterGoal, Entry, EtcdGoal, KubeadmGoal};
+use quorate_proto::goal::{ClusterGoal, Entry, EtcdGoal, HostGoal, KubeadmGoal};
 use quorate_proto::{Finding, Goal, StepId};
 use quorate_tests::sim::{Random, Rules, SimCluster, plan, sample, with_external_etcd};
 
@@ -21,6 +21,8 @@ fn duration_ms(goal: &Goal) -> u64 {
         Goal::Kubeadm(KubeadmGoal::ApiServerReady, _) => 4_000,
         Goal::Kubeadm(KubeadmGoal::KubeletCertificate, _) => 2_000,
         Goal::Cluster(ClusterGoal::EndpointReady(_)) => 2_000,
+        Goal::Host(HostGoal::AuthoritiesRequested | HostGoal::AuthoritiesSealed(_)) => CHECK_MS,
+        Goal::Host(HostGoal::AuthoritiesReceived(_)) => 600,
         _ if goal.is_awaited() => CHECK_MS,
         Goal::Host(_) | Goal::Runtime(_) | Goal::Balancer(_) => 10_000,
         Goal::Kubeadm(..) | Goal::Etcd(_) | Goal::Cluster(_) => 600,
@@ -95,6 +97,13 @@ fn workers_join_beside_control_planes() {
     let ends = ends(5, 2, true);
     let at = |step: &str| *ends.iter().find(|(id, _)| id.to_string() == step).unwrap().1;
     assert!(at("worker-2/kubelet-certificate") < at("cp-3/etcd-member"));
+}
+
+#[test]
+fn credentials_are_ready_before_the_first_api_server() {
+    let ends = ends(3, 0, true);
+    let at = |step: &str| *ends.iter().find(|(id, _)| id.to_string() == step).unwrap().1;
+    assert!(at("cp-2/kubeconfigs").max(at("cp-3/kubeconfigs")) < at("cp-1/api-server-ready"));
 }
 
 #[test]

@@ -83,7 +83,7 @@ impl SimCluster {
         }
         let cut_off = self.node(node).isolated && self.etcd.members.len() > 1;
         let leads = |member: &&Member| self.is_healthy(&member.node);
-        let leader = self.etcd.voters().find(leads).map(|member| member.id);
+        let leader = self.etcd.voters().filter(leads).min_by_key(|it| &it.node).map(|it| it.id);
         let leader = leader.filter(|_| !cut_off && self.has_leader());
         let member = |member: &Member| EtcdMember {
             id: member.id,
