@@ -1,7 +1,7 @@
 //! A control plane with rpm packages, dnf and firewalld, beside a worker with Debian packages and
 //! ufw.
 
-use quorate_tests::lab::text;
+use quorate_tests::lab::{FIRST, NEXT_MINOR, text};
 
 use crate::cluster::Cluster;
 
@@ -56,4 +56,12 @@ fn nodes_with_rpm_and_deb_packages_share_a_cluster() {
     cluster.lab.lab(&["boot", "rpm-1"]);
     cluster.must(&["apply"]);
     cluster.is_as_specified();
+    // The next kubelet is in dnf's cache, and the running one is still locked.
+    cluster.edit(&[(FIRST, NEXT_MINOR)]);
+    cluster.must(&["upgrade", "--prepare"]);
+    let next = format!("kubelet-{}", NEXT_MINOR.trim_start_matches('v'));
+    let cached = cluster.in_node("rpm-1", "find /var/cache -name 'kubelet*.rpm'");
+    assert!(cached.contains(&next), "{cached}");
+    let upgrade = cluster.in_node("rpm-1", "dnf --assumeyes upgrade && kubelet --version");
+    assert!(upgrade.ends_with(&format!("{FIRST}\n")), "{upgrade}");
 }
