@@ -81,6 +81,15 @@ pub(super) async fn kill(host: &dyn Host, component: Component, node: &KubeNode)
     Ok(())
 }
 
+/// Without its member the API server hangs, and the kubelet waits minutes for it before it starts a
+/// static pod. One that has just started fails the kubelet's requests in seconds.
+pub(super) async fn kill_hung_api_server(host: &dyn Host, node: &KubeNode) -> Result<()> {
+    if is_in_use(host, Component::ApiServer, node).await? {
+        return Ok(());
+    }
+    kill(host, Component::ApiServer, node).await
+}
+
 /// Restarts a component, and waits until it runs.
 pub(super) async fn restart(
     host: &dyn Host,
@@ -91,10 +100,8 @@ pub(super) async fn restart(
     work.progress.doing(ActivityKind::Own, format!("restarting {component}"));
     if is_pod(component, node) {
         kill(host, component, node).await?;
-        // Without its member the API server hangs, and the kubelet waits minutes for it before it
-        // starts a static pod. The restart of the member interrupts it anyway.
-        if component == Component::Etcd && !is_in_use(host, Component::ApiServer, node).await? {
-            kill(host, Component::ApiServer, node).await?;
+        if component == Component::Etcd {
+            kill_hung_api_server(host, node).await?;
         }
         // It delays the start of a pod that has crashed by up to five minutes, until it restarts.
         restart_service(host, Component::Kubelet).await?;

@@ -56,7 +56,8 @@ pub(in crate::goal) async fn apply(
         host.output_of(&Command::new("mv", &["-T", "--", &data, &target])).await?;
     }
     if components::is_pod(Component::Etcd, &goal.on) && host.read(KUBELET_CONF).await?.is_some() {
-        // The API server has crashed without its member, and its next start would be minutes away.
+        components::kill_hung_api_server(host, &goal.on).await?;
+        // The API server crashes without its member, and its next start would be minutes away.
         systemctl(host, "restart", "kubelet").await?;
     }
     // The log of the next member begins anew, which would look like older data.

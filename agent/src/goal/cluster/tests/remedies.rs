@@ -97,6 +97,19 @@ async fn member_keeps_its_data_while_etcd_lists_it() {
 }
 
 #[tokio::test]
+async fn api_server_that_hangs_without_its_member_does_not_hold_up_the_kubelet() {
+    let init_node = initialised().await;
+    let (host, _) = prepared(&joining(Entry::ControlPlane), Some(&init_node)).await;
+    let cluster = host.state().cluster.clone();
+    cluster.shared().members.retain(|member| member.name != "cp-2");
+    cluster.shared().ready_from_ms = u64::MAX;
+    apply(&vacated(Vacated::Member), &host, &sample::material()).await.unwrap();
+    let history = host.history();
+    let last = |what: &str| history.iter().rposition(|it| it.contains(what)).unwrap();
+    assert!(last("killing kube-apiserver") < last("starting kubelet"), "{history:?}");
+}
+
+#[tokio::test]
 async fn node_whose_kubelet_reports_is_not_released() {
     let host = initialised().await;
     let found = check(&mended(Action::Release(sample::name("cp-1"))), &host).await;
