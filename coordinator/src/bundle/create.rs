@@ -48,6 +48,10 @@ pub(crate) fn create(
     out: &Path,
     notify: &dyn Fn(&str),
 ) -> Result<Index, BundleError> {
+    // It runs the nodes' own kubeadm and Helm.
+    if cfg!(not(target_os = "linux")) {
+        return Err(BundleError::NotLinux);
+    }
     let folder =
         std::path::absolute(out.with_added_extension("parts")).map_err(failed("find", out))?;
     // An interrupted command may have left it.

@@ -27,6 +27,7 @@ pub(crate) enum BundleError {
     Failed { command: String, output: String },
     Digest { url: String, found: Sha256, wanted: Sha256 },
     NoHelm,
+    NotLinux,
     Unrendered(String),
     Incomplete(String),
     Unfit(String),
@@ -54,6 +55,10 @@ impl Diagnose for BundleError {
             Self::NoHelm => {
                 Diagnostic::new("bundle-no-helm", "the digest of Helm for this machine is unknown")
                     .hint("write it into spec.helm.sha256")
+            }
+            Self::NotLinux => {
+                Diagnostic::new("bundle-needs-linux", "a bundle can only be created on Linux")
+                    .hint("create it on a machine with the nodes' system, and copy it here")
             }
             Self::Unrendered(addon) => Diagnostic::new(
                 "bundle-unrendered",

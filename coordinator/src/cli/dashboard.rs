@@ -143,13 +143,18 @@ impl Drop for Redirect {
 /// Starts the browser of a desktop, if there is one. Other users can read the arguments of a
 /// program, so it gets a file instead of the link.
 fn open(link: &Secret) -> Option<Redirect> {
-    ["DISPLAY", "WAYLAND_DISPLAY"].iter().find_map(std::env::var_os)?;
+    let is_set = |name| std::env::var_os(name).is_some();
+    let program = if cfg!(target_os = "macos") {
+        (!is_set("SSH_CONNECTION")).then_some("open")?
+    } else {
+        (is_set("DISPLAY") || is_set("WAYLAND_DISPLAY")).then_some("xdg-open")?
+    };
     let path = std::env::temp_dir().join(format!("quorate-{}.html", Uuid::new_v4()));
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path).ok()?;
     let redirect = Redirect(path);
     let link = link.expose();
     writeln!(file, "<!doctype html><meta http-equiv=\"refresh\" content=\"0;url={link}\">").ok()?;
-    let mut opener = tokio::process::Command::new("xdg-open");
+    let mut opener = tokio::process::Command::new(program);
     opener.arg(&redirect.0).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     // Ctrl-C must not end the browser.
     opener.process_group(0).spawn().ok()?;

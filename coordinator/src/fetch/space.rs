@@ -51,13 +51,18 @@ impl<'a> Space<'a> {
         let disk = statvfs(existing.unwrap_or_else(|| Path::new(".")));
         let disk = disk.map_err(|error| FetchError::Io(folder.clone(), error.into()))?;
         let [all, free] = [disk.blocks(), disk.blocks_available()]
-            .map(|blocks| blocks.saturating_mul(disk.fragment_size()));
+            .map(|blocks| in_bytes(blocks, disk.fragment_size()));
         if let Some(reserve) = missed_reserve(all, free, bytes) {
             return Err(FetchError::DiskFull { node, folder, reserve });
         }
         self.used = used;
         Ok(())
     }
+}
+
+/// macOS counts blocks in 32 bits, and Linux in 64.
+fn in_bytes(blocks: impl Into<u64>, block: u64) -> u64 {
+    blocks.into().saturating_mul(block)
 }
 
 /// Returns the bytes that have to stay free, if a file would take some of them.

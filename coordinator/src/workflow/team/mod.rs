@@ -228,7 +228,7 @@ impl Session {
 /// Returns `USER@HOST` of this process.
 pub(super) fn machine() -> String {
     let variable = |name| std::env::var(name).ok();
-    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").ok();
+    let host = nix::unistd::gethostname().ok().and_then(|name| name.into_string().ok());
     let parts =
         [variable("SUDO_USER").or_else(|| variable("USER")), host.or_else(|| variable("HOSTNAME"))];
     Vec::from_iter(parts.iter().flatten().map(|it| quorate_proto::plain(it.trim()))).join("@")
