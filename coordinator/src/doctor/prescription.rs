@@ -47,6 +47,9 @@ pub(crate) struct Referral {
     pub(crate) trouble: Trouble,
     pub(crate) reason: String,
     pub(crate) hint: String,
+    /// Whether its remedy is blocked by something that usually ends by itself.
+    #[serde(skip)]
+    pub(crate) may_pass: bool,
 }
 
 impl Trouble {

@@ -45,7 +45,7 @@ impl BringUp {
         Ok(Self::DEFAULT.list(steps))
     }
 
-    fn list(&self, mut steps: ClusterSteps<'_>) -> DesiredSteps {
+    pub(super) fn list(&self, mut steps: ClusterSteps<'_>) -> DesiredSteps {
         steps.request_authorities();
         steps.prepare_all_machines();
         let balancers = steps.configure_load_balancers();

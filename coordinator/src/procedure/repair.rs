@@ -14,7 +14,8 @@ use super::steps::ClusterSteps;
 use super::{Removal, Steps, Then, Title, back_up, repair_scope};
 use crate::plan::wrong_data::WrongData;
 use crate::plan::{
-    Blocked, ClusterState, ConcurrencyGroup, DesiredSteps, Observed, StepsBuilder, check_apart,
+    Blocked, ClusterState, ConcurrencyGroup, DesiredSteps, Observed, StepsBuilder, VERSIONS,
+    check_apart,
 };
 use crate::spec::{ClusterSpec, NodeSpec, Role};
 
@@ -43,6 +44,8 @@ pub enum RepairWork {
         nodes: BTreeSet<NodeName>,
         joins: bool,
     },
+    /// Gives a node a new etcd member during an unfinished upgrade. Its other components stay.
+    Member(NodeName),
     /// The checks with which `quorate apply` ends.
     Verify,
     /// Removes the learner with this ID from etcd.
@@ -95,6 +98,9 @@ impl Steps for Repair {
                 format!("to repair {}", listed(nodes)),
                 format!("settings of {} written again", listed(nodes)),
             ),
+            RepairWork::Member(node) => {
+                (format!("to join {node}"), format!("{node} has a new etcd member"))
+            }
             RepairWork::Verify => {
                 ("to verify the cluster".to_owned(), format!("cluster {cluster} serves"))
             }
@@ -114,9 +120,10 @@ impl Steps for Repair {
 
     fn least_role(&self) -> OperatorRole {
         match self.work {
-            RepairWork::Mend { .. } | RepairWork::Settings { .. } | RepairWork::Verify => {
-                OperatorRole::Operator
-            }
+            RepairWork::Mend { .. }
+            | RepairWork::Settings { .. }
+            | RepairWork::Member(_)
+            | RepairWork::Verify => OperatorRole::Operator,
             RepairWork::RemoveLearner(_) | RepairWork::Leave { .. } | RepairWork::Vacate { .. } => {
                 OperatorRole::Admin
             }
@@ -129,6 +136,7 @@ impl Steps for Repair {
             RepairWork::Settings { nodes, joins } => {
                 repair_scope::settings(nodes, *joins, spec, observed)
             }
+            RepairWork::Member(node) => repair_scope::member(node, spec, observed),
             RepairWork::Verify => repair_scope::checks(spec, observed),
             RepairWork::RemoveLearner(id) => remove_learner(*id, spec, observed),
             RepairWork::Leave { node, drain, backup } => {
@@ -254,8 +262,9 @@ fn leave(
         require_other_planes(name, facts.nodes.is_some(), &others, &seen)?;
         Removal::keep_static_pods(facts, &others, &seen)?;
     }
-    // What would block the join has to be known while the node is still there.
-    ClusterSteps::checked(&others, &seen, &[])?;
+    // What would block the join has to be known while the node is still there. An unfinished upgrade
+    // waits for a lost member, which must not wait for the upgrade in turn.
+    ClusterSteps::checked(&others, &seen, if drain.is_some() { &[] } else { &VERSIONS })?;
     let is_member = |it: &EtcdMember| it.healthy && it.is_of(name, node.address);
     let removal = Removal {
         node: name.clone(),

@@ -5,14 +5,31 @@ use std::collections::{BTreeSet, HashMap};
 use quorate_proto::goal::{BalancerGoal, ClusterGoal, EtcdGoal, Kind};
 use quorate_proto::{Goal, NodeName, StepId};
 
-use super::Steps as _;
 use super::bring_up::BringUp;
-use crate::plan::{Blocked, ClusterState, DesiredSteps, Observed, Step};
+use super::steps::ClusterSteps;
+use crate::plan::{Blocked, ClusterState, DesiredSteps, Observed, Step, VERSIONS};
 use crate::spec::ClusterSpec;
 
 /// The objects of the cluster that belong to no add-on of cluster.yaml.
 const OF_CLUSTER: [Kind; 5] =
     [Kind::ClusterConfig, Kind::JoinAccess, Kind::Addons, Kind::Network, Kind::NodeLabels];
+
+/// What a new etcd member needs. None of these changes the kubelet or the API server.
+const OF_MEMBER: [Kind; 13] = [
+    Kind::PackageSource,
+    Kind::Packages,
+    Kind::Images,
+    Kind::EtcdInstalled,
+    Kind::EtcdKey,
+    Kind::EtcdCertificateIssued,
+    Kind::EtcdCertificate,
+    Kind::Certificates,
+    Kind::BootstrapToken,
+    Kind::EtcdMember,
+    Kind::EtcdSealed,
+    Kind::ApiServerReady,
+    Kind::BootstrapTokenDeleted,
+];
 
 /// Returns the steps of these nodes, and those that other nodes execute for them.
 pub(super) fn settings(
@@ -21,13 +38,7 @@ pub(super) fn settings(
     spec: &ClusterSpec,
     observed: &Observed,
 ) -> Result<DesiredSteps, Blocked> {
-    let mut desired = BringUp::DEFAULT.steps(spec, observed)?;
-    // Also with all its disks empty, a cluster is never initialised by a repair.
-    let (state, _) = crate::plan::check_apart(spec, observed, |it| ClusterState::of(spec, it))?;
-    if !state.initialised {
-        return Err(Blocked::NoCluster);
-    }
-    desired.warnings.retain(|it| it.withheld().is_some_and(|(node, _)| nodes.contains(node)));
+    let mut desired = all_steps(nodes, &[], spec, observed)?;
     for step in desired.steps.iter_mut().filter(|_| joins) {
         if let Goal::Cluster(ClusterGoal::NodesReady(ready)) = &mut step.goal {
             ready.retain(|node| nodes.contains(node));
@@ -36,6 +47,36 @@ pub(super) fn settings(
         }
     }
     Ok(retain(desired, |step| is_needed(step, nodes, joins, observed)))
+}
+
+/// Returns the steps that give a node a member of the version to which the cluster is being upgraded.
+/// An older one could not join: etcd raises its own version as soon as all members have the new one.
+pub(super) fn member(
+    node: &NodeName,
+    spec: &ClusterSpec,
+    observed: &Observed,
+) -> Result<DesiredSteps, Blocked> {
+    let nodes = [node.clone()].into();
+    Ok(retain(all_steps(&nodes, &VERSIONS, spec, observed)?, |step| {
+        OF_MEMBER.contains(&step.goal.kind()) && is_needed(step, &nodes, false, observed)
+    }))
+}
+
+/// Returns the steps of all nodes, with the warnings of these. The fields in `changed` may differ.
+fn all_steps(
+    nodes: &BTreeSet<NodeName>,
+    changed: &[&str],
+    spec: &ClusterSpec,
+    observed: &Observed,
+) -> Result<DesiredSteps, Blocked> {
+    let mut desired = BringUp::DEFAULT.list(ClusterSteps::checked(spec, observed, changed)?);
+    // Also with all its disks empty, a cluster is never initialised by a repair.
+    let (state, _) = crate::plan::check_apart(spec, observed, |it| ClusterState::of(spec, it))?;
+    if !state.initialised {
+        return Err(Blocked::NoCluster);
+    }
+    desired.warnings.retain(|it| it.withheld().is_some_and(|(node, _)| nodes.contains(node)));
+    Ok(desired)
 }
 
 fn is_needed(step: &Step, nodes: &BTreeSet<NodeName>, joins: bool, observed: &Observed) -> bool {
@@ -73,9 +114,10 @@ fn is_needed(step: &Step, nodes: &BTreeSet<NodeName>, joins: bool, observed: &Ob
     is_own || shows_health || admits
 }
 
-/// Returns the waits of `quorate apply`, and the step that spreads CoreDNS.
+/// Returns the waits of `quorate apply`, and the step that spreads CoreDNS. They do not depend on the
+/// version, so an upgrade may be unfinished.
 pub(super) fn checks(spec: &ClusterSpec, observed: &Observed) -> Result<DesiredSteps, Blocked> {
-    let desired = BringUp::DEFAULT.steps(spec, observed)?;
+    let desired = BringUp::DEFAULT.list(ClusterSteps::checked(spec, observed, &VERSIONS)?);
     Ok(retain(desired, |step| {
         let kind = step.goal.kind();
         (step.goal.is_awaited() && kind != Kind::AddonReady) || kind == Kind::DnsSpread

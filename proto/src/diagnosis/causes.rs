@@ -1,8 +1,8 @@
 //! The table of causes, with one row for each.
 
 use super::Remedy::{
-    self, BackUp, Defragment, EndAlarm, PutBack, Readmit, Rejoin, RemoveLearner, ReplaceMember,
-    Restart, RestartNetwork, RestartProxy, Settings, StartAgent,
+    self, BackUp, Defragment, EndAlarm, PutBack, Readmit, Rejoin, RemoveLearner, Renew,
+    ReplaceMember, Restart, RestartNetwork, RestartProxy, Settings, StartAgent,
 };
 use super::Severity::{self, Critical, Error, Warning};
 use crate::table::table;
@@ -85,6 +85,8 @@ table! {
              /var/lib/containerd or /var/log), then run the same command again")
             .in_output(&["o space left on device"])
             .in_log(&["o space left on device"])
+            // Once there is space again, only the log of the component that has crashed shows it.
+            .repaired(&[Restart])
             .manual("only a person knows which files can be deleted");
     // The status after SIGKILL.
     Killed "killed"
@@ -331,7 +333,7 @@ table! {
         => row("{} lacks a certificate, a key or a kubeconfig",
             "run `quorate plan` to see what creates the file again, then `quorate apply`")
             .in_log(&[".crt: no such file", ".key: no such file", "kubelet.conf: no such file"])
-            .repaired(&[Settings, Restart, Rejoin]);
+            .repaired(&[Settings, Renew, Restart, Rejoin]);
     DnsLoop "dns-loop"
         => row("CoreDNS forwards queries to itself",
             "name a resolver outside of the node in the Corefile or in the kubelet's resolvConf, \
@@ -410,7 +412,7 @@ table! {
     CertificateExpired "certificate-expired"
         => row("a certificate has expired",
             "run `quorate certs renew`, or `quorate apply` for that of a kubelet")
-            .repaired(&[Settings]);
+            .repaired(&[Settings, Renew]);
     ForeignAuthority "foreign-authority"
         => row("the node has the certificate authority of another cluster",
             "copy /etc/kubernetes/pki/ca.crt from a control plane; if the node belongs to another \

@@ -33,6 +33,9 @@ table! {
     Settings "apply-settings"
         => row("write the applied settings and credentials again",
             "restarts what changes, one node at a time");
+    Renew "renew-certificates"
+        => row("issue the certificates that are missing or expire soon",
+            "restarts controllers, one node at a time");
     Defragment "defragment"
         => row("compact and defragment etcd, and end its alarm", "pauses one member at a time");
     EndAlarm "end-alarm"

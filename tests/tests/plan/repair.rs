@@ -1,7 +1,7 @@
 //! The runs of `quorate repair` and `quorate node rejoin`.
 
 use quorate::plan::{Blocked, DesiredSteps, Observed};
-use quorate::procedure::{Procedure, Repair, RepairWork};
+use quorate::procedure::{Procedure, Repair, RepairWork, Upgrade};
 use quorate::spec::ClusterSpec;
 use quorate_proto::goal::{Action, Component, Evictions, Kind};
 use quorate_proto::{Drift, Finding};
@@ -83,6 +83,38 @@ fn empty_member_is_replaced_only_beside_a_quorum() {
     empty(&mut observed, "cp-2");
     let why = steps(leave("cp-1", false), &world.spec, &observed).unwrap_err().to_string();
     assert!(why.contains("cp-3 has the best copy"), "{why}");
+}
+
+#[test]
+fn lost_member_does_not_wait_for_the_upgrade_that_waits_for_it() {
+    let (world, observed) = running_cluster(3, 1);
+    let (mut spec, mut observed) = (world.spec, recorded_in(observed));
+    spec.version = "v1.36.0".parse().unwrap();
+    facts_mut(&mut observed, "cp-1").kubernetes.in_force.version = Some(spec.version);
+    each_view(&mut observed, |etcd| member_mut(etcd, "cp-3").healthy = false);
+    empty(&mut observed, "cp-3");
+    let why = Procedure::Upgrade(Upgrade::of(&spec)).desired_steps(&spec, &observed).unwrap_err();
+    assert!(why.to_string().contains("`quorate repair`"), "{why}");
+    assert!(has(&steps(leave("cp-3", false), &spec, &observed).unwrap(), Kind::EtcdMemberRemoved));
+    // Its kubelet would return newer than the API server of cp-2.
+    assert!(matches!(steps(leave("cp-3", true), &spec, &observed), Err(Blocked::Edited(_))));
+
+    for node in ["cp-1", "cp-2"] {
+        let etcd = facts_mut(&mut observed, node).etcd.as_mut().unwrap();
+        etcd.members.retain(|it| it.name != "cp-3");
+    }
+    let desired = steps(RepairWork::Member(name("cp-3")), &spec, &observed).unwrap();
+    let interrupting = desired.steps.iter().filter(|it| it.goal.interrupts().is_some());
+    assert_eq!(Vec::from_iter(interrupting.map(|it| it.id.to_string())), ["cp-3/etcd-member"]);
+    assert!(has(&desired, Kind::Images) && !has(&desired, Kind::NodeDrained));
+}
+
+#[test]
+fn unfinished_upgrade_is_not_in_the_way_of_the_last_checks() {
+    let (mut world, observed) = running_cluster(3, 1);
+    world.spec.version = "v1.36.0".parse().unwrap();
+    let desired = steps(RepairWork::Verify, &world.spec, &observed).unwrap();
+    assert!(has(&desired, Kind::NodesReady) && !has(&desired, Kind::StaticPods));
 }
 
 #[test]

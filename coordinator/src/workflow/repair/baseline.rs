@@ -2,6 +2,8 @@
 
 use quorate_proto::NodeName;
 
+use crate::plan::{Observed, VERSIONS, check_immutable};
+use crate::spec::ClusterSpec;
 use crate::workflow::team::Shared;
 use crate::workflow::{Applied, Problem, Session, WorkflowError};
 
@@ -64,4 +66,11 @@ impl Baseline {
         self.session = file.with(loaded)?;
         Ok(has_moved)
     }
+}
+
+/// Returns whether nodes run other versions than those of a specification, and differ in nothing else
+/// that blocks `quorate apply`.
+pub(super) fn is_upgrading(spec: &ClusterSpec, observed: &Observed) -> bool {
+    let differs = |except: &[&str]| check_immutable(spec, observed, except).is_err();
+    differs(&[]) && !differs(&VERSIONS)
 }

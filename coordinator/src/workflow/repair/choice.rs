@@ -38,6 +38,7 @@ pub(super) enum Means {
     Mend(BTreeSet<NodeName>, Action),
     Run(RepairWork),
     Rebuild(NodeName, Vacated),
+    Renew,
     Defragment,
     BackUp,
     StartAgent,
@@ -82,6 +83,10 @@ impl Situation<'_> {
             let is_of_balancers = [Cause::EndpointDown, Cause::VirtualIpMissing].contains(&cause);
             let nodes = if is_of_balancers { balancers } else { nodes.clone() };
             return self.is_applied.then_some(Means::Run(RepairWork::Settings { nodes, joins }));
+        }
+        if is_it(Remedy::Renew) {
+            // The settings include the certificates, and are written only for the affected nodes.
+            return (!self.is_applied).then_some(Means::Renew);
         }
         if is_it(Remedy::RemoveLearner) {
             return self.stray_learner().map(|id| Means::Run(RepairWork::RemoveLearner(id)));
@@ -223,6 +228,20 @@ mod tests {
         let differs = [case(Cause::SettingsDiffer, Confidence::Medium, "", &["cp-1"])];
         assert_eq!(remedies(&differs, &[], true), [Remedy::Settings]);
         assert_eq!(remedies(&differs, &[], false), []);
+    }
+
+    #[test]
+    fn certificates_are_renewed_during_an_unfinished_change() {
+        let expired = [case(Cause::CertificateExpired, Confidence::High, "", &["cp-1"])];
+        assert_eq!(remedies(&expired, &[], true), [Remedy::Settings]);
+        assert_eq!(remedies(&expired, &[], false), [Remedy::Renew]);
+    }
+
+    #[test]
+    fn component_restarts_once_its_disk_has_space() {
+        let of = |subject| case(Cause::DiskFull, Confidence::Medium, subject, &["cp-1"]);
+        assert!(of("etcd").remedies().eq([Remedy::Restart]));
+        assert_eq!(of("").remedies().next(), None);
     }
 
     #[test]

@@ -10,13 +10,13 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::RepairRequest;
-use super::baseline::Baseline;
+use super::baseline::{Baseline, is_upgrading};
 use super::choice::{Choice, Means, Situation, keys};
 use super::rejoin::{Options, Progress};
 use crate::doctor::prescription::{Prescription, Referral, RepairReport, Trouble};
 use crate::doctor::{Case, Confidence, Report, gather_after};
 use crate::plan::{Blocked, Observed, Plan};
-use crate::procedure::{BackUp, Defrag, Procedure, RepairWork};
+use crate::procedure::{BackUp, Defrag, Procedure, Renewal, RepairWork};
 use crate::run::driver::{assess_as_data, now_ms, survey};
 use crate::workflow::{Session, WorkflowError};
 
@@ -101,6 +101,7 @@ impl Choice {
             Means::Mend(nodes, action) => options.procedure(RepairWork::Mend { id, nodes, action }),
             Means::Run(work) => options.procedure(work),
             Means::Rebuild(node, part) => options.leave(&node, part),
+            Means::Renew => Procedure::Renew(Renewal { before_s: None }),
             Means::Defragment => Procedure::Defrag(Defrag::of(id, observed)),
             Means::BackUp => Procedure::BackUp(BackUp::now(observed)),
             Means::StartAgent => return None,
@@ -125,7 +126,12 @@ impl Examination {
         if !diagnosis.exists && observed.unreachable().next().is_none() {
             return Err(Blocked::NoCluster.into());
         }
-        let own = cases.iter().filter(|case| !is_of_others(&case.subject, &observed));
+        // An unfinished upgrade blocks the plan of `quorate apply`, and is no fault.
+        let is_upgrading = !baseline.is_applied && is_upgrading(spec, &observed);
+        let own = cases.iter().filter(|case| {
+            let is_expected = is_upgrading && case.finding.cause == Cause::PlanBlocked;
+            !is_expected && !is_of_others(&case.subject, &observed)
+        });
         let selected = Vec::from_iter(own.filter_map(|it| selected(it, &request.nodes)));
         let report = RepairReport {
             cluster: spec.name.clone(),
@@ -165,7 +171,8 @@ impl Examination {
                 Ok(choice) => this.prescribe(case, choice, waited),
                 Err(referral) => {
                     let is_certain = case.finding.confidence == Confidence::High;
-                    if !is_certain && !patience.is_some_and(|it| it.confirms(case)) {
+                    let is_confirmed = is_certain || patience.is_some_and(|it| it.confirms(case));
+                    if !is_confirmed || (referral.may_pass && waited < SETTLES) {
                         this.awaited.get_or_insert_with(|| headline(case));
                     }
                     this.report.manual.push(referral);
@@ -240,6 +247,7 @@ async fn choose(
         trouble: Trouble::of(case),
         reason,
         hint: hint.unwrap_or_else(|| case.by_hand.clone()),
+        may_pass: false,
     };
     for choice in situation.choices(case) {
         let Some(procedure) = choice.procedure(options, situation.observed) else {
@@ -259,7 +267,9 @@ async fn choose(
                 let why = first.as_ref().map_or("", |it| &it.message);
                 let reason = format!("its remedy is blocked: {why}");
                 let hint = first.and_then(|it| Some(it.hints.first()?.text.clone()));
-                return Err(referral(reason, hint));
+                // The previous pods of a node end within seconds of its return.
+                let may_pass = choice.remedy == Remedy::Readmit;
+                return Err(Referral { may_pass, ..referral(reason, hint) });
             }
         }
     }

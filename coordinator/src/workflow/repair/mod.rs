@@ -31,6 +31,9 @@ use crate::run::driver::watch_for_drift;
 /// The pause between two diagnoses while a remedy takes effect.
 const PAUSE: Duration = Duration::from_secs(2);
 
+const UNFINISHED: &str = "the last change of the cluster is unfinished or not recorded, so no settings \
+                          were written: `quorate plan` shows what is left";
+
 /// The person or program that has requested a repair.
 #[async_trait]
 pub(crate) trait Attendant: Send + Sync {
@@ -156,6 +159,9 @@ impl Workflow for RepairRequest {
         if now.report.verified {
             outcome =
                 Box::pin(self.verify(&baseline, flow, &**attendant, !applied.is_empty())).await?;
+        }
+        if !baseline.is_applied {
+            flow.notify(Notice::Note(UNFINISHED));
         }
         let verified = outcome == Outcome::Satisfied;
         attendant.conclude(&RepairReport { verified, applied, ..now.report });

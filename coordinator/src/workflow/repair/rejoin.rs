@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
-use super::baseline::Baseline;
+use super::baseline::{Baseline, is_upgrading};
 use crate::plan::Observed;
 use crate::procedure::{Procedure, Repair, RepairWork};
 use crate::run::Outcome;
@@ -124,8 +124,12 @@ pub(super) async fn rebuild(
     if flow.caller.unless_interrupted(await_not_ready(flow, session, &nodes)).await.is_none() {
         return Ok(flow.interrupted());
     }
-    let join = options.procedure(RepairWork::Settings { nodes, joins: true });
-    let mut outcome = flow.run_in(session, join).await?;
+    let join = if part == Vacated::Member && awaits_upgrade(&node, spec, &session.observe().await) {
+        RepairWork::Member(node.clone())
+    } else {
+        RepairWork::Settings { nodes, joins: true }
+    };
+    let mut outcome = flow.run_in(session, options.procedure(join)).await?;
     if outcome == Outcome::Satisfied
         && !was_cordoned
         && is_cordoned(&node, &session.observe().await)
@@ -137,6 +141,14 @@ pub(super) async fn rebuild(
         flow.progress.rebuild = None;
     }
     Ok(outcome)
+}
+
+/// Returns whether an upgrade is unfinished, and the node lacks nothing but its member. The upgrade
+/// itself joins a machine that was reinstalled.
+fn awaits_upgrade(node: &NodeName, spec: &ClusterSpec, observed: &Observed) -> bool {
+    let is_external = spec.node(node).is_some_and(|it| !it.has_kubelet());
+    (is_external || observed.facts(node).is_some_and(|it| it.kubernetes.kubelet_conf))
+        && is_upgrading(spec, observed)
 }
 
 /// Returns the runs that end the alarm CORRUPT, with which no member counts as healthy.
