@@ -1,8 +1,9 @@
 //! Two faults at a time on a cluster with tenants, chosen by a seed, and `quorate repair` for what
-//! needs no person. `SEED` is that of the first of `ROUNDS` rounds.
+//! needs no person. `SEED` is that of the first of `ROUNDS` rounds. With `ONLY=1` they use the
+//! cluster that `KEEP=1` has kept.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorate::run::RunEvent;
 use quorate_proto::diagnosis::Cause;
@@ -35,11 +36,13 @@ fn number(variable: &str) -> Option<u64> {
 #[test]
 #[ignore = "needs the lab"]
 fn pairs_of_faults_are_repaired() {
-    let cluster = Cluster::lived_in();
+    let cluster = Cluster::kept().unwrap_or_else(Cluster::lived_in);
     let first = number("SEED").or_else(|| number("TURN")).unwrap_or(1);
     for seed in first..first + number("ROUNDS").unwrap_or(1) {
         println!("== round {seed}; again with `make soak SEED={seed} ROUNDS=1`");
+        let began = Instant::now();
         round(&cluster, &mut Random::new(seed));
+        println!("== round {seed} passed in {} s", began.elapsed().as_secs());
     }
 }
 
