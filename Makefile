@@ -22,7 +22,7 @@ IN_CHROMIUM := cargo test $(CARGO_FLAGS) --test all web::browser -- --ignored --
 # Removes the nodes also if the command fails. KEEP=1 leaves them.
 DOWN_AFTER = $(if $(KEEP),,trap '$(LAB_COMMAND) down' EXIT;)
 
-.PHONY: help build test check test-all fmt lint doc api deny units ansible unit schema cases lab lab-test crash-matrix topologies doctor-matrix soak cilium-test drill-matrix monitoring-test rules demo demo-down web-test web-shots bench-page bench-bringup bench-failover bench-etcd bench-overhead bench-upgrade upgrade-chain restore-matrix bench-backup bench-apply bench-agent bench-storm bench-storm-lab bench-enrol bench-fleet bench-rollout fleet measured bench-large bench-ansible sim fuzz packages packages-check release release-test agent-deb vm-test
+.PHONY: help build test check test-all fmt lint doc api deny units ansible unit schema cases lab lab-test crash-matrix topologies doctor-matrix soak cilium-test drill-matrix monitoring-test rules demo demo-down web-test web-shots bench-page bench-bringup bench-failover bench-etcd bench-overhead bench-upgrade upgrade-chain restore-matrix bench-backup bench-apply bench-agent bench-storm bench-storm-lab bench-enrol bench-fleet bench-rollout fleet measured bench-large bench-ansible sim fuzz mac packages packages-check release release-test agent-deb vm-test
 
 help:
 	@sed -n 's/^## /\n/p; s/^\([a-z-]*\):.*## /  \1\t/p' $(MAKEFILE_LIST) | tail -n +2 | expand -t 20
@@ -103,12 +103,15 @@ sim: ## the simulation alone, optimised, with 20,000 cases; SEEDS=n for more of 
 
 ## Long tests, and generated files
 
-release: ## signed repositories for apt and dnf, a static quorate and checksums, in target/dist; KEY=name of gpg's key
+release: ## signed repositories for apt and dnf, quorate for any Linux and for macOS, and checksums, in target/dist; KEY=name of gpg's key
 	packaging/release
 
 release-test: ## the stories `installed` and `released` with the packages of `make release`, or of DIST=DIRECTORY (root, Debian)
 	packaging/unpack $(or $(DIST),target/dist) target/unpacked
 	DIST=$(abspath $(or $(DIST),target/dist)) QUORATE_BIN=$(abspath target/unpacked) tests/lab/play $(or $(STORY),installed released)
+
+mac: ## quorate compiles and links for macOS on Apple silicon; the program cannot run here
+	packaging/mac
 
 packages-check: ## the packages, lintian, rpmlint, the same bytes again, install, upgrade and removal (root, Debian)
 	packaging/check
