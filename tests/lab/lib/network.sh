@@ -2,7 +2,8 @@
 # The lab's network: a bridge, a web server on it, and a virtual cable for each node.
 
 bridge_up() {
-    ip link show "$BRIDGE" >/dev/null 2>&1 || ip link add "$BRIDGE" type bridge
+    # Otherwise it has the lowest MAC address of its ports, which changes when a machine starts.
+    ip link show "$BRIDGE" >/dev/null 2>&1 || ip link add "$BRIDGE" address 02:77:00:00:00:01 type bridge
     ip address replace "$GATEWAY/24" dev "$BRIDGE"
     ip address replace "fd77::${GATEWAY##*.}/64" dev "$BRIDGE" nodad
     ip link set "$BRIDGE" up
