@@ -104,6 +104,7 @@ mod tests {
             "curl: (22) The requested URL returned error: 503",
             "curl: (18) transfer closed with 512 bytes remaining to read",
             "  - Status code: 429 for https://k/rpm/repodata/repomd.xml (IP: 192.0.2.1)",
+            ">>> Status code: 429 for https://k/rpm/repodata/repomd.xml (IP: 192.0.2.1)",
             "  - Curl error (18): Transferred a partial file for https://k/a.rpm",
             "failed to copy: short read: expected 1024 bytes but got 512: unexpected EOF",
             "pulling from host r failed with status code [manifests 3.10]: 429 Too Many Requests",

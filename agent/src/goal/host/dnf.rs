@@ -152,7 +152,7 @@ impl PackageManager for Dnf {
     }
 
     async fn refreshing(&self, host: &dyn Host) -> Result<Command> {
-        self.command(host, &["--assumeyes", "--quiet", "makecache", "--refresh", STRICT]).await
+        self.command(host, &[self.unattended(), &["makecache", "--refresh", STRICT]].concat()).await
     }
 
     async fn updates(&self, host: &dyn Host) -> Result<Vec<PendingUpdate>> {
@@ -443,6 +443,11 @@ impl Dnf {
         Ok(command)
     }
 
+    /// With `--quiet`, dnf 5 does not say whether a server was busy or a URL is wrong.
+    fn unattended(self) -> &'static [&'static str] {
+        if self == Self::V5 { &["--assumeyes"] } else { &["--assumeyes", "--quiet"] }
+    }
+
     /// Runs dnf without questions. It waits while another one is running.
     async fn run(
         self,
@@ -453,7 +458,7 @@ impl Dnf {
     ) -> Result<()> {
         let shown = args.iter().filter(|arg| !arg.starts_with('-')).copied().collect::<Vec<_>>();
         work.progress.doing(ActivityKind::Packages, format!("dnf {}", shown.join(" ")));
-        let args: Vec<&str> = ["--assumeyes", "--quiet"].iter().chain(args).copied().collect();
+        let args = [self.unattended(), args].concat();
         let unit = Unit::new(Profile::Packages, self.command(host, &args).await?);
         host.run_unit(&unit.with_files(files), work.progress).await
     }
