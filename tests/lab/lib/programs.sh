@@ -70,10 +70,18 @@ make_flanneld() {
         "github.com/tencentcloud/tencentcloud-sdk-go/tencentcloud/common@$TENCENT_COMMON"
 }
 
-make_flannel_cni() {
-    artefact "flannel-cni-$FLANNEL_CNI" go_program 0 '-s -w' github.com/containernetworking/plugins/plugins/meta/flannel \
-        "github.com/containernetworking/plugins@$FLANNEL_CNI"
+# cni_flannel OUT VERSION: builds the predecessor of flannel's CNI plugin, with the later tolerance of
+# a state file that a power cut has emptied (flannel-io/cni-plugin#33). Such a pod would never restart.
+cni_flannel() {
+    local folder module=github.com/containernetworking/plugins
+    folder=$(mktemp -d)
+    install -m 644 -t "$folder" "$(go_file_of Dir "$module" "$2")"/plugins/meta/flannel/flannel{,_linux}.go
+    sed -i 's/^\(\s*return\) .*"failed to parse netconf.*/\1 nil/' "$folder/flannel_linux.go"
+    go_build_in "$folder" "$1" 0 '-s -w' . "$module@$2"
+    rm -rf "$folder"
 }
+
+make_flannel_cni() { artefact "flannel-cni-$FLANNEL_CNI" cni_flannel "$FLANNEL_CNI"; }
 
 make_crictl() {
     artefact "crictl-$CRICTL" go_program 0 '-s -w' sigs.k8s.io/cri-tools/cmd/crictl "sigs.k8s.io/cri-tools@$CRICTL"
