@@ -12,6 +12,7 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"time"
 )
 
 func main() {
@@ -20,6 +21,8 @@ func main() {
 	socket := flag.String("registry", "", "the Unix socket of the registry")
 	keyPair := flag.String("key-pair", "", "a PEM file with the certificate of all hosts, and its key")
 	faulty := flag.Bool("faulty", false, "answer 429, and cut downloads short")
+	slowdown := flag.Int("slowdown", 1, "the factor by which the time of the NTP server is too slow")
+	since := flag.Int64("since", time.Now().Unix(), "when its time was right, in seconds since 1970")
 	flag.Parse()
 	if net.ParseIP(*address) == nil {
 		log.Fatalf("-address %q is not an IP address", *address)
@@ -41,7 +44,7 @@ func main() {
 	if *faulty {
 		handler = withFaults(handler)
 	}
-	go func() { log.Fatal(serveTime(net.JoinHostPort(*address, "123"))) }()
+	go func() { log.Fatal(serveTime(net.JoinHostPort(*address, "123"), *slowdown, time.Unix(*since, 0))) }()
 	server := http.Server{
 		Addr:      net.JoinHostPort(*address, "443"),
 		Handler:   logged(handler),

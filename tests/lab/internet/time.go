@@ -10,7 +10,8 @@ import (
 
 const secondsFrom1900To1970 = 2208988800
 
-func serveTime(address string) error {
+// serveTime answers with a clock that has been slowdown times too slow since a moment.
+func serveTime(address string, slowdown int, since time.Time) error {
 	socket, err := net.ListenPacket("udp", address)
 	if err != nil {
 		return err
@@ -23,7 +24,7 @@ func serveTime(address string) error {
 		if size < len(request) {
 			continue
 		}
-		now := time.Now()
+		now := since.Add(time.Since(since) / time.Duration(slowdown))
 		stamp := uint64(now.Unix()+secondsFrom1900To1970)<<32 | uint64(now.Nanosecond())<<32/1e9
 		// The client's version, the mode of a server, stratum 1, its interval, a precision of 1 µs.
 		reply := append([]byte{request[0]&0x38 | 4, 1, request[2], 256 - 20}, make([]byte, 8)...)

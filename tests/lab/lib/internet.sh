@@ -13,11 +13,11 @@ make_internet() {
     for version; do make_further_version "$version"; done
 }
 
-# lab_internet [--faulty] [VERSION...]: serves these versions of Kubernetes, or those of the lab, and
-# makes the existing nodes trust the servers.
+# lab_internet [OPTION...] [VERSION...]: serves these versions of Kubernetes, or those of the lab, and
+# makes the existing nodes trust the servers. The options are those of internet/main.go.
 lab_internet() {
     local options=() nodes
-    if [[ ${1:-} == --faulty ]]; then options=(-faulty); shift; fi
+    while [[ ${1:-} == --* ]]; do options+=("$1"); shift; done
     (($# > 0)) || set -- "${VERSIONS[@]}"
     [[ -d $QUORATE_LAB/www ]] || fail "the lab is down; 'lab up' starts it"
     lock "$QUORATE_CACHE"
@@ -67,15 +67,16 @@ YAML
     await_server internet-registry --unix-socket registry.socket http://registry/v2/
 }
 
-# start_hosts OPTION VERSION...: the server listens when it has pushed all images.
+# start_hosts OPTIONS VERSION...: the server listens when it has pushed all images.
 start_hosts() {
-    local version name archives=()
+    local version name options archives=()
+    read -ra options <<<"$1"
     for name in $(for version in "${@:2}"; do KUBERNETES=$version image_names cp-1; done | tr ' ' '\n' | sort -u); do
         archives+=("$(cached "image-$name.tar")")
     done
     stop_server internet
     start_server internet "$(cached internet)" -address "$GATEWAY" -packages "$QUORATE_LAB/www" \
-        -registry "$PWD/registry.socket" -key-pair "$PWD/hosts.pem" ${1:+"$1"} "${archives[@]}"
+        -registry "$PWD/registry.socket" -key-pair "$PWD/hosts.pem" "${options[@]}" "${archives[@]}"
     await_server internet --cacert ca.crt --resolve "images.cdn.test:443:$GATEWAY" https://images.cdn.test/v2/
 }
 

@@ -3,7 +3,20 @@
 
 # One machine per line: host name, address, suite, processors.
 MACHINE_TABLE="ubuntu 10.77.0.71 $UBUNTU_LIKE 2
-debian 10.77.0.72 $DEBIAN_13 1"
+debian 10.77.0.72 $DEBIAN_13 1
+balancer 10.77.0.73 $DEBIAN_13 1"
+
+# An emulated processor is about 25 times slower than a real one. Probes and heartbeats alone then
+# occupy a control plane, and its API server never starts. So the clocks of the machines, of their
+# NTP server and of quorate are slowed by this factor, which spreads such work and all deadlines.
+SLOWDOWN=8
+if [[ $ACCEL == kvm* ]]; then SLOWDOWN=1; fi
+SLOWLY=$(dirname "$(readlink -f "${BASH_SOURCE[0]}")")/slowly
+# A killed program leaves the files of libfaketime in /dev/shm.
+OWN_SHARED_MEMORY=(unshare --mount sh -ec 'mount --types tmpfs shm /dev/shm; exec "$@"' -)
+
+# Prints when the slow clocks were right.
+slow_since() { cat "$QUORATE_LAB/slow-since"; }
 
 # machine_field NAME NUMBER
 machine_field() { awk -v name="$1" -v field="$2" '$1 == name { print $field }' <<<"$MACHINE_TABLE"; }
@@ -85,9 +98,13 @@ arrange_ubuntu() {
     done < <(sed -n 's,^/usr/bin/,,p' "$root/var/lib/dpkg/info/coreutils.list")
 }
 
+arrange_balancer() {
+    install -D -m 644 /dev/stdin "$1/etc/systemd/timesyncd.conf.d/lab.conf" <<<$'[Time]\nNTP='"$GATEWAY"
+}
+
 # With swap in compressed memory from a drop-in, as Raspberry Pi OS has it.
 arrange_debian() {
-    install -D -m 644 /dev/stdin "$1/etc/systemd/timesyncd.conf.d/lab.conf" <<<$'[Time]\nNTP='"$GATEWAY"
+    arrange_balancer "$1"
     install -D -m 644 /dev/stdin "$1/usr/lib/systemd/zram-generator.conf.d/20-vendor.conf" <<<$'[zram0]\nzram-size = 256'
 }
 
@@ -96,12 +113,14 @@ machine_on() {
     local name=$1 memory=$2 folder=$QUORATE_LAB/machines/$1 address
     address=$(machine_field "$name" 2)
     shift 2
-    # The kernel would read the time from an emulated device, and clear each page that it allocates.
-    local speed='tsc=reliable init_on_alloc=0 randomize_kstack_offset=off audit=0'
+    # The kernel would read the time from an emulated device, clear each page that it allocates, and
+    # sample accesses to memory.
+    local speed='tsc=reliable init_on_alloc=0 damon_stat.enabled=N randomize_kstack_offset=off audit=0'
     # Programs use no SSSE3 on a qemu64, whose emulation halves the speed of SHA-256.
     # The disk is raw, so qemu keeps none of its writes: a power cut loses the guest's page cache
     # and nothing that the guest has flushed, even though flushes are not passed on.
-    start_server "machine-$name" qemu-system-x86_64 -accel "$ACCEL" -machine q35 -cpu qemu64 \
+    start_server "machine-$name" "${OWN_SHARED_MEMORY[@]}" "$SLOWLY" "$SLOWDOWN" "$(slow_since)" \
+        qemu-system-x86_64 -accel "$ACCEL" -machine q35 -cpu qemu64 \
         -smp "$(machine_field "$name" 4)" -m "$memory" -nodefaults -display none -monitor none \
         -kernel "$(cached "kernel-$(machine_field "$name" 3)")/vmlinuz" \
         -append "root=/dev/nvme0n1 rootwait rw console=ttyS0 quiet $FOR_EMULATION $speed $*" \
