@@ -1,5 +1,7 @@
 //! The commands of the README as they are printed, from bare machines through a verified backup and
-//! a minor upgrade to a restore. Only addresses, sources and the settings for containers differ.
+//! a minor upgrade to a restore. Only addresses, the fingerprint of the key and the settings for
+//! containers differ. Packages and images come from the stand-in for the internet, which answers
+//! 429 and cuts downloads short.
 
 use std::fs;
 use std::path::PathBuf;
@@ -8,7 +10,7 @@ use std::process::Command;
 use quorate_tests::lab::{NEXT_PATCH, edit, text};
 use serde_json::Value;
 
-use crate::cluster::{Cluster, external_etcd, lab};
+use crate::cluster::{CONTROL_PLANES, Cluster, WORKERS, external_etcd, lab};
 
 const README: &str = include_str!("../../../README.md");
 /// The README's addresses and sources, and those of the lab.
@@ -58,14 +60,16 @@ impl Reader {
         let lab = &cluster.lab;
         let folder = lab.site.with_file_name("home");
         fs::create_dir(&folder).unwrap();
-        fs::copy(lab.lab(&["images-list"]).trim(), folder.join("images.yaml")).unwrap();
+        lab.lab(&["internet", "--faulty"]);
         let sample = lab.lab(&["sample"]);
-        let of_containers = sample.get(sample.find("  images:").unwrap()..).unwrap();
-        let (spec, upstream) = (folder.join("cluster.yaml"), lab.lab(&["upstream"]));
+        let of_containers = sample.get(sample.find("  kubeadm:").unwrap()..).unwrap();
+        let fingerprint = fs::read_to_string(lab.lab(&["cached", "key/fingerprint"]).trim());
+        let upstream = format!("upstream: {{fingerprint: '{}'}}", fingerprint.unwrap().trim());
+        let spec = folder.join("cluster.yaml");
         let reader = Self { cluster, folder };
         reader.section("1. Describe the cluster");
         fs::write(&spec, fs::read_to_string(&spec).unwrap() + of_containers).unwrap();
-        reader.edit(&[("upstream: true", upstream.trim())]);
+        reader.edit(&[("upstream: true", &upstream)]);
         reader
     }
 
@@ -76,6 +80,7 @@ impl Reader {
     fn follow(self, with_dnf: &[&str]) {
         self.add_repositories(with_dnf);
         self.section("2. Create the cluster");
+        self.downloads_have_overcome_faults();
         self.section("3. Use it");
         assert_eq!(self.run("kubectl get nodes").matches(" Ready ").count(), 5);
         let runtimes = self.run("kubectl get nodes --output=wide");
@@ -106,6 +111,25 @@ impl Reader {
             assert!(self.cluster.in_node(node, "dnf --version").contains("dnf5"));
             for command in commands("Nodes of RHEL's family") {
                 self.cluster.in_node(node, &command);
+            }
+        }
+    }
+
+    fn downloads_have_overcome_faults(&self) {
+        let lab = &self.cluster.lab;
+        let log = fs::read_to_string(lab.site.with_file_name("internet.log")).unwrap();
+        for node in CONTROL_PLANES.iter().chain(&WORKERS) {
+            let address = lab.address(node);
+            for response in [
+                "429 GET pkgs.k8s.io/",
+                "cut GET packages.cdn.test/",
+                "200 GET packages.cdn.test/",
+                "429 GET registry.k8s.io/",
+                "cut GET images.cdn.test/",
+                "200 GET images.cdn.test/v2/registry.k8s.io/kube-proxy/",
+                "200 GET images.cdn.test/v2/ghcr.io/flannel-io/flannel/",
+            ] {
+                assert!(log.contains(&format!(" {address} {response}")), "{node}: {response}");
             }
         }
     }
