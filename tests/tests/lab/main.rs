@@ -31,6 +31,7 @@ mod failover;
 mod failures;
 mod guide;
 mod household;
+mod images;
 mod lived_in;
 mod loss;
 mod maintain;

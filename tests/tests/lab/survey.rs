@@ -1,4 +1,4 @@
-//! `quorate doctor` measures machines before their installation, and names provoked faults.
+//! `doctor` and `up` measure machines before their installation, and name provoked faults.
 
 use std::process::Command;
 
@@ -88,7 +88,24 @@ fn bare_machines_are_measured() {
     assert_eq!(findings, ["path-mtu [cp-2]"]);
     let mtus = list(&report, "/survey/paths").iter().filter_map(|it| it["mtu"]["bytes"].as_u64());
     assert_eq!(mtus.min(), Some(1_300));
+    up_stops_at_what_is_certain_to_fail(&cluster);
     assert_eq!(traces(), before);
+}
+
+fn up_stops_at_what_is_certain_to_fail(cluster: &Cluster) {
+    let chain = "chain input { type filter hook input priority 0; tcp dport 2380 drop; }";
+    nft(cluster, "cp-1", &format!("table ip survey {{ {chain}; }}"));
+    let other_source = "ip address add 10.77.0.113/24 dev host0
+        ip route replace 10.77.0.0/24 dev host0 proto kernel scope link src 10.77.0.113";
+    cluster.in_node("cp-3", other_source);
+    let output = cluster.quorate(&["up", "--yes"]);
+    assert_eq!(output.status.code(), Some(4));
+    for named in ["2380/tcp", "10.77.0.113"] {
+        assert!(text(&output).contains(named), "{named}");
+    }
+    for node in NODES {
+        cluster.in_node(node, "! command -v kubelet containerd haproxy");
+    }
 }
 
 #[test]
