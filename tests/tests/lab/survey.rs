@@ -26,6 +26,12 @@ fn nft(cluster: &Cluster, node: &str, script: &str) {
     outside("nsenter", &["--target", pid, "--net", "nft", script]);
 }
 
+/// Adds a rule for the packets that reach a node.
+fn filter(cluster: &Cluster, node: &str, rule: &str) {
+    let chain = format!("chain input {{ type filter hook input priority 0; {rule}; }}");
+    nft(cluster, node, &format!("table ip survey {{ {chain}; }}"));
+}
+
 fn list<'a>(value: &'a Value, pointer: &str) -> &'a [Value] {
     value.pointer(pointer).and_then(Value::as_array).unwrap()
 }
@@ -68,8 +74,7 @@ fn bare_machines_are_measured() {
         ("worker-1", "udp dport 8472 drop", "dropped"),
     ];
     for (node, rule, _) in rules {
-        let chain = format!("chain input {{ type filter hook input priority 0; {rule}; }}");
-        nft(&cluster, node, &format!("table ip survey {{ {chain}; }}"));
+        filter(&cluster, node, rule);
     }
     let (report, findings) = doctor(&cluster);
     assert_eq!(findings, rules.map(|(node, ..)| format!("port-blocked [{node}]")));
@@ -80,9 +85,7 @@ fn bare_machines_are_measured() {
     }
 
     // The port of a switch with a smaller MTU. The calls of the coordinator have to pass.
-    let chain = "chain input { type filter hook input priority 0; \
-                 ip saddr != 10.77.0.1 ip length > 1300 drop; }";
-    nft(&cluster, "cp-2", &format!("table ip survey {{ {chain}; }}"));
+    filter(&cluster, "cp-2", "ip saddr != 10.77.0.1 ip length > 1300 drop");
     let (report, findings) = doctor(&cluster);
     nft(&cluster, "cp-2", "delete table ip survey");
     assert_eq!(findings, ["path-mtu [cp-2]"]);
@@ -93,8 +96,7 @@ fn bare_machines_are_measured() {
 }
 
 fn up_stops_at_what_is_certain_to_fail(cluster: &Cluster) {
-    let chain = "chain input { type filter hook input priority 0; tcp dport 2380 drop; }";
-    nft(cluster, "cp-1", &format!("table ip survey {{ {chain}; }}"));
+    filter(cluster, "cp-1", "tcp dport 2380 drop");
     let other_source = "ip address add 10.77.0.113/24 dev host0
         ip route replace 10.77.0.0/24 dev host0 proto kernel scope link src 10.77.0.113";
     cluster.in_node("cp-3", other_source);
