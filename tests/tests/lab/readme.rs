@@ -13,10 +13,12 @@ use serde_json::Value;
 use crate::cluster::{CONTROL_PLANES, Cluster, WORKERS, external_etcd, lab};
 
 const README: &str = include_str!("../../../README.md");
-/// The README's addresses and sources, and those of the lab.
-const IN_THE_LAB: [(&str, &str); 4] = [
+/// The README's addresses, versions and sources, and those of the lab.
+const IN_THE_LAB: [(&str, &str); 6] = [
     // The story `ssh` has the virtual address: the lab has no HAProxy for a control plane with dnf.
     ("--virtual-ip", "--load-balancers"),
+    ("v1.36.3", "v1.33.4"),
+    ("v1.37.2", NEXT_PATCH),
     ("192.0.2.", "10.77.0."),
     ("https://download.docker.com/linux/centos/", "http://10.77.0.1:8080/rpm/docker-ce/"),
     ("quorate up\n", "quorate up --yes\n"),
