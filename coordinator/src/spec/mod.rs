@@ -155,6 +155,7 @@ pub(crate) fn parse_as(
             if let Some(message) = end_of_life(spec.version, now_s) {
                 report.warn("spec.kubernetes.version", message, releases::successor_hint(now_s));
             }
+            addons::network::warn_of_skew(&spec.addons, spec.version, &mut report);
             addons::network::warn_of_calico(&spec.addons, &mut report);
         }
         Some(spec)

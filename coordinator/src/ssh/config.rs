@@ -66,7 +66,11 @@ pub(crate) fn addresses(host: &str, user: Option<&str>) -> Result<Vec<IpAddr>, S
         Settings::of(host, user).map_err(|why| format!("`ssh -G {host}` fails: {why}"))?;
     let name = settings.get("hostname").unwrap_or(host);
     let found = (name, 0).to_socket_addrs().map_err(|error| {
-        format!("{host} is no alias of an address, and {name} cannot be resolved here: {error}")
+        if name.eq_ignore_ascii_case(host) {
+            format!("{host} is not an SSH alias, and does not resolve: {error}")
+        } else {
+            format!("{name}, the HostName of {host}, does not resolve: {error}")
+        }
     })?;
     Ok(found.map(|found| found.ip()).collect())
 }

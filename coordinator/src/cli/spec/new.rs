@@ -118,8 +118,8 @@ impl NewArgs {
         if !failures.is_empty() {
             let error =
                 CliError::message(Exit::Usage, "cluster.yaml needs the address of each machine");
-            return Err(error.reasons(failures).hint(
-                "write NAME=ADDRESS with the address at which the other nodes reach it; to keep its \
+            return Err(error.reasons(failures).hint("check the spelling and your SSH config; a range of names is written as web[1-4]").hint(
+                "or write NAME=ADDRESS with the address at which the other nodes reach it; to keep its \
                  settings of ssh, add `ssh: {host: ALIAS}` to that node in the file",
             ));
         }
@@ -302,6 +302,25 @@ mod tests {
             assert!(!spec.text.contains("NetworkPolicy"));
         }
         assert_eq!(cluster("--control-planes 10.0.0.1").version.minor, *Version::MINORS.end());
+    }
+
+    #[test]
+    fn version_beyond_the_plugin_gets_a_warning() {
+        for (plugin, count) in [("flannel", 0), ("cilium", 1), ("calico", 1)] {
+            let options = format!(
+                "--control-planes 10.0.0.1 --kubernetes-version v1.37.2 --network {plugin}"
+            );
+            let (_, warnings) = new(&options).unwrap();
+            let of_version = warnings.iter().filter(|it| it.path == "spec.kubernetes.version");
+            assert_eq!(of_version.count(), count, "{plugin}");
+        }
+    }
+
+    #[test]
+    fn node_local_endpoint_is_not_offered_to_move() {
+        let moves = |options| cluster(options).text.contains("endpoint change");
+        assert!(moves("--control-planes 10.0.0.1"));
+        assert!(!moves("--control-planes 10.0.0.1-3 --node-local"));
     }
 
     #[test]

@@ -183,8 +183,15 @@ impl Template {
             None if balancers.is_empty() => ("quorate installs no load balancer.", "none".into()),
             None => ("It runs on each node with the role load-balancer.", "haproxy".to_owned()),
         };
+        let later = if self.node_local {
+            "Permanent."
+        } else if balancers.is_empty() {
+            "Only `quorate endpoint change` moves it."
+        } else {
+            "The port is permanent;\n  # only `quorate endpoint change` moves the host."
+        };
         Ok(vec![
-            "  # Where kubectl and the nodes reach the API servers. Only `quorate endpoint change` moves it.".to_owned(),
+            format!("  # Where kubectl and the nodes reach the API servers. {later}"),
             format!("  endpoint: {{host: {}, port: {port}}}", scalar(&host)),
             format!("  # {comment}\n  loadBalancer: {balancer}"),
         ])

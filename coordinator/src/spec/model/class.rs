@@ -39,7 +39,11 @@ pub const FIELDS: &[Field] = &[
     field("spec.network.podSubnet", Fixed, "nodes and pods have addresses in it"),
     field("spec.network.serviceSubnet", Fixed, "Services have addresses in it"),
     field("spec.network.dnsDomain", Fixed, "pods resolve names with it"),
-    field("spec.network.plugin", Rolling, "the pods of the plugin restart node by node"),
+    field(
+        "spec.network.plugin",
+        Rolling,
+        "its pods restart node by node; a switch to another plugin is rejected",
+    ),
     field("spec.network.plugin.flannel.backend", Fixed, "nodes with others do not reach its pods"),
     field("spec.network.plugin.flannel.port", Fixed, "nodes with others do not reach its pods"),
     field("spec.etcd", Procedure, "the data must be moved to other members"),

@@ -136,6 +136,22 @@ pub(in crate::spec) fn warn_of_calico(addons: &Addons, report: &mut Report) {
     }
 }
 
+/// Warns of a Kubernetes that is too new for the plugin. That is only known of the default charts.
+pub(in crate::spec) fn warn_of_skew(addons: &Addons, kubernetes: Version, report: &mut Report) {
+    for Published { name, chart, version, newest_minor, .. } in [CILIUM, CALICO] {
+        let is_it = |it: &goal::Addon| {
+            it.input(goal::Addon::CHART).and_then(|it| it.split_once(' ')) == Some((chart, version))
+        };
+        if kubernetes.minor > newest_minor && addons.goals().any(is_it) {
+            report.warn(
+                "spec.kubernetes.version",
+                format!("upstream tests {name} {version} only up to Kubernetes v1.{newest_minor}"),
+                format!("select a version of the chart that supports v1.{}", kubernetes.minor),
+            );
+        }
+    }
+}
+
 /// Moves the add-on with the manifests of Calico's definitions before Calico, and requires one for
 /// the releases that need it.
 pub(super) fn order_definitions(addons: &mut Addons, report: &mut Report) {
