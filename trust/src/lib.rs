@@ -27,6 +27,7 @@ mod policy;
 mod roots;
 mod route;
 mod scrapes;
+mod signatures;
 mod signed;
 mod tls;
 mod token;

@@ -4,13 +4,13 @@
 //! lifetime of operators' certificates. DNS names in certificates are ignored.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, SystemTime};
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::crypto::{CryptoProvider, aws_lc_rs, verify_tls13_signature};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::pki_types::{CertificateDer, ServerName, SignatureVerificationAlgorithm, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{
@@ -23,6 +23,7 @@ use super::error::TrustError;
 use super::identity::{OperatorName, SiteId, Who};
 use super::pem::{certificates, roots};
 use super::policy::{MAX_OPERATOR_LIFETIME_S, Policy};
+use super::signatures::Cached;
 use quorate_proto::{NodeName, Role};
 
 /// The clients that an agent accepts.
@@ -325,9 +326,13 @@ fn signed_by(
     roots: &RootCertStore,
     now: UnixTime,
 ) -> Result<(), Error> {
+    static ALGORITHMS: LazyLock<Vec<Cached<'static>>> = LazyLock::new(|| {
+        provider().signature_verification_algorithms.all.iter().copied().map(Cached::new).collect()
+    });
     let leaf = ParsedCertificate::try_from(end_entity)?;
-    let algorithms = provider().signature_verification_algorithms.all;
-    verify_server_cert_signed_by_trust_anchor(&leaf, roots, rest, now, algorithms)
+    let algorithms =
+        Vec::from_iter(ALGORITHMS.iter().map(|it| -> &dyn SignatureVerificationAlgorithm { it }));
+    verify_server_cert_signed_by_trust_anchor(&leaf, roots, rest, now, &algorithms)
 }
 
 fn tls13_only() -> Error {
