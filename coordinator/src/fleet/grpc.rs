@@ -127,12 +127,17 @@ impl GrpcFleet {
 #[async_trait]
 impl Fleet for GrpcFleet {
     async fn describe(&self, node: &NodeName, claim: Option<&Term>) -> Result<Facts, FleetError> {
-        let mut client = self.client(node)?;
         let recorded = self.audit_logs.as_ref().map(|logs| logs.recorded(node)).transpose()?;
         let claim = claim.map(|term| self.sign(node, Command::Claim(term.clone()))).transpose()?;
         let request = node::DescribeRequest { claim };
         let deadline = if self.channels.listing.contains(node) { CHECK } else { DESCRIBE };
-        let reply = within(node, "describe", deadline, client.describe(request)).await?;
+        // A channel has its buffers before it connects, so it is only created in its turn.
+        let call = || {
+            Box::pin(async move {
+                limited(node, "describe", deadline, self.client(node)?.describe(request)).await
+            })
+        };
+        let reply = admitted(call).await?;
         let facts: Facts = self.read(node, "the description", &reply.facts_json)?;
         if facts.node != *node {
             let why =
@@ -410,10 +415,19 @@ pub(super) async fn within<T>(
     deadline: Duration,
     call: impl Future<Output = Result<Response<T>, Status>> + Send,
 ) -> Result<T, FleetError> {
-    let (span, began) = (debug_span!("call", %node, %method), Instant::now());
     let call = Box::pin(call);
-    let limited = || tokio::time::timeout(deadline, call);
-    let answer = match admitted(limited).instrument(span.clone()).await {
+    admitted(|| limited(node, method, deadline, call)).await
+}
+
+/// Makes a call that has its turn, and logs its result.
+async fn limited<T>(
+    node: &NodeName,
+    method: &str,
+    deadline: Duration,
+    call: impl Future<Output = Result<Response<T>, Status>> + Send,
+) -> Result<T, FleetError> {
+    let (span, began) = (debug_span!("call", %node, %method), Instant::now());
+    let answer = match tokio::time::timeout(deadline, call).instrument(span.clone()).await {
         Ok(Ok(reply)) => Ok(reply.into_inner()),
         Ok(Err(status)) => Err(meaning(node, &status)),
         Err(_) => Err(unreachable(node, &format!("no answer within {} s", deadline.as_secs()))),
