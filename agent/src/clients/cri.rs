@@ -41,18 +41,26 @@ impl Cri for LinuxHost {
         })
     }
 
-    /// The list of the CRI is a cache, which has an imported image only some time later.
     async fn image_names(&self) -> Result<Vec<String>> {
-        let mut request = Request::new(ListImagesRequest {});
-        request.metadata_mut().insert("containerd-namespace", MetadataValue::from_static("k8s.io"));
-        let list = async {
-            let mut client = ImagesClient::new(connect().await?).max_decoding_message_size(LARGEST);
-            client.list(request).await.map_err(|it| HostError::unreachable("containerd", it))
-        };
-        let listed = timeout(LIST_DEADLINE, list).await;
-        let listed = listed.map_err(|late| HostError::unreachable("containerd", late))??;
-        Ok(listed.into_inner().images.into_iter().map(|image| image.name).collect())
+        images(Vec::new()).await
     }
+
+    async fn labelled_images(&self, label: &str) -> Result<Vec<String>> {
+        images(vec![format!("labels.\"{label}\"==true")]).await
+    }
+}
+
+/// The list of the CRI is a cache, which has an imported image only some time later.
+async fn images(filters: Vec<String>) -> Result<Vec<String>> {
+    let mut request = Request::new(ListImagesRequest { filters });
+    request.metadata_mut().insert("containerd-namespace", MetadataValue::from_static("k8s.io"));
+    let list = async {
+        let mut client = ImagesClient::new(connect().await?).max_decoding_message_size(LARGEST);
+        client.list(request).await.map_err(|it| HostError::unreachable("containerd", it))
+    };
+    let listed = timeout(LIST_DEADLINE, list).await;
+    let listed = listed.map_err(|late| HostError::unreachable("containerd", late))??;
+    Ok(listed.into_inner().images.into_iter().map(|image| image.name).collect())
 }
 
 async fn connect() -> Result<Channel> {

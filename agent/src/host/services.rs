@@ -32,6 +32,10 @@ pub trait Cri: Send + Sync {
     async fn image_names(&self) -> Result<Vec<String>> {
         Err(super::HostError::unreachable("containerd", "this host does not list images"))
     }
+    /// Returns the names of those images that have this label with the value `true`.
+    async fn labelled_images(&self, _label: &str) -> Result<Vec<String>> {
+        Err(super::HostError::unreachable("containerd", "this host does not list images"))
+    }
 }
 
 /// The cluster's etcd.

@@ -59,9 +59,6 @@ pub(super) fn run(state: &mut State, program: &str, args: &[&str]) -> Result<Out
             let row = |name| format!("{name} application/json sha256:8e 1.0 MiB linux/amd64 -");
             Ok(printed(Vec::from_iter(state.images.held.iter().map(row)).join("\n")))
         }
-        (_, [_, "images", "ls", "--quiet", _filter]) => {
-            Ok(printed(Vec::from_iter(state.images.pinned.iter().cloned()).join("\n")))
-        }
         (_, [_, "images", "label", name, labels @ ..]) => {
             state.change(format!("labelling {name}"))?;
             state.images.pinned.remove(*name);

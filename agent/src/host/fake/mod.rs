@@ -455,6 +455,10 @@ impl Cri for FakeHost {
         }
         Ok(state.images.held.iter().cloned().collect())
     }
+
+    async fn labelled_images(&self, _label: &str) -> Result<Vec<String>, HostError> {
+        Ok(self.state().images.pinned.iter().cloned().collect())
+    }
 }
 
 #[async_trait]

@@ -98,9 +98,7 @@ pub(super) async fn only(host: &dyn Host, needed: &BTreeSet<String>) -> Result<(
 async fn pin(host: &dyn Host, needed: &BTreeSet<String>) -> Result<()> {
     let ctr =
         |args: &[&str]| Command::new("ctr", &[&["--namespace=k8s.io", "images"], args].concat());
-    let filter = format!("labels.\"{OWN_PIN}\"==true");
-    let listed = host.output_of(&ctr(&["ls", "--quiet", &filter])).await?;
-    let pinned = BTreeSet::from_iter(listed.lines().map(|line| line.trim().to_owned()));
+    let pinned = BTreeSet::from_iter(host.labelled_images(OWN_PIN).await?);
     for name in needed.difference(&pinned) {
         let labels = [format!("{PIN}=pinned"), format!("{OWN_PIN}=true")];
         host.output_of(&ctr(&["label", name, &labels[0], &labels[1]])).await?;
