@@ -36,12 +36,26 @@ fn first_base(component: &str) -> String {
     format!("{BASES}{component}.yaml")
 }
 
+/// Returns the base of the manifest with this text.
+async fn base_of(host: &dyn Host, component: &str, text: &str) -> Result<Option<String>> {
+    let name = text.lines().find_map(|line| line.strip_prefix(COMMENT)?.strip_prefix(BASES));
+    match name.filter(|name| !name.contains('/')) {
+        Some(name) => host.text(&format!("{BASES}{}", name.trim())).await,
+        None => host.text(&first_base(component)).await,
+    }
+}
+
 /// Gives the manifests that match the specification a base if they have none, without a change.
 pub(in crate::goal) async fn record_bases(host: &dyn Host, node: &KubeNode) -> Result<()> {
     let is_stacked = node.cluster.is_stacked();
     for component in manifest::COMPONENTS.into_iter().filter(|it| is_stacked || *it != "etcd") {
-        let Manifest { base, found, rendered, .. } = Manifest::read(host, node, component).await?;
-        if base.is_none() && found.is_some_and(|(_, merged)| !merged.is_changed()) {
+        let Some(text) = host.text(&manifest::path(component)).await? else { continue };
+        if base_of(host, component, &text).await?.is_some() {
+            continue;
+        }
+        let Manifest { found, rendered, .. } =
+            Manifest::of(host, node, component, Some(text)).await?;
+        if found.is_some_and(|(_, merged)| !merged.is_changed()) {
             host.write(&first_base(component), rendered.as_bytes(), 0o600).await?;
         }
     }
@@ -96,11 +110,7 @@ impl<'a> Manifest<'a> {
         let Some(text) = text else {
             return Ok(Self { component, rendered, base: None, found: None });
         };
-        let name = text.lines().find_map(|line| line.strip_prefix(COMMENT)?.strip_prefix(BASES));
-        let base = match name.filter(|name| !name.contains('/')) {
-            Some(name) => host.text(&format!("{BASES}{}", name.trim())).await?,
-            None => host.text(&first_base(component)).await?,
-        };
+        let base = base_of(host, component, &text).await?;
         let [former, found, wanted] = [base.as_ref().unwrap_or(&rendered), &text, &rendered]
             .map(|it| manifest::yaml(it.as_bytes()));
         let patched = specified(node, component, &wanted);
