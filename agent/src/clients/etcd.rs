@@ -4,7 +4,7 @@ mod agreement;
 mod keys;
 mod space;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -16,7 +16,7 @@ use quorate_proto::generated::etcd::{
     Member, MemberAddRequest, MemberListRequest, MemberPromoteRequest, MemberRemoveRequest,
     MoveLeaderRequest, StatusRequest, StatusResponse,
 };
-use quorate_proto::{Divergence, EtcdDatabase, EtcdFacts, EtcdMember, Sha256};
+use quorate_proto::{Divergence, EtcdDatabase, EtcdFacts, EtcdMember};
 use rustls::ClientConfig;
 use rustls::client::Resumption;
 use tonic::transport::{Channel, Endpoint, Uri};
@@ -174,10 +174,6 @@ async fn first_channel(config: &Arc<ClientConfig>, urls: &[String]) -> Result<Ch
 const IDENTITIES: [&str; 3] =
     ["/etc/kubernetes/pki/etcd/healthcheck-client", ETCD_SERVER, ETCD_CLIENT];
 
-/// The latest credentials, with the digests of their files. Loading an RSA key validates it, which
-/// takes longer than a request.
-static LOADED: Mutex<Option<([Sha256; 3], ClientConfig)>> = Mutex::new(None);
-
 async fn credentials() -> Result<ClientConfig> {
     let ca = tls::file(ETCD_CA).await?;
     let mut found = Err(HostError::Refused("this node has no certificate for etcd".to_owned()));
@@ -189,11 +185,6 @@ async fn credentials() -> Result<ClientConfig> {
     }
     let (path, certificate) = found?;
     let key = tls::secret_file(&format!("{path}.key")).await?;
-    let files = [&ca, &certificate, key.expose().as_bytes()].map(Sha256::of);
-    let mut loaded = LOADED.lock().unwrap_or_else(PoisonError::into_inner);
-    if let Some((_, config)) = loaded.as_ref().filter(|(of, _)| *of == files) {
-        return Ok(config.clone());
-    }
     let mut config = tls::client_config(&Authority {
         ca_pem: &ca,
         certificate_pem: &certificate,
@@ -202,7 +193,6 @@ async fn credentials() -> Result<ClientConfig> {
     config.alpn_protocols = vec![b"h2".to_vec()];
     // A resumed session would hide that a certificate has expired.
     config.resumption = Resumption::disabled();
-    *loaded = Some((files, config.clone()));
     Ok(config)
 }
 
@@ -229,7 +219,7 @@ async fn list(member: Channel) -> Result<List, Status> {
     Ok((reply.header.unwrap_or_default().cluster_id, reply.members))
 }
 
-/// Makes one call at a member, over a new connection.
+/// Makes one call at a member.
 async fn call<T, F: Future<Output = Result<T, Status>>>(
     config: &Arc<ClientConfig>,
     url: &str,
@@ -376,7 +366,13 @@ fn judge(cluster_id: u64, members: Vec<Member>, statuses: &[Option<StatusRespons
     }
 }
 
+/// Returns a connection that lasts for one call of the coordinator at most. A longer one would hide
+/// that a certificate has expired.
 async fn channel(config: &Arc<ClientConfig>, url: &str) -> Result<Channel> {
+    shared::once(name(url), Box::pin(connect(config, url))).await
+}
+
+async fn connect(config: &Arc<ClientConfig>, url: &str) -> Result<Channel> {
     let server = url.trim_start_matches("https://").to_owned();
     let service = name(url);
     // The connector does TLS itself, so tonic gets a URL without it.

@@ -1,14 +1,15 @@
 //! Connects to API servers and etcd by TLS, with kubeadm's certificates on this node.
 
 use std::net::{SocketAddr, ToSocketAddrs as _};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
-use quorate_proto::Secret;
+use quorate_proto::{Secret, Sha256};
 use rustls::client::WantsClientCert;
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::aws_lc_rs::{self, kx_group};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{CertificateError, ClientConfig, ConfigBuilder, RootCertStore};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
@@ -16,6 +17,9 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use crate::host::{HostError, Result};
+
+/// A node is a client as the administrator, as its kubelet, and of etcd.
+const IDENTITIES: usize = 3;
 
 /// The trusted authority, and the client certificate with its key, as PEM.
 pub(super) struct Authority<'a> {
@@ -40,14 +44,30 @@ pub(super) async fn secret_file(path: &str) -> Result<Secret> {
 
 /// Returns a configuration with these certificates. All supported versions have TLS 1.3.
 pub(super) fn client_config(authority: &Authority<'_>) -> Result<ClientConfig> {
+    let identity = Arc::new(SingleCertAndKey::from(identity(authority)?));
+    Ok(trusting(authority.ca_pem, aws_lc_rs::default_provider())?
+        .with_client_cert_resolver(identity))
+}
+
+/// Returns the client's certificate and key. They are cached by their content, because loading an
+/// RSA key validates it, which takes longer than a request.
+fn identity(authority: &Authority<'_>) -> Result<Arc<CertifiedKey>> {
+    static LOADED: Mutex<Vec<([Sha256; 2], Arc<CertifiedKey>)>> = Mutex::new(Vec::new());
+    let digests = [authority.certificate_pem, authority.key_pem].map(Sha256::of);
+    let mut loaded = LOADED.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some((_, identity)) = loaded.iter().find(|(of, _)| *of == digests) {
+        return Ok(Arc::clone(identity));
+    }
     let chain: Result<Vec<_>, _> =
         CertificateDer::pem_slice_iter(authority.certificate_pem).collect();
     let chain = chain.map_err(|error| unusable("client certificate", &error))?;
     let key = PrivateKeyDer::from_pem_slice(authority.key_pem)
         .map_err(|error| unusable("client key", &error))?;
-    trusting(authority.ca_pem, aws_lc_rs::default_provider())?
-        .with_client_auth_cert(chain, key)
-        .map_err(|error| unusable("client certificate", &error))
+    let identity = CertifiedKey::from_der(chain, key, &aws_lc_rs::default_provider());
+    let identity = Arc::new(identity.map_err(|error| unusable("client certificate", &error))?);
+    loaded.insert(0, (digests, Arc::clone(&identity)));
+    loaded.truncate(IDENTITIES);
+    Ok(identity)
 }
 
 /// Returns a configuration without a client certificate. Without an authority it rejects every

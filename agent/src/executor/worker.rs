@@ -26,7 +26,7 @@ use crate::executor::ledger::{Begun, Content, Ledger, LedgerError};
 use crate::executor::operation::Operation;
 use crate::goal::{Ensure, Work};
 use crate::host::progress::Progress;
-use crate::host::{Host, HostError};
+use crate::host::{Host, HostError, shared};
 use crate::kubeadm::ADMIN_CONF;
 use crate::node::facts;
 use crate::socket::caller::Caller;
@@ -165,6 +165,10 @@ impl Worker {
 
     /// Returns the facts of the node, with this name.
     pub async fn describe(&self, node: &NodeName) -> Result<Facts, HostError> {
+        shared::among(Box::pin(self.facts(node))).await
+    }
+
+    async fn facts(&self, node: &NodeName) -> Result<Facts, HostError> {
         let (term, under_way, audit) = {
             let state = self.state.lock().await;
             let under_way = state.running().map(|operation| operation.begun.facts());

@@ -6,6 +6,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use serde_json::Value;
 use tokio::time::timeout;
 
 use super::Result;
@@ -18,11 +19,26 @@ type Answer = Arc<tokio::sync::Mutex<Option<Box<dyn Any + Send>>>>;
 
 tokio::task_local! {
     static ANSWERS: Mutex<HashMap<String, Answer>>;
+    static DOCUMENTS: Mutex<HashMap<Vec<u8>, Value>>;
 }
 
 /// Runs checks that share their answers. They must change nothing, and wait for no change.
 pub(crate) async fn among<F: Future>(checks: F) -> F::Output {
-    ANSWERS.scope(Mutex::default(), checks).await
+    ANSWERS.scope(Mutex::default(), DOCUMENTS.scope(Mutex::default(), checks)).await
+}
+
+/// Returns whether the caller runs within [`among`].
+pub(crate) fn is_active() -> bool {
+    ANSWERS.try_with(|_| ()).is_ok()
+}
+
+/// Returns the document that another check has parsed from the same text, or else parses it.
+pub(crate) fn parsed(text: &[u8], parse: impl Fn(&[u8]) -> Value) -> Value {
+    let known = DOCUMENTS.try_with(|all| {
+        let mut all = all.lock().unwrap_or_else(PoisonError::into_inner);
+        all.entry(text.to_vec()).or_insert_with(|| parse(text)).clone()
+    });
+    known.unwrap_or_else(|_outside| parse(text))
 }
 
 /// Returns the answer that another check has got for this key, or else runs the query. Errors are
@@ -85,6 +101,15 @@ mod tests {
             assert_eq!(answers[0].min(answers[2]), first);
         }
         assert_eq!([count(&queries, "a").await, count(&queries, "a").await], [4, 5]);
+    }
+
+    #[tokio::test]
+    async fn text_is_parsed_once_in_a_call() {
+        let parses = AtomicU32::new(0);
+        let parse = |_: &[u8]| parses.fetch_add(1, Ordering::Relaxed).into();
+        let documents = async || [b"a", b"b", b"a"].map(|text| parsed(text, parse));
+        assert_eq!(among(documents()).await, [0, 1, 0]);
+        assert_eq!(documents().await, [2, 3, 4]);
     }
 
     #[tokio::test(start_paused = true)]

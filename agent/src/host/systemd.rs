@@ -9,6 +9,15 @@ use super::{Command, Host, HostError, Result, shared};
 /// systemd's own timeout for the start of a service is 90 s.
 const DEADLINE: Duration = Duration::from_secs(100);
 
+/// The units that the checks of most nodes read. One query returns all of them.
+const USUAL: [&str; 5] = [
+    "containerd.service",
+    "firewalld.service",
+    "kubelet.service",
+    "quorate-backup.service",
+    "quorate-backup.timer",
+];
+
 /// Runs `systemctl VERB` for a service, such as `restart`.
 pub(crate) async fn systemctl(host: &dyn Host, verb: &str, unit: &str) -> Result<()> {
     systemctl_within(host, verb, unit, DEADLINE).await
@@ -30,6 +39,23 @@ pub(crate) async fn reload_units(host: &dyn Host) -> Result<()> {
     host.output_of(&Command::new("systemctl", &["daemon-reload"])).await.map(drop)
 }
 
+/// Returns whether a timer, such as `quorate-backup.timer`, is started.
+pub(crate) async fn is_timer_active(host: &dyn Host, timer: &str) -> Result<bool> {
+    Ok(properties(host, timer).await?.lines().any(|line| line == "ActiveState=active"))
+}
+
+/// Returns the properties of a unit, one in each line.
+async fn properties(host: &dyn Host, unit: &str) -> Result<String> {
+    let position = USUAL.iter().position(|it| *it == unit).filter(|_| shared::is_active());
+    let units = if position.is_some() { &USUAL[..] } else { &[unit] };
+    let show = ["show", "--property=Type,LoadState,ActiveState,UnitFileState,InvocationID", "--"];
+    let command = Command::new("systemctl", &[&show, units].concat());
+    let shown = shared::once(command.line(), host.output_of(&command)).await?;
+    // systemctl keeps the order of its arguments, and also prints a unit that does not exist.
+    let own = shown.split("\n\n").nth(position.unwrap_or_default()).map(str::to_owned);
+    own.ok_or_else(|| HostError::unreachable("systemd", format!("its answer lacks {unit}")))
+}
+
 /// The state of a service, from `systemctl show`.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct ServiceState {
@@ -47,10 +73,7 @@ pub(crate) struct ServiceState {
 impl ServiceState {
     /// Reads the state.
     pub(crate) async fn of(host: &dyn Host, unit: &str) -> Result<Self> {
-        let properties = "--property=Type,LoadState,ActiveState,UnitFileState,InvocationID";
-        let args = ["show", properties, "--", &format!("{unit}.service")];
-        let command = Command::new("systemctl", &args);
-        let shown = shared::once(command.line(), host.output_of(&command)).await?;
+        let shown = properties(host, &format!("{unit}.service")).await?;
         let value = |key: &str| {
             let mut lines = shown.lines();
             let value = lines.find_map(|line| line.strip_prefix(key)?.strip_prefix('='));
@@ -145,5 +168,29 @@ impl ServiceState {
                  it may run"
             )
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::host::fake::FakeHost;
+
+    #[tokio::test]
+    async fn checks_share_one_query_for_the_usual_units() {
+        let host = FakeHost::with_packages(&["containerd", "kubelet"]);
+        let states = async || {
+            let mut states = Vec::new();
+            for unit in ["kubelet", "firewalld", "containerd"] {
+                states.push(ServiceState::of(&host, unit).await.unwrap());
+            }
+            states
+        };
+        let alone = states().await;
+        let summary = Vec::from_iter(alone.iter().map(|it| (it.installed(), it.active())));
+        assert_eq!(summary, [(true, false), (false, false), (true, true)]);
+        let before = host.state().programs_started;
+        assert_eq!(shared::among(states()).await, alone);
+        assert_eq!(host.state().programs_started, before + 1);
     }
 }

@@ -7,7 +7,7 @@ use quorate_proto::{EtcdMember, NodeName};
 use serde_json::Value;
 
 use super::MANIFESTS;
-use crate::host::{Host, HostError, Process, Result};
+use crate::host::{Host, HostError, Process, Result, shared};
 
 /// The static pods of a control plane.
 pub const COMPONENTS: [&str; 4] =
@@ -96,7 +96,9 @@ pub(crate) fn name(pod: &Value) -> &str {
 
 /// Parses a YAML document; null if it is invalid.
 pub fn yaml(text: &[u8]) -> Value {
-    serde_saphyr::from_str(&String::from_utf8_lossy(text)).unwrap_or_default()
+    shared::parsed(text, |text| {
+        serde_saphyr::from_str(&String::from_utf8_lossy(text)).unwrap_or_default()
+    })
 }
 
 /// Returns a document as YAML, with each value on one line, as kubeadm writes it.

@@ -10,7 +10,7 @@ use serde::Serialize;
 use crate::backup::{self, PASSWORD, SETTINGS, membership};
 use crate::goal::host::packages;
 use crate::goal::{Work, own_file};
-use crate::host::systemd::{ServiceState, reload_units, systemctl_within};
+use crate::host::systemd::{ServiceState, is_timer_active, reload_units, systemctl_within};
 use crate::host::{Command, Host, HostError, Profile, Result, Unit};
 
 pub(super) const SERVICE: &str = "quorate-backup";
@@ -35,7 +35,7 @@ pub(super) async fn check(host: &dyn Host, plan: &BackupPlan) -> Result<Finding>
     if host.read_secret(PASSWORD).await?.is_none() {
         drifts.push(Drift::new(PASSWORD, "missing", "the password of the site"));
     }
-    if !is_active(host).await? {
+    if !is_timer_active(host, TIMER).await? {
         drifts.push(Drift::new(TIMER, "inactive", "active"));
     }
     let service = ServiceState::of(host, SERVICE).await?;
@@ -66,7 +66,7 @@ pub(super) async fn set_up(host: &dyn Host, work: &Work<'_>, plan: &BackupPlan) 
         host.output_of(&Command::new("systemctl", &[verb, "--", TIMER])).await.map(drop)
     };
     if own_file::drift(host, SCHEDULE, &schedule(plan), "").await?.is_some()
-        || !is_active(host).await?
+        || !is_timer_active(host, TIMER).await?
     {
         own_file::put(host, SCHEDULE, &schedule(plan)).await?;
         reload_units(host).await?;
@@ -201,11 +201,6 @@ pub(super) async fn invalid_schedule(host: &dyn Host, schedule: &str) -> Result<
         "{schedule:?} is no schedule of systemd: {why}; correct spec.backup.schedule, as in `daily` or \
          `Sat 02:00`"
     )))
-}
-
-async fn is_active(host: &dyn Host) -> Result<bool> {
-    let command = Command::new("systemctl", &["is-active", "--quiet", "--", TIMER]);
-    Ok(host.run(&command).await?.status == 0)
 }
 
 #[cfg(test)]

@@ -106,6 +106,11 @@ pub(super) fn run(state: &mut State, args: &[&str]) -> Result<Output, HostError>
             return Ok(printed(""));
         }
         ["show-environment"] => return Ok(printed(&state.systemd.environment)),
+        ["show", _, "--", units @ ..] => {
+            let shown =
+                units.iter().map(|it| show(&state.systemd, it.trim_end_matches(".service")));
+            return Ok(printed(Vec::from_iter(shown).join("\n")));
+        }
         ["show", ..] => return Ok(printed(show(&state.systemd, &name))),
         ["reboot"] => {
             state.change("rebooting")?;
