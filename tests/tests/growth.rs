@@ -86,6 +86,6 @@ async fn new_workers_cost_the_other_nodes_nothing() {
     let many = idle_apply(&fleet).await;
     assert_eq!(many[..2], few[..2], "programs");
     // The fake machine caches no output between calls, so these are more than on a node.
-    assert!(few[0] <= 26 && few[1] <= 14, "{:?} programs", &few[..2]);
+    assert!(few[0] <= 22 && few[1] <= 12, "{:?} programs", &few[..2]);
     assert!(many[2] <= few[2] + 6 * 2, "{} and {} requests", few[2], many[2]);
 }
