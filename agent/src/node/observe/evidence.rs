@@ -62,8 +62,8 @@ async fn of_machine(host: &dyn Host) -> Evidence {
     let mut components = Vec::new();
     let states = or_note(services(host).await, &mut missing);
     let mut journals = Vec::new();
-    for (name, _) in &states {
-        journals.push(logs::of_service(host, name));
+    for (name, state) in &states {
+        journals.push(logs::of_service(host, name, *state == RunState::Exited));
     }
     // Together, so that a disk that hangs costs its deadline only once.
     let (journals, pod_logs) =

@@ -20,8 +20,13 @@ const CONTAINERS: usize = 16;
 /// A damaged journal, or a disk that hangs, must not delay the other evidence.
 const DEADLINE: Duration = Duration::from_secs(3);
 
-/// Returns the journal of a service since its last start.
-pub(super) async fn of_service(host: &dyn Host, unit: &str) -> Result<Vec<String>> {
+/// Returns the journal of a service since the start of its current run, or of the one that has
+/// exited.
+pub(super) async fn of_service(
+    host: &dyn Host,
+    unit: &str,
+    has_exited: bool,
+) -> Result<Vec<String>> {
     // Newest first, because only the beginning of a huge output is kept.
     let args = ["--unit", unit, "--lines", &LINES.to_string(), "--reverse", "--output=short-iso"];
     let command = Command::new("journalctl", &[&args[..], &["--quiet", "--no-pager"]].concat());
@@ -35,10 +40,22 @@ pub(super) async fn of_service(host: &dyn Host, unit: &str) -> Result<Vec<String
         }
     }
     let mut lines = cleaned(&entries.into_iter().rev().flatten().collect::<Vec<_>>());
+    Ok(lines.split_off(start_of_run(&lines, has_exited)))
+}
+
+fn start_of_run(lines: &[String], has_exited: bool) -> usize {
+    let last = |text, end| lines.iter().take(end).rposition(|line| line.contains(text));
     // For a service that reports its readiness, "Started" follows the lines of its start.
-    let last = |verb: &str| lines.iter().rposition(|line| line.contains(verb));
-    let start = last(" systemd[1]: Starting ").or_else(|| last(" systemd[1]: Started "));
-    Ok(lines.split_off(start.unwrap_or_default()))
+    let start =
+        |end| last(" systemd[1]: Starting ", end).or_else(|| last(" systemd[1]: Started ", end));
+    let Some(newest) = start(lines.len()) else { return 0 };
+    let previous = start(newest);
+    // In a crash loop, systemd may have started the next run since the state was read. That run
+    // has not logged the cause yet.
+    let is_next = has_exited
+        && last(": Scheduled restart job", newest) > previous
+        && last(": Failed with result", lines.len()) < Some(newest);
+    if is_next { previous.unwrap_or_default() } else { newest }
 }
 
 /// Returns the newest log of each container in namespaces that begin with `kube-`.
@@ -80,4 +97,25 @@ fn cleaned(lines: &[&str]) -> Vec<String> {
     let shown = |line: &&str| redactor.line(line).chars().take(LINE).collect();
     let mut lines: Vec<String> = lines.iter().skip(cut_key).map(shown).collect();
     lines.split_off(lines.len().saturating_sub(LINES))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn restart_in_a_crash_loop_keeps_the_cause() {
+        let [started, cause, failed, restart] = [
+            "node systemd[1]: Started kubelet.service",
+            "node kubelet[7]: unknown flag: --no-such-flag",
+            "node systemd[1]: kubelet.service: Failed with result 'exit-code'.",
+            "node systemd[1]: kubelet.service: Scheduled restart job, restart counter is at 2.",
+        ];
+        let start = |lines: &[&str], has_exited| start_of_run(&cleaned(lines), has_exited);
+        let restarted = [restart, started, cause, failed, restart, started];
+        assert_eq!(start(&restarted, true), 1);
+        assert_eq!(start(&restarted, false), 5, "it has recovered");
+        assert_eq!(start(&[started, cause, failed, restart, started, failed], true), 4);
+        assert_eq!(start(&[restart, started, cause, failed, started], true), 4, "started by hand");
+    }
 }

@@ -91,7 +91,7 @@ async fn journal_begins_with_the_last_start() {
     let host = FakeHost::bare();
     let start = "2026-12-26T10:00:00+0000 cp-1 systemd[1]: Started kubelet.service.";
     host.state().systemd.journal = format!("{start}\nformer\n{start}\nnew\n");
-    assert_eq!(logs::of_service(&host, "kubelet").await.unwrap(), [start, "new"]);
+    assert_eq!(logs::of_service(&host, "kubelet", true).await.unwrap(), [start, "new"]);
 }
 
 #[test]
