@@ -33,6 +33,8 @@ const FOLDERS: [&str; 5] =
 const OF_PODS: [&str; 3] = ["veth", "cali", "lxc"];
 /// Leases alone make an idle cluster write several times within this time.
 const FSYNC_WINDOW: Duration = Duration::from_secs(2);
+/// A service in a crash loop is active for a moment after each automatic restart.
+const RECOVERED_MS: u64 = 3_000;
 /// Queries at each DNS server.
 const QUERIES: usize = 4;
 /// systemd, or a mount, may hang.
@@ -146,19 +148,25 @@ async fn diverged(host: &dyn Host) -> Result<Vec<Divergence>> {
 
 /// Returns the states of the installed services.
 async fn services(host: &dyn Host) -> Result<Vec<(String, RunState)>> {
-    let args = [&["show", "--property=Id,LoadState,ActiveState", "--"][..], &SERVICES].concat();
+    let properties = "--property=Id,LoadState,ActiveState,NRestarts,ActiveEnterTimestampMonotonic";
+    let (args, uptime_ms) =
+        ([&["show", properties, "--"][..], &SERVICES].concat(), host.uptime_ms());
     let shown = host.output_of(&Command::new("systemctl", &args).within(DEADLINE)).await?;
-    let service = |properties: &str| {
-        let value = |key| properties.lines().find_map(|line| line.strip_prefix(key));
-        let state = match value("ActiveState=")? {
-            "active" | "reloading" => RunState::Running,
-            "inactive" | "deactivating" => RunState::Stopped,
-            _ => RunState::Exited,
-        };
-        let name = value("Id=")?.trim_end_matches(".service").to_owned();
-        (value("LoadState=")? != "not-found").then_some((name, state))
+    Ok(shown.split("\n\n").filter_map(|properties| service(properties, uptime_ms)).collect())
+}
+
+pub(super) fn service(properties: &str, uptime_ms: u64) -> Option<(String, RunState)> {
+    let value = |key| properties.lines().find_map(|line| line.strip_prefix(key));
+    let number = |key| value(key).and_then(|it| it.parse::<u64>().ok()).unwrap_or_default();
+    let age_ms = uptime_ms.saturating_sub(number("ActiveEnterTimestampMonotonic=") / 1_000);
+    let state = match value("ActiveState=")? {
+        "active" if number("NRestarts=") > 0 && age_ms < RECOVERED_MS => RunState::Exited,
+        "active" | "reloading" => RunState::Running,
+        "inactive" | "deactivating" => RunState::Stopped,
+        _ => RunState::Exited,
     };
-    Ok(shown.split("\n\n").filter_map(service).collect())
+    let name = value("Id=")?.trim_end_matches(".service").to_owned();
+    (value("LoadState=")? != "not-found").then_some((name, state))
 }
 
 /// The kubelet reads all files whose name does not begin with a dot.

@@ -123,3 +123,17 @@ fn node_has_its_pressures_and_taints() {
     assert_eq!(node.not_ready, None);
     assert_eq!([node.pressures, node.taints], [["DiskPressure"], ["a"]]);
 }
+
+#[test]
+fn crashed_service_has_to_stay_active() {
+    use quorate_proto::diagnosis::RunState::{Exited, Running};
+    for (restarts, uptime_ms, state) in
+        [(1, 60_500, Exited), (1, 64_000, Running), (0, 60_500, Running)]
+    {
+        let shown = format!(
+            "Id=kubelet.service\nLoadState=loaded\nActiveState=active\nNRestarts={restarts}\n\
+             ActiveEnterTimestampMonotonic=60000000"
+        );
+        assert_eq!(evidence::service(&shown, uptime_ms).unwrap().1, state);
+    }
+}
