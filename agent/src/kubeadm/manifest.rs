@@ -97,7 +97,10 @@ pub(crate) fn name(pod: &Value) -> &str {
 /// Parses a YAML document; null if it is invalid.
 pub fn yaml(text: &[u8]) -> Value {
     shared::parsed(text, |text| {
-        serde_saphyr::from_str(&String::from_utf8_lossy(text)).unwrap_or_default()
+        // The agent's own files are JSON, whose parser is much faster.
+        let json = serde_json::from_slice(text).ok();
+        json.or_else(|| serde_saphyr::from_str(&String::from_utf8_lossy(text)).ok())
+            .unwrap_or_default()
     })
 }
 

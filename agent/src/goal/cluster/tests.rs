@@ -286,19 +286,14 @@ async fn check_of_new_node_changes_nothing() {
 
 #[tokio::test]
 async fn interrupted_init_continues() {
-    let goals = init_goals();
-    for (at, goal) in goals.iter().enumerate() {
-        assert_resumable(&goals[..at], goal, None).await;
-    }
+    bring_up_interrupted(&init_goals(), &machine(), &sample::material()).await;
 }
 
 #[tokio::test]
 async fn interrupted_node_join_continues() {
     for entry in [Entry::ControlPlane, Entry::Worker] {
-        let goals = joining(entry);
-        for (at, goal) in goals.iter().enumerate() {
-            assert_resumable(&goals[..at], goal, Some(entry)).await;
-        }
+        let (host, material) = prepared(&[], Some(&initialised().await)).await;
+        bring_up_interrupted(&joining(entry), &host, &material).await;
     }
 }
 
@@ -310,24 +305,31 @@ async fn interrupted_join_of_older_kubeadm_continues() {
             serde_json::from_str(&goal).unwrap()
         };
         let goals: Vec<Goal> = joining(entry).iter().map(older).collect();
-        for (at, goal) in goals.iter().enumerate() {
-            assert_resumable(&goals[..at], goal, Some(entry)).await;
-        }
+        let (host, material) = prepared(&[], Some(&initialised().await)).await;
+        bring_up_interrupted(&goals, &host, &material).await;
     }
 }
 
-/// Aborts `apply` after each of its changes in turn, and repeats it.
-async fn assert_resumable(before: &[Goal], goal: &Goal, joins: Option<Entry>) {
-    for changes in 0.. {
-        let init_node = if joins.is_some() { Some(initialised().await) } else { None };
-        let (host, material) = prepared(before, init_node.as_ref()).await;
-        host.interrupt_after(changes);
-        if apply(goal, &host, &material).await.is_ok() {
-            return; // every change was tested
+/// Interrupts one goal on an init control plane that has the goals `before`.
+async fn assert_resumable(before: &[Goal], goal: &Goal) {
+    let (host, material) = prepared(before, None).await;
+    bring_up_interrupted(std::slice::from_ref(goal), &host, &material).await;
+}
+
+/// Applies goals in order. On copies of the machine, it aborts each `apply` after each of its
+/// changes in turn, and repeats it.
+async fn bring_up_interrupted(goals: &[Goal], host: &FakeHost, material: &JoinMaterial) {
+    for goal in goals {
+        for changes in 0.. {
+            let copy = host.copy();
+            copy.interrupt_after(changes);
+            if apply(goal, &copy, material).await.is_ok() {
+                break; // every change was tested
+            }
+            copy.revive();
+            bring_up(std::slice::from_ref(goal), &copy, material).await;
         }
-        host.revive();
-        apply(goal, &host, &material).await.unwrap();
-        assert_satisfied(goal, &host).await;
+        bring_up(std::slice::from_ref(goal), host, material).await;
     }
 }
 

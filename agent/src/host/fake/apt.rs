@@ -12,7 +12,7 @@ const JOURNAL: &str = "/var/lib/dpkg/updates/0001";
 const BUSY: &str = "Failed to fetch http://repository/file  429  Too Many Requests\n";
 
 /// Repositories and packages.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Apt {
     /// Available versions by package.
     pub offered: BTreeMap<String, Vec<String>>,
@@ -38,7 +38,7 @@ pub struct Apt {
     installed: BTreeMap<String, Installed>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Installed {
     version: String,
     configured: bool,

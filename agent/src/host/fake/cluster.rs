@@ -30,7 +30,7 @@ use crate::kubeadm::paths::{ADMIN_CONF, KUBELET_PEM};
 pub struct Cluster(Arc<Mutex<Shared>>);
 
 /// The state of the cluster.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Shared {
     /// Objects by their path in the API.
     pub objects: BTreeMap<String, Value>,

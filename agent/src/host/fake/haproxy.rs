@@ -7,7 +7,7 @@ use super::{State, failed, printed};
 use crate::host::{HostError, Output};
 
 /// The state of HAProxy beside its service.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Haproxy {
     /// Servers whose health check fails.
     pub down: BTreeSet<String>,

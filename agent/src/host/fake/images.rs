@@ -10,7 +10,7 @@ use crate::host::{HostError, Output};
 pub(crate) const VERSION: &str = "/fake/containerd-version";
 
 /// Images and their sources.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Images {
     pub held: BTreeSet<String>,
     /// Those with the labels of a pin.

@@ -53,7 +53,7 @@ const YIELDS_FOR_CLIENTS: usize = 100;
 pub struct FakeHost(Arc<Mutex<State>>);
 
 /// The state of the machine. The modules beside this one model parts of it.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct State {
     pub files: BTreeMap<String, Vec<u8>>,
     /// The uptime when each file was written.
@@ -136,6 +136,15 @@ impl FakeHost {
                 (now_ms, now_ms.saturating_sub(booted_ms));
         }
         state
+    }
+
+    /// Returns a copy of the machine in a copy of its cluster.
+    #[cfg(test)]
+    pub(crate) fn copy(&self) -> Self {
+        let mut state = self.state().clone();
+        let original = std::mem::take(&mut state.cluster);
+        *state.cluster.shared() = original.shared().clone();
+        Self(Arc::new(Mutex::new(state)))
     }
 
     /// Lets the machine live by this clock, in milliseconds since 1970, beside a real coordinator.

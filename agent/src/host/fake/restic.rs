@@ -13,7 +13,7 @@ use crate::host::{Command, HostError, Output, Upkeep};
 use crate::kubeadm::CA_KEY;
 
 /// The repository.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Restic {
     /// `None` until the repository is created.
     pub password: Option<String>,
@@ -37,7 +37,7 @@ pub struct Restic {
 }
 
 /// A snapshot of files.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Snapshot {
     pub id: String,
     pub host: String,

@@ -7,7 +7,7 @@ use crate::host::{HostError, Output};
 use crate::kubeadm::paths::ETCD_CONFIG;
 
 /// Services by name, without `.service`, and transient units.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Systemd {
     pub services: BTreeMap<String, Service>,
     /// Names of the transient units that are running after a restart of the agent.
@@ -24,7 +24,7 @@ pub struct Systemd {
 }
 
 /// One service.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Service {
     pub active: bool,
     pub enabled: bool,

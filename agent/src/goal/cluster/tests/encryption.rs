@@ -14,7 +14,7 @@ pub(super) fn goals(key: u16) -> [Goal; 2] {
 #[tokio::test]
 async fn interrupted_encryption_continues() {
     for goal in goals(1) {
-        assert_resumable(&init_goals()[..13], &goal, None).await;
+        assert_resumable(&init_goals()[..13], &goal).await;
     }
 }
 

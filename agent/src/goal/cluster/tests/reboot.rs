@@ -31,7 +31,7 @@ async fn service_runs_before_the_reboot() {
 
 #[tokio::test]
 async fn interrupted_reboot_continues() {
-    assert_resumable(&init_goals()[..14], &goal(), None).await;
+    assert_resumable(&init_goals()[..14], &goal()).await;
 }
 
 #[tokio::test]

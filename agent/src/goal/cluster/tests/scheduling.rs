@@ -56,9 +56,9 @@ fn scheduling(node: &str, unschedulable: bool) -> Goal {
 #[tokio::test]
 async fn interrupted_cordon_continues() {
     let before = &init_goals()[..13];
-    assert_resumable(before, &cordoning()[0], None).await;
+    assert_resumable(before, &cordoning()[0]).await;
     let cordoned: Vec<Goal> = before.iter().cloned().chain([cordoning().remove(0)]).collect();
-    assert_resumable(&cordoned, &cordoning()[1], None).await;
+    assert_resumable(&cordoned, &cordoning()[1]).await;
 }
 
 #[tokio::test]
@@ -75,9 +75,9 @@ async fn cordon_and_uncordon_set_the_field() {
 #[tokio::test]
 async fn interrupted_drain_continues() {
     let before = &init_goals()[..13];
-    assert_resumable(before, &draining()[0], None).await;
+    assert_resumable(before, &draining()[0]).await;
     let drained: Vec<Goal> = before.iter().cloned().chain([draining().remove(0)]).collect();
-    assert_resumable(&drained, &draining()[1], None).await;
+    assert_resumable(&drained, &draining()[1]).await;
 }
 
 #[tokio::test]

@@ -107,7 +107,8 @@ fn runs_only(args: &[&str], phase: &str) -> bool {
 
 impl Settings {
     pub(super) fn of(config: &str) -> Self {
-        let documents: Vec<Value> = serde_saphyr::from_multiple(config).unwrap_or_default();
+        let documents = config.split("\n---\n").map(|it| manifest::yaml(it.as_bytes()));
+        let documents = Vec::from_iter(documents.filter(|it| !it.is_null()));
         let first = documents.first().cloned().unwrap_or_default();
         let text =
             |pointer| first.pointer(pointer).and_then(Value::as_str).unwrap_or_default().to_owned();
