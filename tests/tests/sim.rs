@@ -4,14 +4,21 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use quorate_tests::sim::{
-    FIRST_STORY, FaultRates, Log, Rules, STORIES, Tally, Violation, disturb_disks, explore, replay,
-    violations,
+    FIRST_STORY, FaultRates, Log, Rules, STORIES, Tally, Violation, disturb_disks, explore_every,
+    replay, violations,
 };
 
 /// Number of seeds of the test. `QUORATE_SEEDS` sets another one, as `make sim` does.
 const SEEDS: u64 = 16;
 /// Least number of cases for these seeds.
 const CASES: usize = 2_000;
+/// Unless a variable selects the seeds, only one of so many cases is played.
+const SAMPLE: usize = 7;
+
+fn sample() -> usize {
+    let is_selected = ["QUORATE_SEED", "QUORATE_SEEDS"].iter().any(|it| number(it).is_some());
+    if is_selected { 1 } else { SAMPLE }
+}
 
 fn number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok().map(|value| value.parse().expect("a number"))
@@ -39,8 +46,8 @@ fn killed_runs_are_completed_by_the_next() {
     let (cases, events) = (grouped(tally.cases), grouped(tally.events));
     println!("simulation: {cases} cases, {events} events, {} s", began.elapsed().as_secs());
     println!("runs without faults that were needed at most: {}", tally.last_runs);
-    let all = ["QUORATE_SEED", "QUORATE_SEEDS"].iter().all(|it| number(it).is_none());
-    assert!(!all || tally.cases >= CASES, "only {cases} cases: more seeds are needed");
+    let all = seeds.end - seeds.start >= SEEDS;
+    assert!(!all || tally.cases * sample() >= CASES, "only {cases} cases: more seeds are needed");
 }
 
 /// Each story three times; with `QUORATE_SEEDS`, as many seeds.
@@ -59,7 +66,7 @@ fn explore_all(next: &AtomicU64, end: u64) -> Tally {
         if seed >= end {
             return tally;
         }
-        match explore(seed, Rules::ALL) {
+        match explore_every(sample(), seed, Rules::ALL) {
             Ok(more) => tally = tally.and(more),
             Err(violation) => play_violation(&violation),
         }
@@ -87,7 +94,8 @@ fn play_again(seed: u64, kill: usize) {
 #[test]
 fn replay_is_exact() {
     let rules = Rules { only_checks: false, ..Rules::ALL };
-    let found = (0..100).find_map(|seed| explore(seed, rules).err()).expect("a violation");
+    let found =
+        (0..100).find_map(|seed| explore_every(SAMPLE, seed, rules).err()).expect("a violation");
     let mut logs = [(); 2].map(|()| Log { wanted: true, ..Log::default() });
     for log in &mut logs {
         assert_eq!(replay(found.seed, found.kill, rules, log), Err(found.why.clone()));

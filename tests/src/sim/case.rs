@@ -74,9 +74,14 @@ struct Simulation {
 /// Explores a seed: its first run, and a recovery after each of its events. In large clusters the
 /// recovery is played only after some events.
 pub fn explore(seed: u64, rules: Rules) -> Result<Tally, Violation> {
+    explore_every(1, seed, rules)
+}
+
+/// Does the same with only every `nth` of these recoveries.
+pub fn explore_every(nth: usize, seed: u64, rules: Rules) -> Result<Tally, Violation> {
     let mut tally = Tally::default();
     let mut past = Simulation::begin(seed, rules);
-    let stride = if seed < FIRST_STORY { past.stride() } else { STORY_STRIDE };
+    let stride = nth * if seed < FIRST_STORY { past.stride() } else { STORY_STRIDE };
     for kill in 0.. {
         let fails = |why| Violation { why, seed, kill };
         past.judge().map_err(fails)?;

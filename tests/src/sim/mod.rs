@@ -31,7 +31,7 @@ mod truth;
 mod world;
 
 pub use answers::{observe, plan};
-pub use case::{Tally, Violation, explore, replay, violations};
+pub use case::{Tally, Violation, explore, explore_every, replay, violations};
 pub use coordinator::{End, apply};
 pub use disks::{DiskTally, disturb_disks};
 pub use faults::FaultRates;
