@@ -16,6 +16,9 @@ const MAX_IN_PROGRESS: usize = 2;
 const MAX_RELAPSES: usize = 5;
 /// Kubernetes takes longer for any change, and a check is much faster.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// A long wait checks less often, and ends later by at most this fraction of its time.
+const SLOWDOWN: u64 = 50;
+const LONGEST_INTERVAL: Duration = Duration::from_secs(5);
 
 /// When a wait fails.
 #[derive(Debug, Clone, Copy)]
@@ -87,13 +90,16 @@ where
             }
             Err(error) => in_one_line(&error),
         };
-        if u128::from(host.uptime_ms().saturating_sub(started_ms)) >= timeout.as_millis() {
+        let waited_ms = host.uptime_ms().saturating_sub(started_ms);
+        if u128::from(waited_ms) >= timeout.as_millis() {
             let seconds = timeout.as_secs();
             return Err(HostError::WaitTimeout(format!(
                 "waited {seconds} s until {what} ({found}): fix that, then run the same command again"
             )));
         }
-        changes.next(host, POLL_INTERVAL).await;
+        let left = timeout.saturating_sub(Duration::from_millis(waited_ms));
+        let interval = Duration::from_millis(waited_ms / SLOWDOWN).min(left);
+        changes.next(host, interval.clamp(POLL_INTERVAL, LONGEST_INTERVAL)).await;
     }
 }
 
@@ -145,7 +151,8 @@ mod tests {
         let work = Work { progress: &progress, material: None };
         let timeout = Timeout::SinceProgress(Duration::from_secs(60));
         watching(Vec::new(), check, &host, &work, "all are Ready", timeout).await.unwrap_err();
-        assert_eq!(host.uptime_ms(), 220_000);
+        let late_ms = host.uptime_ms() - 220_000;
+        assert!(late_ms <= 40_000 / SLOWDOWN, "{late_ms}");
     }
 
     #[tokio::test]
