@@ -158,7 +158,8 @@ async fn services(host: &dyn Host) -> Result<Vec<(String, RunState)>> {
 pub(super) fn service(properties: &str, uptime_ms: u64) -> Option<(String, RunState)> {
     let value = |key| properties.lines().find_map(|line| line.strip_prefix(key));
     let number = |key| value(key).and_then(|it| it.parse::<u64>().ok()).unwrap_or_default();
-    let age_ms = uptime_ms.saturating_sub(number("ActiveEnterTimestampMonotonic=") / 1_000);
+    // With lxcfs, the uptime is far behind the clock of systemd.
+    let age_ms = uptime_ms.abs_diff(number("ActiveEnterTimestampMonotonic=") / 1_000);
     let state = match value("ActiveState=")? {
         "active" if number("NRestarts=") > 0 && age_ms < RECOVERED_MS => RunState::Exited,
         "active" | "reloading" => RunState::Running,

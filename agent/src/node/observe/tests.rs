@@ -128,7 +128,7 @@ fn node_has_its_pressures_and_taints() {
 fn crashed_service_has_to_stay_active() {
     use quorate_proto::diagnosis::RunState::{Exited, Running};
     for (restarts, uptime_ms, state) in
-        [(1, 60_500, Exited), (1, 64_000, Running), (0, 60_500, Running)]
+        [(1, 60_500, Exited), (1, 64_000, Running), (0, 60_500, Running), (1, 9_000, Running)]
     {
         let shown = format!(
             "Id=kubelet.service\nLoadState=loaded\nActiveState=active\nNRestarts={restarts}\n\
