@@ -61,7 +61,9 @@ impl VerifyArgs {
 }
 
 fn report_waiting(Checks { desired, findings, .. }: &Checks) {
-    let differing = desired.differing(findings);
-    let doing: Vec<String> = differing.map(|(step, _)| step.goal.doing()).collect();
+    let (awaited, unknown): (Vec<_>, Vec<_>) =
+        desired.differing(findings).partition(|(step, _)| step.goal.is_awaited());
+    let mut doing = Vec::from_iter(awaited.iter().map(|(step, _)| step.goal.doing()));
+    doing.extend((!unknown.is_empty()).then(|| "repeating checks without a result".to_owned()));
     ui::print_error(&format!("{} (up to {} s)\n", doing.join("; "), SETTLING.as_secs()));
 }

@@ -8,11 +8,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_proto::Finding;
 use tokio::time::{Instant, sleep};
 
 use super::observe::{PAUSE, check, survey};
 use crate::fleet::Fleet;
-use crate::plan::Observed;
+use crate::plan::{Observed, Step};
 use crate::procedure::Procedure;
 use crate::run::machine::Checks;
 use crate::spec::ClusterSpec;
@@ -21,8 +22,8 @@ use crate::spec::ClusterSpec;
 pub const SETTLING: Duration = Duration::from_secs(30);
 
 /// Checks every step of the specification. If the only differences are ones that Kubernetes resolves
-/// itself, repeats this for up to `SETTLING`, until there are none or a node is unreachable. `waiting`
-/// is called once, with the first findings.
+/// itself, or checks without a result, repeats this for up to `SETTLING`, until there are none or a
+/// node is unreachable. `waiting` is called once, with the first findings.
 ///
 /// # Errors
 /// Returns the observed nodes, and the reasons why the steps cannot be planned.
@@ -53,7 +54,11 @@ pub async fn settled(
 
 fn may_settle(Checks { desired, findings, observed, .. }: &Checks, has_waited: bool) -> bool {
     let mut differing = desired.differing(findings).peekable();
+    // A check may only have timed out.
+    let may_pass = |(step, finding): (&Step, &Finding)| {
+        step.goal.is_awaited() || matches!(finding, Finding::Unknown { .. })
+    };
     observed.unreachable().next().is_none()
         && differing.peek().is_some()
-        && (has_waited || differing.all(|(step, _)| step.goal.is_awaited()))
+        && (has_waited || differing.all(may_pass))
 }

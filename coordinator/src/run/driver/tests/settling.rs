@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::Site;
+use super::fake::Fault;
 use crate::fleet::Fleet;
 use crate::run::driver::Checks;
 use crate::run::driver::settled::{SETTLING, settled};
@@ -50,6 +51,15 @@ async fn brief_difference_does_not_end_the_wait() {
         fleet.regain("cp-2", "sysctls");
         fleet.regain("cp-1", "system-pods-ready");
     });
+    let (_, differing, reported) = check(&site).await;
+    assert_eq!((differing, reported), (vec![], 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn timed_out_check_is_repeated() {
+    let site = Site::new();
+    site.apply().await;
+    site.fleet.fault_check("cp-2", Fault::StallsCheck);
     let (_, differing, reported) = check(&site).await;
     assert_eq!((differing, reported), (vec![], 1));
 }
