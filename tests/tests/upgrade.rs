@@ -225,7 +225,7 @@ fn upgrade_of_canary_interrupts_no_other_node() {
     assert!(matches!(blocked, Blocked::CanaryFollows { .. }), "{blocked}");
 }
 
-/// Returns the nodes whose kubelets change, and whether the add-ons do.
+/// Returns the nodes whose kubelets change, and whether the add-ons do. cp-1 leads etcd.
 fn changed_by(upgrade: &Upgrade) -> (String, bool) {
     let (world, observed) = to("v1.36.0");
     let desired = Procedure::Upgrade(upgrade.clone()).desired_steps(&world.spec, &observed);
@@ -241,7 +241,7 @@ fn paused_upgrade_leaves_later_nodes() {
         let nodes = UpgradedNodes::Until(name(node));
         changed_by(&Upgrade { nodes, ..Upgrade::of(&to("v1.36.0").0.spec) })
     };
-    assert_eq!(until("worker-1"), ("cp-1 cp-2 cp-3 worker-1".to_owned(), false));
+    assert_eq!(until("worker-1"), ("cp-2 cp-3 cp-1 worker-1".to_owned(), false));
     assert_eq!(until("cp-2"), (String::new(), false), "kubelets follow all API servers");
 }
 
@@ -255,7 +255,7 @@ fn only_failed_drains_are_skipped() {
     assert!(!upgrade.skip(&[drain[0].clone(), step("static-pods")]));
     assert!(upgrade.skip(&drain));
     assert!(!upgrade.skip(&drain), "another run would fail again");
-    assert_eq!(changed_by(&upgrade), ("cp-1 cp-2 cp-3 worker-2".to_owned(), true));
+    assert_eq!(changed_by(&upgrade), ("cp-2 cp-3 cp-1 worker-2".to_owned(), true));
 }
 
 #[test]

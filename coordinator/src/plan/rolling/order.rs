@@ -219,8 +219,9 @@ impl Disruption {
 
     fn stops_leader(&self, steps: &[PendingStep], observed: &Observed) -> bool {
         let stops_etcd = |at: &usize| {
-            let stopped = steps.get(*at).and_then(|pending| pending.step.goal.interrupts());
-            matches!(stopped, Some(Interruption::Etcd | Interruption::Machine))
+            let Some(PendingStep { step, .. }) = steps.get(*at) else { return false };
+            matches!(step.goal.interrupts(), Some(Interruption::Etcd | Interruption::Machine))
+                || replaces_static_pods(step)
         };
         let is_leader = observed.etcd().is_some_and(|(_, facts)| {
             let leader = facts.members.iter().find(|member| Some(member.id) == facts.leader);
