@@ -8,6 +8,8 @@ mod kept;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures_util::future::{OptionFuture, join};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use quorate_proto::goal::{Archive, Images};
 use quorate_proto::{ActivityKind, Drift, Finding, image_names};
 
@@ -18,6 +20,8 @@ use crate::kubeadm::KUBELET_CONF;
 
 /// Half an hour: an image has some hundred megabytes, and the disk may be slow.
 const DEADLINE: Duration = Duration::from_secs(1800);
+/// Simultaneous pulls, so that one image downloads while another one is unpacked.
+const PULLS: usize = 3;
 /// What ctr reports if an archive has no image for the platform of the node.
 const FILTERED: &str = "might be filtered out";
 
@@ -46,43 +50,80 @@ pub(super) async fn check(host: &dyn Host, goal: &Images) -> Result<Finding> {
 pub(in crate::goal) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &Images) -> Result<()> {
     let lacking = missing(goal, host).await?;
     if goal.archives.is_empty() {
-        for name in lacking {
-            let credentials = registries::credentials(host, &name).await?;
-            let pull = || {
-                work.progress.doing(ActivityKind::Images, format!("pulling {name}"));
-                host.pull_image(&name, credentials.as_ref())
-            };
-            download::patiently(host, work, ActivityKind::Images, pull).await?;
-        }
+        let pull = |name| pull(host, work, name);
+        stream::iter(lacking).map(Ok).try_for_each_concurrent(PULLS, pull).await?;
         return kept::only(host, &BTreeSet::new()).await;
     }
-    let keeps_archives = !kept::can_pin(host).await?;
-    for archive in goal.archives.iter().filter(|archive| can_help(archive, &lacking)) {
-        let path = archive::fetch(host, work, &archive.url, &archive.sha256).await?;
-        // Before the import: afterwards the goal may be satisfied, and is not applied again.
-        if keeps_archives {
-            let names = archive.names.iter().map(|name| image_names::full(name));
-            let names =
-                if archive.names.is_empty() { missing(goal, host).await? } else { names.collect() };
-            kept::add(host, &path, names).await?;
-        }
-        let imported = async {
-            import(host, archive, &path, work).await?;
-            reject_foreign(host, archive, &lacking).await
-        };
-        match imported.await {
-            Ok(()) if keeps_archives => kept::limit(host, &path, &existing(host).await?).await?,
-            ended @ (Ok(()) | Err(HostError::Refused(_))) => {
-                kept::remove(host, &path).await.and(ended)?;
-            }
-            Err(error) => return Err(error),
-        }
-    }
+    import_all(host, work, goal, &lacking).await?;
     match missing(goal, host).await?.into_iter().reduce(|all, name| format!("{all}, {name}")) {
         None => protect(host, goal).await,
         Some(names) => Err(HostError::Refused(format!(
             "none of the archives in spec.images contains {names}: add one that does"
         ))),
+    }
+}
+
+async fn pull(host: &dyn Host, work: &Work<'_>, name: String) -> Result<()> {
+    let credentials = registries::credentials(host, &name).await?;
+    let pull = || {
+        work.progress.doing(ActivityKind::Images, format!("pulling {name}"));
+        host.pull_image(&name, credentials.as_ref())
+    };
+    download::patiently(host, work, ActivityKind::Images, pull).await
+}
+
+/// Imports the archives that can help, each while the next one downloads.
+async fn import_all(
+    host: &dyn Host,
+    work: &Work<'_>,
+    goal: &Images,
+    lacking: &BTreeSet<String>,
+) -> Result<()> {
+    let mut fetched: Option<(&Archive, String)> = None;
+    for next in goal.archives.iter().filter(|archive| can_help(archive, lacking)) {
+        let previous = fetched.take();
+        // Entries with the same digest share one file.
+        let is_same = previous.as_ref().is_some_and(|(archive, _)| archive.sha256 == next.sha256);
+        let installed = previous.map(|it| Box::pin(install(host, work, goal, lacking, it)));
+        let installed = OptionFuture::from(installed);
+        let fetch = Box::pin(archive::fetch(host, work, &next.url, &next.sha256));
+        // Neither is dropped after an error of the other: its unit would keep running.
+        let (installed, path) =
+            if is_same { (installed.await, fetch.await) } else { join(installed, fetch).await };
+        if let (Some(Err(HostError::Refused(_))), Ok(path)) = (&installed, &path) {
+            kept::remove_unless_kept(host, path).await?;
+        }
+        installed.transpose()?;
+        fetched = Some((next, path?));
+    }
+    let Some(last) = fetched else { return Ok(()) };
+    install(host, work, goal, lacking, last).await
+}
+
+/// Imports a fetched archive, and keeps or removes its file.
+async fn install(
+    host: &dyn Host,
+    work: &Work<'_>,
+    goal: &Images,
+    lacking: &BTreeSet<String>,
+    (archive, path): (&Archive, String),
+) -> Result<()> {
+    let keeps_archives = !kept::can_pin(host).await?;
+    // Before the import: afterwards the goal may be satisfied, and is not applied again.
+    if keeps_archives {
+        let names = archive.names.iter().map(|name| image_names::full(name));
+        let names =
+            if archive.names.is_empty() { missing(goal, host).await? } else { names.collect() };
+        kept::add(host, &path, names).await?;
+    }
+    let imported = async {
+        import(host, archive, &path, work).await?;
+        reject_foreign(host, archive, lacking).await
+    };
+    match imported.await {
+        Ok(()) if keeps_archives => kept::limit(host, &path, &existing(host).await?).await,
+        ended @ (Ok(()) | Err(HostError::Refused(_))) => kept::remove(host, &path).await.and(ended),
+        Err(error) => Err(error),
     }
 }
 

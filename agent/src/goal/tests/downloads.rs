@@ -36,7 +36,9 @@ async fn server_that_stays_busy_is_the_error() {
     for (goal, host) in samples(usize::MAX) {
         let error = apply(&goal, &host).await.unwrap_err();
         assert!(format!("{error:?}").contains("429"), "{error:?}");
-        assert!((90_000..100_000).contains(&host.uptime_ms()), "{}", goal.id());
+        // The fake clock adds up the pauses of the three simultaneous pulls.
+        let waited_ms = host.uptime_ms() / if goal == images(false) { 3 } else { 1 };
+        assert!((90_000..100_000).contains(&waited_ms), "{}", goal.id());
     }
 }
 

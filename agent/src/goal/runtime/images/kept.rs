@@ -65,6 +65,12 @@ pub(super) async fn remove(host: &dyn Host, archive: &str) -> Result<()> {
     host.remove(&format!("{archive}{LIST}")).await
 }
 
+/// Removes an archive that was only downloaded.
+pub(super) async fn remove_unless_kept(host: &dyn Host, archive: &str) -> Result<()> {
+    let is_kept = host.read(&format!("{archive}{LIST}")).await?.is_some();
+    if is_kept { Ok(()) } else { host.remove(archive).await }
+}
+
 /// Takes the images that an archive has not brought from its list.
 pub(super) async fn limit(host: &dyn Host, archive: &str, to: &BTreeSet<String>) -> Result<()> {
     let path = format!("{archive}{LIST}");
