@@ -7,9 +7,9 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::Path;
 use std::time::Duration;
 
+use aws_lc_rs::digest::{Context, SHA256};
 use nix::fcntl::OFlag;
 use quorate_proto::Sha256;
-use sha2::Digest as _;
 
 use crate::host::{HostError, Result};
 
@@ -85,14 +85,15 @@ pub(super) fn list(folder: &Path) -> io::Result<Vec<String>> {
 /// Returns the digest of a file of any size; `None` if it does not exist.
 pub(super) fn sha256(path: &Path) -> io::Result<Option<Sha256>> {
     let Some(mut file) = found(File::open(path))? else { return Ok(None) };
-    let mut digest = sha2::Sha256::new();
+    // Unlike the crate sha2, it also has vector code for processors without SHA instructions.
+    let mut digest = Context::new(&SHA256);
     let mut block = vec![0; 1 << 18];
     loop {
         let count = file.read(&mut block)?;
         let Some(read) = block.get(..count).filter(|read| !read.is_empty()) else { break };
         digest.update(read);
     }
-    Ok(Some(Sha256::from_raw(&digest.finalize().into())))
+    Ok(Some(Sha256::from_raw(digest.finish().as_ref().try_into().map_err(io::Error::other)?)))
 }
 
 /// Creates a folder that only root can enter. Fails if it exists, because another user may have
