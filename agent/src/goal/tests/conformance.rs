@@ -425,7 +425,7 @@ pub(super) fn containerd() -> Goal {
     }))
 }
 
-const ARCHIVE: &str = "registry.k8s.io/kube-proxy:v1.35.4\nregistry.k8s.io/pause:3.10.1\n\
+pub(super) const ARCHIVE: &str = "registry.k8s.io/kube-proxy:v1.35.4\nregistry.k8s.io/pause:3.10.1\n\
                        registry.k8s.io/coredns/coredns:v1.13.1\n";
 const FLANNEL: &str = "ghcr.io/flannel-io/flannel:v0.28.4\n";
 

@@ -3,7 +3,7 @@
 use quorate_proto::goal::{HostGoal, Package, Packages};
 use quorate_proto::{Finding, Goal};
 
-use super::conformance::{apply, archives, images, package_source};
+use super::conformance::{ARCHIVE, apply, archives, images, package_source};
 use super::packages::{upstream, with_upstream};
 use crate::goal::of;
 use crate::host::fake::FakeHost;
@@ -34,11 +34,11 @@ async fn busy_server_is_asked_again() {
 #[tokio::test]
 async fn server_that_stays_busy_is_the_error() {
     for (goal, host) in samples(usize::MAX) {
+        // One image is missing, because the fake clock would add up the pauses of several pulls.
+        host.state().images.held.extend(ARCHIVE.lines().map(str::to_owned));
         let error = apply(&goal, &host).await.unwrap_err();
         assert!(format!("{error:?}").contains("429"), "{error:?}");
-        // The fake clock adds up the pauses of the three simultaneous pulls.
-        let waited_ms = host.uptime_ms() / if goal == images(false) { 3 } else { 1 };
-        assert!((90_000..100_000).contains(&waited_ms), "{}", goal.id());
+        assert!((90_000..100_000).contains(&host.uptime_ms()), "{}", goal.id());
     }
 }
 

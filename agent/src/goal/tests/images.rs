@@ -57,3 +57,12 @@ async fn old_containerd_keeps_archives_until_it_pins() {
         );
     }
 }
+
+#[tokio::test]
+async fn rejected_import_leaves_no_download() {
+    let host = archives();
+    host.state().machine.architecture = "aarch64".to_owned();
+    apply(&images(true), &host).await.unwrap_err();
+    assert!(host.history().contains(&"fetching all of http://mirror/flannel.tar".to_owned()));
+    assert!(!host.state().files.keys().any(|it| it.contains("/archives/")));
+}
