@@ -174,7 +174,7 @@ async fn configure(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<
         others_serve::wait_unless_down(host, work, node, || api_server::check(host, node)).await?;
     }
     let before = Serving::of(host, node).await?;
-    remove_unknown_flag(host).await?;
+    remove_unknown_flag(host, &flags).await?;
     REPLACEMENT.back_up(host, if before.was_ready { READY } else { "" }).await?;
     install(host, work, node).await?;
     work.progress.doing(ActivityKind::Own, "configuring the kubelet");
@@ -227,10 +227,11 @@ async fn outdated_checkpoints(
 /// Removes a flag that kubeadm wrote up to v1.34, and with which newer kubelets do not start. Older
 /// ones ignore it. So the node survives a rollback, and a reboot between the installation of the
 /// kubelet and the change of its files.
-async fn remove_unknown_flag(host: &dyn Host) -> Result<()> {
+async fn remove_unknown_flag(host: &dyn Host, wanted: &str) -> Result<()> {
     const FLAG: &str = "--pod-infra-container-image=";
     let flags = host.text(KUBELET_FLAGS).await?.unwrap_or_default();
-    let Some((before, rest)) = flags.split_once(FLAG) else { return Ok(()) };
+    let found = flags.split_once(FLAG).filter(|_| !wanted.contains(FLAG));
+    let Some((before, rest)) = found else { return Ok(()) };
     let after = rest.find([' ', '"', '\n']).and_then(|end| rest.get(end..)).unwrap_or_default();
     let flags = format!("{}{after}", before.trim_end_matches(' '));
     host.write(KUBELET_FLAGS, flags.as_bytes(), 0o644).await
@@ -336,7 +337,10 @@ mod tests {
             ("--a=1".to_owned(), "--a=1"),
         ] {
             host.state().put(KUBELET_FLAGS, &line(&found));
-            remove_unknown_flag(&host).await.unwrap();
+            // A rollback must bring back a flag that this kubeadm still writes.
+            remove_unknown_flag(&host, &line(image)).await.unwrap();
+            assert_eq!(host.state().text(KUBELET_FLAGS), line(&found));
+            remove_unknown_flag(&host, &line("")).await.unwrap();
             assert_eq!(host.state().text(KUBELET_FLAGS), line(wanted));
         }
     }
