@@ -265,7 +265,7 @@ impl Serving {
 
     /// Waits until the restarted kubelet runs, and the node serves again.
     async fn wait(&self, host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<()> {
-        wait_until_stable(host, work).await?;
+        wait_until_stable(host, work, node).await?;
         let what = format!("{} serves with the changed kubelet", node.node);
         wait::until(|| self.found_again(host, node), host, work, &what, TIMEOUT).await?;
         let starts = Starts::count(host, &node.node, &[CONTROLLER_MANAGER]).await?;
@@ -303,12 +303,18 @@ async fn last_report(host: &dyn Host, node: &KubeNode) -> Result<Option<i64>> {
     Ok(node.filter(nodes::is_ready).as_ref().and_then(nodes::reported_s))
 }
 
-/// Waits until the kubelet has run for a while. If it cannot read its configuration, it exits
-/// immediately, and systemd restarts it repeatedly.
-async fn wait_until_stable(host: &dyn Host, work: &Work<'_>) -> Result<()> {
-    work.progress.doing(ActivityKind::Wait, "waiting until the kubelet is stable");
+/// Waits until the kubelet has run for a while, or has reported its worker as Ready. If it cannot
+/// read its configuration, it exits before that, and systemd restarts it repeatedly.
+async fn wait_until_stable(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<()> {
     let first = ServiceState::of(host, KUBELET).await?;
-    host.pause(STABLE_AFTER).await;
+    let started_s = host.clock_s().await;
+    let reported = async || {
+        // The kubelet of a control plane may replace the static pods after its report.
+        let is_new = !node.is_control_plane()
+            && last_report(host, node).await.is_ok_and(|at_s| at_s > Some(started_s));
+        Ok(Finding::from_drifts((!is_new).then(|| Drift::new(KUBELET, "starting", "stable"))))
+    };
+    wait::until(reported, host, work, "the kubelet is stable", STABLE_AFTER).await.ok();
     let now = ServiceState::of(host, KUBELET).await?;
     if now.active() && now.invocation == first.invocation {
         return Ok(());

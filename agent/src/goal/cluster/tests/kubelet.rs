@@ -50,6 +50,18 @@ async fn only_another_policy_removes_the_checkpoint() {
 }
 
 #[tokio::test]
+async fn only_a_workers_report_ends_the_probation() {
+    for (entry, is_shorter) in [(Entry::Worker, true), (Entry::ControlPlane, false)] {
+        let (init_node, _) = prepared(&init_goals()[..14], None).await;
+        let (host, material) = prepared(&joining(entry), Some(&init_node)).await;
+        let (mut node, started_ms) = (sample::node(entry), host.state().uptime_ms);
+        node.cluster.kubelet.insert("maxPods".to_owned(), 99.into());
+        bring_up(&[Goal::Kubeadm(KubeadmGoal::KubeletStarted, node)], &host, &material).await;
+        assert_eq!(host.state().uptime_ms - started_ms < 8_000, is_shorter, "{entry:?}");
+    }
+}
+
+#[tokio::test]
 async fn expiring_self_signed_certificate_is_renewed() {
     let ((host, _), goal) = (joined(Entry::Worker).await, of_worker(KubeadmGoal::KubeletStarted));
     for (year, is_valid) in [(1971, true), (1970, false)] {
