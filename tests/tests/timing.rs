@@ -96,7 +96,7 @@ fn further_workers_take_no_time() {
 fn workers_join_beside_control_planes() {
     let ends = ends(5, 2, true);
     let at = |step: &str| *ends.iter().find(|(id, _)| id.to_string() == step).unwrap().1;
-    assert!(at("worker-2/kubelet-certificate") < at("cp-3/etcd-member"));
+    assert!(at("worker-2/kubelet-certificate") < at("cp-5/etcd-member"));
 }
 
 #[test]
@@ -104,6 +104,13 @@ fn credentials_are_ready_before_the_first_api_server() {
     let ends = ends(3, 0, true);
     let at = |step: &str| *ends.iter().find(|(id, _)| id.to_string() == step).unwrap().1;
     assert!(at("cp-2/kubeconfigs").max(at("cp-3/kubeconfigs")) < at("cp-1/api-server-ready"));
+}
+
+#[test]
+fn only_etcd_joins_wait_for_the_first_control_plane() {
+    let ends = ends(3, 0, true);
+    let at = |step: &str| *ends.iter().find(|(id, _)| id.to_string() == step).unwrap().1;
+    assert_eq!(at("cp-3/etcd-member"), at("cp-1/etcd-member") + 2 * ETCD_JOIN_MS);
 }
 
 #[test]

@@ -11,6 +11,8 @@ const DIRECTORY: &str = "/run/quorate/transfer";
 pub(crate) const KEY: &str = "/run/quorate/transfer/key";
 /// Its public key.
 pub(crate) const REQUEST: &str = "/run/quorate/transfer/request";
+/// Exists on a recipient from the transfer until its kubelet has a kubeconfig.
+pub(crate) const RECEIVED: &str = "/run/quorate/transfer.received";
 const SEALED: &str = ".sealed";
 
 /// Returns the path of the encrypted authorities for a recipient.
@@ -33,7 +35,7 @@ pub(crate) async fn facts(host: &dyn Host) -> Result<Option<TransferFacts>> {
     Ok(Some(facts))
 }
 
-/// Removes all files.
+/// Removes the keys and the messages.
 pub(crate) async fn end(host: &dyn Host) -> Result<()> {
     for name in host.list(DIRECTORY).await? {
         host.remove(&format!("{DIRECTORY}/{name}")).await?;

@@ -125,7 +125,7 @@ impl ClusterState {
         let answers = |facts: &Facts| serves(facts) && facts.nodes.is_some();
         let primary = init_node_or_other(&answers)
             .or_else(|| init_node_or_other(&serves))
-            .or_else(|| by(&runs_api_server))
+            .or_else(|| init_node_or_other(&runs_api_server))
             .or_else(|| init_node.clone())
             .or_else(|| by(&belongs))
             .unwrap_or_else(|| first.name.clone());

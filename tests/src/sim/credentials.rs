@@ -145,8 +145,10 @@ impl SimCluster {
         used.endpoint = used.endpoint.take().map(|first| own.endpoint.clone().unwrap_or(first));
         used.encryption = (!own.keys.is_empty()).then(|| encryption_path(&own.keys));
         used.kubelet_managers = facts.kubelet_version.map(|_| own.managers.clone());
-        used.kubelet_node =
-            self.has_applied(name, Kind::KubeletCertificate).then(|| name.to_string());
+        // A kubelet stores a signed certificate at its start, before it can register.
+        let is_signed = self.has_received(name) && self.has_applied(name, Kind::KubeletStarted);
+        let has_certificate = is_signed || self.has_applied(name, Kind::KubeletCertificate);
+        used.kubelet_node = has_certificate.then(|| name.to_string());
         let next = || CaFacts::new(String::new(), Sha256::of(b"the next authority"));
         if let Some(ca) = facts.ca.as_mut().filter(|_| own.stage > 0) {
             let other = if own.stage < SIGNING { next() } else { std::mem::replace(ca, next()) };

@@ -190,10 +190,13 @@ impl SimCluster {
         match (operation.left, entry) {
             (2, Entry::ControlPlane) => {
                 self.last_look(node, entry)?;
-                if !self.may_join(operation.material.as_ref()) {
+                if !self.has_received(node) && !self.may_join(operation.material.as_ref()) {
                     return Err(Obstacle::Refused);
                 }
                 self.add_learner(node);
+            }
+            (1, Entry::ControlPlane) if self.has_received(node) => {
+                self.start_member(node, revision(&operation.goal));
             }
             (1, Entry::ControlPlane) => {
                 let stored = self.read_config(node, kube).ok_or(Obstacle::Refused)?;
@@ -233,6 +236,12 @@ impl SimCluster {
         Ok(())
     }
 
+    /// Returns whether a control plane has the authorities by a transfer, and so starts its kubelet
+    /// and its member without an API server.
+    pub(super) fn has_received(&self, node: &NodeName) -> bool {
+        self.has_applied(node, Kind::AuthoritiesReceived)
+    }
+
     /// Returns whether a node can join with this material.
     fn may_join(&self, material: Option<&RunId>) -> bool {
         self.endpoint_answers() && material.is_some_and(|run| self.tokens.contains(run))
@@ -260,6 +269,12 @@ impl SimCluster {
                 let sent = self.node(&transfer.peer).authority.filter(|_| is_sent);
                 let own = &mut self.node_mut(node).authority;
                 *own = own.or(sent);
+                if sent.is_some() {
+                    self.record_applied(node, goal);
+                }
+            }
+            Goal::Kubeadm(KubeadmGoal::KubeletStarted, _) if self.has_received(node) => {
+                self.record_applied(node, goal);
             }
             Goal::Host(_) | Goal::Runtime(_) | Goal::Balancer(_) => self.record_applied(node, goal),
             Goal::Etcd(EtcdGoal::EtcdMemberRemoved(removal)) => {

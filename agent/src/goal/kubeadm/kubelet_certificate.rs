@@ -4,8 +4,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use quorate_proto::goal::KubeNode;
-use quorate_proto::{ActivityKind, Drift, Finding};
+use quorate_proto::goal::{Entry, KubeNode};
+use quorate_proto::{ActivityKind, Drift, Finding, Secret};
 
 use super::guard;
 use super::kubelet_credentials::{self, UNTESTED};
@@ -14,7 +14,7 @@ use crate::host::systemd::systemctl;
 use crate::host::{ApiMethod, ApiRequest, ApiServer, Host, HostError, Result};
 use crate::kubeadm::dialect::Dialect;
 use crate::kubeadm::kubeconfig::{Kubeconfig, User};
-use crate::kubeadm::{BOOTSTRAP_CONF, CA, KUBELET_CONF, KUBELET_PEM, config, phase, pki};
+use crate::kubeadm::{BOOTSTRAP_CONF, CA, KUBELET_CONF, KUBELET_PEM, config, phase, pki, transfer};
 
 /// A certificate is signed within a second. The kubelet repeats its request after 15 s at most.
 const SIGNING_TIMEOUT: Duration = Duration::from_secs(25);
@@ -89,6 +89,7 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> 
         if !node.is_control_plane() {
             return Ok(());
         }
+        use_own_api_server(host, node).await?;
         phase::init(host, work, node, "kubelet-finalize all").await
     } else if Dialect::of(node.cluster.version).has_bootstrap_phase() {
         phase::join(host, work, node, "kubelet-wait-bootstrap").await
@@ -96,6 +97,51 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> 
         // `kubelet-start` was interrupted before it did this.
         host.remove(BOOTSTRAP_CONF).await
     }
+}
+
+/// Signs the first kubeconfig of the kubelet on a control plane that has just received the
+/// authorities, and returns whether the kubelet has such a one. It names the endpoint, so that the
+/// node registers before its own API server runs.
+pub(super) async fn sign_first(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<bool> {
+    if node.entry != Entry::ControlPlane {
+        return Ok(false);
+    }
+    if host.read(transfer::RECEIVED).await?.is_some() {
+        write_signed(host, work, node).await?;
+        host.remove(transfer::RECEIVED).await?;
+    }
+    Ok(signed(host).await?.is_some())
+}
+
+/// Returns kubelet.conf if it contains a certificate.
+async fn signed(host: &dyn Host) -> Result<Option<Secret>> {
+    let has_certificate = |conf: &Secret| {
+        let conf = Kubeconfig::parse(conf.expose().as_bytes());
+        conf.is_ok_and(|conf| matches!(conf.user, User::Embedded { .. }))
+    };
+    Ok(host.text(KUBELET_CONF).await?.map(Secret::new).filter(has_certificate))
+}
+
+async fn write_signed(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<()> {
+    let kubeconfig = phase::node_kubeconfig(host, work, node).await?;
+    host.write(KUBELET_CONF, kubeconfig.expose().as_bytes(), 0o600).await
+}
+
+/// Gives a signed kubeconfig the server that `kubeadm join` writes from v1.33 on. The kubelet reads
+/// it at its next start.
+async fn use_own_api_server(host: &dyn Host, node: &KubeNode) -> Result<()> {
+    let is_due = node.entry == Entry::ControlPlane
+        && Dialect::of(node.cluster.version).has_bootstrap_phase();
+    let Some(conf) = signed(host).await?.filter(|_| is_due) else { return Ok(()) };
+    let [endpoint, own] = servers(node);
+    let conf = Secret::new(conf.expose().replace(&endpoint, &own));
+    host.write(KUBELET_CONF, conf.expose().as_bytes(), 0o600).await
+}
+
+/// Returns the URLs of the endpoint and of the node's own API server.
+fn servers(node: &KubeNode) -> [String; 2] {
+    let own = SocketAddr::new(node.address, node.cluster.api_port);
+    [format!("https://{}", node.cluster.endpoint), format!("https://{own}")]
 }
 
 /// Gives a kubelet whose certificate has expired the means to request another one. Without them it
@@ -111,8 +157,7 @@ pub(super) async fn replace_expired(
         return Ok(());
     }
     if node.is_control_plane() {
-        let kubeconfig = phase::node_kubeconfig(host, work, node).await?;
-        host.write(KUBELET_CONF, kubeconfig.expose().as_bytes(), 0o600).await?;
+        write_signed(host, work, node).await?;
     } else {
         write_bootstrap(host, node, phase::material(work)?.token.expose()).await?;
     }
@@ -158,8 +203,7 @@ async fn request(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<()
 /// Gives the kubelet of a control plane a signed kubeconfig, with which it requests its own
 /// certificate. Control planes have the key of the authority.
 async fn sign(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<()> {
-    let kubeconfig = phase::node_kubeconfig(host, work, node).await?;
-    host.write(KUBELET_CONF, kubeconfig.expose().as_bytes(), 0o600).await?;
+    write_signed(host, work, node).await?;
     restart_kubelet(host, work).await
 }
 
@@ -198,8 +242,7 @@ async fn restart_kubelet(host: &dyn Host, work: &Work<'_>) -> Result<()> {
 /// Returns the difference if the kubelet uses a former endpoint. Up to v1.32, that of a control
 /// plane may use the endpoint, too.
 fn server_drift(node: &KubeNode, server: &str) -> Option<Drift> {
-    let endpoint = format!("https://{}", node.cluster.endpoint);
-    let own = format!("https://{}", SocketAddr::new(node.address, node.cluster.api_port));
+    let [endpoint, own] = servers(node);
     let is_right = server == endpoint || (node.is_control_plane() && server == own);
     (!is_right).then(|| Drift::new(format!("server in {KUBELET_CONF}"), server, &endpoint))
 }

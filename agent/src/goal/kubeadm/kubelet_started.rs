@@ -146,7 +146,7 @@ async fn start(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<()> 
     }
     REPLACEMENT.discard(host).await?;
     install(host, work, node).await?;
-    if node.entry == Entry::Init {
+    if node.entry == Entry::Init || kubelet_certificate::sign_first(host, work, node).await? {
         phase::init(host, work, node, "kubelet-start").await?;
     } else {
         phase::join(host, work, node, "kubelet-start").await?;

@@ -62,11 +62,15 @@ impl<'a> ClusterSteps<'a> {
             self.await_endpoint(&[balancers, serving, primary.further.as_slice()].concat());
         let config = self.upload_configuration(&[endpoint, primary.serving.clone()]);
         let bootstrap = self.create_bootstrap_access(&[config]);
+        let first_member = primary.member.clone();
         let mut all = vec![self.finish_control_plane(primary, None, &[])];
         let token = Some(&bootstrap.token);
         for node in self.other_control_planes() {
             let credentials = self.write_credentials(node, &external_etcd, token, &[]);
-            let plane = self.start_control_plane(credentials, after);
+            let plane = match first_member.as_ref().filter(|_| self.signs_its_kubelet(node)) {
+                Some(first_member) => self.start_beside_primary(credentials, first_member, after),
+                None => self.start_control_plane(credentials, after),
+            };
             all.push(self.finish_control_plane(plane, token, &[]));
         }
         ControlPlanes { all, external_etcd, bootstrap }
@@ -147,7 +151,36 @@ impl<'a> ClusterSteps<'a> {
             let sealed = Goal::Etcd(EtcdGoal::EtcdSealed(chain.kube.clone()));
             chain.then(builder, ConcurrencyGroup::Unlimited, sealed, &[]);
         }
-        let serving = chain.phase(builder, KubeadmGoal::ApiServerReady, &[]);
+        self.await_api_server(chain, static_pods, member)
+    }
+
+    /// Does the same in a new cluster, without a token: only the join of etcd waits for the primary.
+    fn start_beside_primary(
+        &mut self,
+        chain: Chain<'a>,
+        first_member: &StepId,
+        after: &[StepId],
+    ) -> ControlPlane<'a> {
+        let mut chain = Chain { token: None, ..chain };
+        encryption::write_key(self, &mut chain);
+        let kubelet = packages::kubelet_started(chain.kube.clone(), self.spec, self.observed);
+        let builder = &mut self.builder;
+        chain.then(builder, ConcurrencyGroup::Unlimited, kubelet, after);
+        let member = Goal::Etcd(EtcdGoal::EtcdMember(chain.kube.clone()));
+        let first_member = std::slice::from_ref(first_member);
+        let member = chain.then(builder, ConcurrencyGroup::Membership, member, first_member);
+        // An API server without etcd connects ever less often, and exits after 20 s.
+        let static_pods = chain.phase(builder, KubeadmGoal::StaticPods, &[]);
+        self.await_api_server(chain, static_pods, Some(member))
+    }
+
+    fn await_api_server(
+        &mut self,
+        mut chain: Chain<'a>,
+        static_pods: StepId,
+        member: Option<StepId>,
+    ) -> ControlPlane<'a> {
+        let serving = chain.phase(&mut self.builder, KubeadmGoal::ApiServerReady, &[]);
         let further = self.start_further_pods(chain.node, &serving);
         ControlPlane {
             node: chain.node,

@@ -1,5 +1,5 @@
 //! The transfer of the certificate authorities of a new cluster. With them, the other control planes
-//! create their certificates and kubeconfigs while the first one starts.
+//! create their credentials and start their kubelets while the first one starts.
 
 use quorate_proto::goal::{HostGoal, Kind, Transfer};
 use quorate_proto::{Capability, Goal, StepId};
@@ -36,6 +36,13 @@ impl ClusterSteps<'_> {
             let sealed = Goal::Host(HostGoal::AuthoritiesSealed(Box::new(transfer)));
             self.builder.add(primary, sealed, &after);
         }
+    }
+
+    /// Returns whether a node receives the authorities in this round. Its agent then signs the
+    /// kubelet's first certificate, as on the init control plane.
+    pub(super) fn signs_its_kubelet(&self, node: &NodeSpec) -> bool {
+        self.recipients.iter().any(|it| it.name == node.name)
+            && self.observed.facts(&node.name).is_some_and(|it| !it.kubernetes.ca_key)
     }
 
     /// Lets a prepared node receive them; `None` if it has not requested them.

@@ -7,7 +7,7 @@ use super::{ClusterSteps, ControlPlanes, kubelets, packages};
 use crate::plan::{ConcurrencyGroup, Observed, StepsBuilder, hooks};
 use crate::spec::{ClusterSpec, NodeSpec};
 
-/// The annotation with which kubeadm up to 1.32 finds the container runtime of a node.
+/// The annotation with which kubeadm up to 1.33 finds the container runtime of a node.
 const CRI_SOCKET: [&str; 2] =
     ["kubeadm.alpha.kubernetes.io/cri-socket", "unix:///run/containerd/containerd.sock"];
 
@@ -62,8 +62,8 @@ pub(crate) fn label_nodes(
 ) {
     let labels = |node: &&NodeSpec| {
         let mut labels = node.labels.clone();
-        if spec.version.minor < 33 {
-            // `kubeadm upgrade` needs it, and an interrupted join may lack it.
+        if spec.version.minor < 34 {
+            // `kubeadm upgrade` needs it, and only a whole join by a token sets it.
             let (name, socket) = CRI_SOCKET.map(str::to_owned).into();
             labels.annotations.insert(name, socket);
         }

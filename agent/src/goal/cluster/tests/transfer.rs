@@ -4,7 +4,8 @@ use quorate_proto::goal::{HostGoal, Transfer};
 use quorate_proto::{Machine, Term};
 
 use super::*;
-use crate::kubeadm::{CA_KEY, transfer};
+use crate::kubeadm::kubeconfig::Kubeconfig;
+use crate::kubeadm::{CA_KEY, KUBELET_CONF, transfer};
 use crate::node::facts;
 
 pub(super) fn goals() -> [Goal; 3] {
@@ -53,6 +54,18 @@ async fn credentials_need_no_api_server() {
     assert_eq!(recipient.state().text(CA_KEY), key);
     assert_eq!(recipient.state().modes[CA_KEY], 0o600);
     assert_eq!(transfer::facts(&recipient).await.unwrap(), None);
+}
+
+#[tokio::test]
+async fn kubelet_starts_without_a_token() {
+    let (sender, host, received) = sealed().await;
+    let (goals, material) = (joining(Entry::ControlPlane), material(&sender));
+    let server = || Kubeconfig::parse(host.state().text(KUBELET_CONF).as_bytes()).unwrap().server;
+    bring_up(&[&[received], &goals[..2]].concat(), &host, &material).await;
+    bring_up_interrupted(&goals[2..3], &host, &material).await;
+    assert_eq!(server(), "https://10.77.0.10:6443");
+    bring_up_interrupted(&goals[6..7], &host, &material).await;
+    assert_eq!(server(), "https://10.77.0.12:6443");
 }
 
 #[tokio::test]

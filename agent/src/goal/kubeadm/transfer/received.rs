@@ -44,6 +44,7 @@ pub(in crate::goal) async fn apply(
     // That of `kubeadm join` would need an API server.
     preflight(host, work, on, false).await?;
     work.progress.doing(ActivityKind::Own, format!("writing the authorities of {peer}"));
+    host.write(transfer::RECEIVED, b"", 0o600).await?;
     // A plan takes a node with ca.key for one that can initialise the cluster.
     files.sort_by_key(|(path, _)| (path.ends_with("/pki/ca.key"), path == CA));
     for (path, text) in files {
