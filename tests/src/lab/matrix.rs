@@ -27,7 +27,7 @@ const WITHOUT_WORKER: Nodes<'_> = &["lb-1", INIT_PLANE, SECOND_PLANE, JOINER, "w
 const MINOR: [(&str, &str); 1] = [(versions::FIRST, versions::NEXT_MINOR)];
 const PATCH: [(&str, &str); 1] = [(versions::FIRST, versions::NEXT_PATCH)];
 
-const INIT_PHASES: [&str; 12] = [
+const INIT_PHASES: [&str; 11] = [
     "init phase preflight",
     "init phase certs",
     "init phase kubeconfig",
@@ -36,7 +36,6 @@ const INIT_PHASES: [&str; 12] = [
     "init phase etcd local",
     "init phase upload-config",
     "init phase bootstrap-token",
-    "init phase upload-certs",
     "init phase kubelet-finalize",
     "init phase mark-control-plane",
     "init phase addon",
@@ -80,6 +79,7 @@ fn parts() -> Vec<(&'static str, Part)> {
         ("program", programs()),
         ("dpkg", unpacking()),
         ("etcd-join", first_starts()),
+        ("early-join", early_join()),
         ("node", everywhere(Fault::Node)),
     ];
     let strikes = strikes::ALL.iter().map(|(name, strike)| (*name, Part::Strike(*strike)));
@@ -202,7 +202,10 @@ fn everywhere(fault: Fault) -> Journey {
         first.push(Moment::phase(SECOND_PLANE, "init phase preflight"));
     }
     let of_worker = worker.into_iter().chain(phases(WORKER, &WORKER_PHASES)).collect();
-    life(points(first), points(phases(JOINER, &JOIN_PHASES)), points(of_worker))
+    // Only a later control plane gets the authorities through the API.
+    let mut joining = phases(INIT_PLANE, &["init phase upload-certs"]);
+    joining.extend(phases(JOINER, &JOIN_PHASES));
+    life(points(first), points(joining), points(of_worker))
 }
 
 /// Kills the coordinator before and after the request for each kind of goal, on the first node that
@@ -265,6 +268,16 @@ fn programs() -> Journey {
 fn unpacking() -> Journey {
     let moment = Moment::work(WORKER, ActivityKind::Packages);
     life(Vec::new(), Vec::new(), vec![(Fault::program("dpkg"), moment)])
+}
+
+/// Causes faults on the control planes that start beside the first one, without a token.
+fn early_join() -> Journey {
+    let points = vec![
+        (Fault::Agent, Moment::phase(SECOND_PLANE, "init phase kubelet-start")),
+        (Fault::Node, Moment::phase(JOINER, "init phase kubelet-start")),
+        (Fault::Coordinator, Moment::phase(SECOND_PLANE, "init phase etcd local")),
+    ];
+    Journey { stages: vec![Stage { points, ..Stage::of(THIRD) }] }
 }
 
 /// Kills the first start of a member, which etcd has added as a learner, and that of the first one.
