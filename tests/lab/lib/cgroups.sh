@@ -29,6 +29,15 @@ enter_cgroups() {
     done
 }
 
+# limit_processor NODE PERCENT: lets a node use only this share of one processor.
+limit_processor() {
+    if cgroup_v2; then
+        echo "$(($2 * 1000)) 100000" >"$(node_cgroups "$1")/cpu.max"
+    else
+        echo "$(($2 * 1000))" >"/sys/fs/cgroup/cpu/quorate-lab-$1/cpu.cfs_quota_us"
+    fi
+}
+
 # Kills all processes in the node's cgroups, also those whose ID was lost in a crash, and removes
 # the cgroups.
 clear_cgroups() {

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Clients that ask a cluster 20 times a second, each time over a new connection: the API server
+# Clients that ask a cluster RATE=20 times a second, each time over a new connection: the API server
 # through the endpoint, with reads and writes, and a Deployment through its Service.
 
 VEGETA=v12.13.0
@@ -22,7 +22,7 @@ start_load() {
         "$server" "$server" "$folder/body" >"$folder/api.targets"
     printf 'GET http://%s/health\n' "$("$@" --namespace load get service web --output 'jsonpath={.spec.clusterIP}')" \
         >"$folder/service.targets"
-    attack=("$(cached "vegeta-$VEGETA")" attack -rate 20/s -timeout 1s -keepalive=false)
+    attack=("$(cached "vegeta-$VEGETA")" attack -rate "${RATE:-20}/s" -timeout 1s -keepalive=false)
     "${attack[@]}" -http2=false -root-certs "$folder/certificate-authority" -cert "$folder/client-certificate" \
         -key "$folder/client-key" -targets "$folder/api.targets" -output "$folder/api.results" &
     echo "$!" >"$folder/api.pid"
@@ -109,5 +109,18 @@ report_load() {
                     for (i = 1; i <= NR; i++) if (good[i]) { if (last && end[i] - last > gap) gap = end[i] - last; if (end[i] > last) last = end[i] }
                     printf "%s: %d requests, %d failed, %d by timeout, %d also a second later; longest gap %.2f s\n", name, NR, failed, late, uncured, gap / 1000
                 }'
+    done
+}
+
+# report_failures FOLDER BEGAN: counts the failed requests by their second since that time, their
+# status and the end of their error, to compare them with the timeline of a run.
+report_failures() {
+    local name
+    for name in api service; do
+        "$(cached "vegeta-$VEGETA")" encode -to csv "$1/$name.results" | sort -n |
+            awk -F , -v name="$name" -v began="$2" '$2 < 200 || $2 >= 300 {
+                sub(/.*: /, "", $6)
+                printf "%s at %d s: %d %s\n", name, $1 / 1e9 - began, $2, $6
+            }' | uniq --count
     done
 }

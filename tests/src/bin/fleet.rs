@@ -41,10 +41,13 @@ async fn main() -> ExitCode {
 async fn growth(program: &Path, nodes: u16) {
     // The last worker comes later.
     let mut fleet = Fleet::of(program, nodes - 1).await;
-    let row = |what: &str, Cost { took, processor, peak_mib, .. }: &Cost| {
-        let (took, processor) = (took.as_secs_f64(), processor.as_secs_f64());
-        println!("| {nodes} | {what} | {processor:.2} | {peak_mib:.0} | {took:.1} |");
+    let rounds = |what: &str, costs: &[Cost]| {
+        let processor = spread(costs.iter().map(|it| it.processor.as_secs_f64()), 2);
+        let peak = spread(costs.iter().map(|it| it.peak_mib), 0);
+        let took = spread(costs.iter().map(|it| it.took.as_secs_f64()), 1);
+        println!("| {nodes} | {what} | {processor} | {peak} | {took} |");
     };
+    let row = |what: &str, cost: &Cost| rounds(what, std::slice::from_ref(cost));
     row("apply, bare nodes", &fleet.quorate(0, "apply").await);
     let before = fleet.changes();
     fleet.grow(1).await;
@@ -57,9 +60,8 @@ async fn growth(program: &Path, nodes: u16) {
         for _ in 0..3 {
             costs.push(fleet.quorate(0, command).await);
         }
-        costs.sort_by_key(|cost| cost.processor);
         assert!(costs.iter().all(|cost| !cost.output.contains("unreachable")), "{command}");
-        row(what, costs.get(1).unwrap());
+        rounds(what, &costs);
     }
     let tenth = || fleet.machines.iter().skip(5).step_by(10);
     tenth().for_each(|machine| machine.set_silent(true));
@@ -69,6 +71,17 @@ async fn growth(program: &Path, nodes: u16) {
     row("maintain --all", &fleet.quorate(0, "node maintain --all --reboot --yes").await);
     fleet.edit(FIRST, NEXT_MINOR);
     row("upgrade", &fleet.quorate(0, "upgrade --yes").await);
+}
+
+/// Returns the median, and the range if there are several values.
+fn spread(values: impl Iterator<Item = f64>, digits: usize) -> String {
+    let mut values = Vec::from_iter(values);
+    values.sort_by(f64::total_cmp);
+    let median = values.get(values.len() / 2).unwrap();
+    match values.as_slice() {
+        [least, .., most] => format!("{median:.digits$} ({least:.digits$} to {most:.digits$})"),
+        _ => format!("{median:.digits$}"),
+    }
 }
 
 async fn rollout(program: &Path) -> ExitCode {
