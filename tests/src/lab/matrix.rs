@@ -202,9 +202,12 @@ fn everywhere(fault: Fault) -> Journey {
         first.push(Moment::phase(SECOND_PLANE, "init phase preflight"));
     }
     let of_worker = worker.into_iter().chain(phases(WORKER, &WORKER_PHASES)).collect();
-    // Only a later control plane gets the authorities through the API.
-    let mut joining = phases(INIT_PLANE, &["init phase upload-certs"]);
-    joining.extend(phases(JOINER, &JOIN_PHASES));
+    let mut joining = phases(JOINER, &JOIN_PHASES);
+    // Only a later control plane gets the authorities through the API. The two members of that
+    // stage tolerate the loss of no machine.
+    if fault != Fault::Node {
+        joining.push(Moment::phase(INIT_PLANE, "init phase upload-certs"));
+    }
     life(points(first), points(joining), points(of_worker))
 }
 
