@@ -88,6 +88,24 @@ fn kubelets_change_on_drained_nodes_after_all_api_servers() {
 }
 
 #[test]
+fn addons_follow_the_drains_unless_one_is_missing() {
+    let (world, observed) = to("v1.36.0");
+    let is_last = |drifts: &[Drift]| {
+        let plan = plan::planned(&steps(&world.spec, &observed).unwrap(), &observed, |step| {
+            let is_it = step.goal.kind() == Kind::Addons;
+            if is_it { Finding::Drifted(drifts.to_vec()) } else { outdated(step) }
+        });
+        let order = in_order(&plan);
+        let place = |step| order.iter().position(|it| it == step).unwrap();
+        place("worker-2/kubelet-started") < place("cp-1/addons")
+    };
+    let older = Drift::new("kube-proxy", "older", "newer").in_use();
+    let drifts = [older, Drift::new("coredns", "missing", "present")];
+    assert!(is_last(&drifts[..1]));
+    assert!(!is_last(&drifts));
+}
+
+#[test]
 fn kubelets_are_downloaded_before_the_first_restart() {
     let (world, mut observed) = to("v1.36.0");
     facts_mut(&mut observed, "worker-2").capabilities.remove("downloads");

@@ -1,7 +1,7 @@
 //! Upgrades Kubernetes on a running cluster to the version in its specification.
 //!
 //! etcd is saved first. Outdated components are then replaced node by node: etcd, control planes,
-//! add-ons, kubelets. Before another minor version, API servers report the clients that it would
+//! kubelets, add-ons. Before another minor version, API servers report the clients that it would
 //! break.
 
 use std::collections::BTreeSet;

@@ -278,6 +278,15 @@ fn follows_api_servers(PendingStep { step, finding }: &PendingStep) -> bool {
         || step.after.iter().any(is_of_other)
 }
 
+/// Returns whether a step gives kube-proxy and CoreDNS a minor version that a kubelet still lacks.
+/// After the restarts of its API server, a kubelet may not see changed pods for a minute, and drains
+/// would move the new pods of CoreDNS again. A missing add-on does not wait: drains need it.
+fn follows_kubelets(PendingStep { step, finding }: &PendingStep, observed: &Observed) -> bool {
+    let Goal::Cluster(ClusterGoal::Addons(on)) = &step.goal else { return false };
+    let mut kubelets = observed.all_facts().filter_map(|it| it.kubernetes.kubelet_version);
+    !is_down(finding) && kubelets.any(|it| it.minor < on.cluster.version.minor)
+}
+
 fn changes_identity(step: &Step) -> bool {
     step.goal.kind() == Kind::KubeletCertificate
 }
@@ -303,6 +312,7 @@ fn disruptions(steps: &[PendingStep], observed: &Observed) -> Vec<Disruption> {
         let own = match node {
             Some(_) if needs_working_cluster(&step.goal) => Phase::Last,
             Some(_) if is_addon && rolls_identities => Phase::AfterKubelets,
+            Some(_) if follows_kubelets(pending, observed) => Phase::AfterKubelets,
             Some(_) if follows_api_servers(pending) => Phase::AfterApiServers,
             _ => Phase::First,
         };
