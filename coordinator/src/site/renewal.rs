@@ -89,12 +89,13 @@ pub(crate) fn due(
     statuses: &Statuses,
     now: SystemTime,
 ) -> Result<BTreeSet<NodeName>, SiteError> {
+    let store = site.store()?;
     let mut due = BTreeSet::new();
     for (node, status) in statuses {
         let Ok(status) = status else { continue };
         let fresh =
             Leaf::read(&status.certificate.clone().into()).is_ok_and(|leaf| !past(&leaf, 1, now));
-        let begun = site.keys_of(node)?.is_some_and(|keys| keys.len() > 1);
+        let begun = store.keys_of(node).map_err(SiteError::Store)?.is_some_and(|it| it.len() > 1);
         if begun || !fresh {
             due.insert(node.clone());
         }
