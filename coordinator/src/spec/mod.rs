@@ -121,7 +121,7 @@ pub(crate) fn parse_as(
         return report.finish(None);
     }
     let hint = "correct the YAML here or just before it; indent with spaces";
-    let mut file: Option<file::File> = report.read(&schema::whole(), hint);
+    let mut file: Option<file::File> = report.read(schema::whole(), hint);
     let mut is_stop = false;
     match (variant, file.as_mut().and_then(|file| file.spec.as_mut())) {
         (Variant::Version(version), Some(spec)) => {

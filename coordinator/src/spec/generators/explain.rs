@@ -75,7 +75,7 @@ impl Diagnose for UnknownField {
 /// left out.
 pub(crate) fn explain(path: &str) -> Result<Explanation, UnknownField> {
     let schema = schema::whole();
-    let root = described(&schema, &schema, "", "");
+    let root = described(schema, schema, "", "");
     let names = path.split('.').map(|name| name.split('[').next().unwrap_or(name));
     let mut names = names.filter(|name| !name.is_empty()).peekable();
     // kubectl needs the name of the resource first.

@@ -1,7 +1,7 @@
 //! The fields, flags and feature gates that each minor version of Kubernetes has, and the check of
 //! settings against them. `make schema` generates the table from the sources of Kubernetes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::LazyLock;
 
@@ -18,8 +18,14 @@ const GATES: &str = "featureGates";
 /// The type of its rows is the only value of the gate.
 const LOCKED_GATES: &str = "lockedGates";
 
-static ROWS: LazyLock<Vec<Row>> =
-    LazyLock::new(|| include_str!("kubernetes.txt").lines().filter_map(Row::parse).collect());
+/// By section: a plan reads that of the kubelet for each node.
+static ROWS: LazyLock<BTreeMap<&str, Vec<Row>>> = LazyLock::new(|| {
+    let mut sections: BTreeMap<&str, Vec<Row>> = BTreeMap::new();
+    for row in include_str!("kubernetes.txt").lines().filter_map(Row::parse) {
+        sections.entry(row.section).or_default().push(row);
+    }
+    sections
+});
 
 struct Row {
     section: &'static str,
@@ -112,7 +118,7 @@ impl Section {
     }
 
     fn rows(self) -> impl Iterator<Item = &'static Row> {
-        ROWS.iter().filter(move |row| row.section == self.name)
+        ROWS.get(self.name).into_iter().flatten()
     }
 
     /// Returns the type of a setting, or reports that this version does not have it.
@@ -150,7 +156,7 @@ impl Section {
 pub(in crate::spec) fn settings(
     section: &str,
 ) -> impl Iterator<Item = (&'static str, &'static str, &'static RangeInclusive<u16>)> {
-    let rows = ROWS.iter().filter(move |row| row.section == section);
+    let rows = ROWS.get(section).into_iter().flatten();
     rows.map(|row| (row.name, row.kind, &row.minors))
 }
 
@@ -286,7 +292,7 @@ mod tests {
         for minor in Version::MINORS {
             for (section, name) in [("kubeletConfiguration", "maxPods"), ("apiServer", "profiling")]
             {
-                let row = ROWS.iter().find(|row| (row.section, row.name) == (section, name));
+                let row = ROWS[section].iter().find(|row| row.name == name);
                 assert!(row.unwrap().minors.contains(&minor), "run `make schema` for v1.{minor}");
             }
         }
