@@ -32,8 +32,11 @@ help:
 build: ## quorate and quorate-agent, quick to build, in target/debug
 	$(BUILD)
 
+# It takes minutes without optimisation, so `make test` leaves it to CI and to `make sim`.
+YEARS = cluster_lasts_three_unattended_years
+
 test: ## unit tests, the simulation, and the programs over mutual TLS (Rust and a C compiler)
-	cargo test $(CARGO_FLAGS)
+	cargo test $(CARGO_FLAGS) $(if $(CI),,-- --skip $(YEARS))
 
 check: fmt lint doc api units rules ansible ## formatting, clippy, shellcheck, Biome, Ruff, mypy, rustdoc, the public Rust API, systemd units and alerting rules
 
@@ -100,6 +103,7 @@ ansible: ## the recorded answers of ansible-inventory are still its answers; SEE
 sim: ## the simulation alone, optimised, with 20,000 cases; SEEDS=n for more of it
 	QUORATE_SEEDS=$(or $(SEEDS),122) cargo test $(FAST) --test all killed_runs -- --nocapture
 	cargo test $(FAST) --test all sim:: -- --nocapture --skip killed_runs
+	cargo test $(FAST) --test all $(YEARS)
 
 ## Long tests, and generated files
 

@@ -313,8 +313,22 @@ async fn authority_is_replaced_in_stages() {
 }
 
 #[tokio::test]
-async fn interrupted_replacement_continues() {
-    for changes in (0..36).step_by(7) {
+async fn replacement_continues_after_an_early_interruption() {
+    Box::pin(continues_after([0, 7])).await;
+}
+
+#[tokio::test]
+async fn replacement_continues_after_an_interruption_halfway() {
+    Box::pin(continues_after([14, 21])).await;
+}
+
+#[tokio::test]
+async fn replacement_continues_after_a_late_interruption() {
+    Box::pin(continues_after([28, 35])).await;
+}
+
+async fn continues_after(interruptions: [usize; 2]) {
+    for changes in interruptions {
         let mut nodes = Nodes::running().await;
         nodes.rotate(Some(changes)).await;
         assert_eq!(nodes.authorities(&name("worker-2")), "n", "aborted after {changes} changes");

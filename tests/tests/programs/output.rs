@@ -114,7 +114,7 @@ fn results(site: &LocalSite, line: &str, format: &str) -> (Option<i32>, Vec<Valu
 }
 
 #[test]
-fn every_command_prints_only_its_format() {
+fn every_command_is_listed() {
     let is_listed = |name: &String| {
         let is_line = |line: &str| format!("{line} ").starts_with(&format!("{name} "));
         // It prints a script.
@@ -126,20 +126,29 @@ fn every_command_prints_only_its_format() {
         [""; 0],
         "not in LINES"
     );
+}
 
+#[test]
+fn every_command_prints_only_json() {
+    prints_only("json");
+}
+
+#[test]
+fn every_command_prints_only_yaml() {
+    prints_only("yaml");
+}
+
+fn prints_only(format: &str) {
     let mut wrong = Vec::new();
-    for format in ["json", "yaml"] {
-        let (site, host, _agent) = one_node();
-        host.state().put("/etc/kubernetes/admin.conf", "apiVersion: v1\nkind: Config\n");
-        for (line, expected) in LINES {
-            let (code, values) = results(&site, line, format);
-            let error = values.last().unwrap().pointer("/error/exit_code");
-            // The differences that `verify` finds are its result.
-            let is_error = *expected != 0 && *line != "verify";
-            if code != Some(*expected) || error != is_error.then(|| Value::from(*expected)).as_ref()
-            {
-                wrong.push(format!("{line} -o {format}: {code:?}, {error:?}"));
-            }
+    let (site, host, _agent) = one_node();
+    host.state().put("/etc/kubernetes/admin.conf", "apiVersion: v1\nkind: Config\n");
+    for (line, expected) in LINES {
+        let (code, values) = results(&site, line, format);
+        let error = values.last().unwrap().pointer("/error/exit_code");
+        // The differences that `verify` finds are its result.
+        let is_error = *expected != 0 && *line != "verify";
+        if code != Some(*expected) || error != is_error.then(|| Value::from(*expected)).as_ref() {
+            wrong.push(format!("{line} -o {format}: {code:?}, {error:?}"));
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
