@@ -7,18 +7,18 @@ cluster_nodes() { names_of_role control-plane; names_of_role worker; }
 # at the first error.
 script_in_node() { in_node "$1" bash -euo pipefail -s -- "${@:2}"; }
 
-# image_names NODE [VERSION]: prints the names of the archives with the images that a node needs.
+# image_names NODE: prints the names of the archives with the images that a node needs.
 image_names() {
-    local version=${2:-$KUBERNETES} names
+    local version=$KUBERNETES names
     names=("kube-proxy-$version" "coredns-$(image_tag "$version" coredns)" "pause-$(image_tag "$version" pause)")
-    if [[ $version == "$KUBERNETES" ]]; then names+=("flannel-$FLANNEL" "flannel-cni-plugin-$FLANNEL_CNI_TAG"); fi
+    names+=("flannel-$FLANNEL" "flannel-cni-plugin-$FLANNEL_CNI_TAG")
     if [[ $1 != worker-* ]]; then
         names+=(kube-{apiserver,controller-manager,scheduler}-"$version" "etcd-$(image_tag "$version" etcd)")
     fi
     echo "${names[*]}"
 }
 
-# import_images NODE [VERSION]: imports the images that a node needs from the lab's web server.
+# import_images NODE: imports the images that a node needs from the lab's web server.
 import_images() {
     local names
     read -ra names <<<"$(image_names "$@")"

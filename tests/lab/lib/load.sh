@@ -11,11 +11,19 @@ make_load() {
 # start_load FOLDER KUBECTL...: creates the Deployment, and starts both clients, which
 # write their results to the folder.
 start_load() {
+    deploy_load "${@:2}"
+    start_clients "$@"
+}
+
+deploy_load() {
+    load_manifest | "$@" apply --filename - >/dev/null
+    "$@" --namespace load rollout status deployment/web --timeout 3m >/dev/null
+}
+
+start_clients() {
     local folder=$1 server attack
     shift
     unpack_kubeconfig "$folder"
-    load_manifest | "$@" apply --filename - >/dev/null
-    "$@" --namespace load rollout status deployment/web --timeout 3m >/dev/null
     server=$(sed -n 's/^ *server: //p' "$QUORATE_LAB/site/kubeconfig")/api/v1/namespaces/load
     echo '{"metadata": {"generateName": "written-"}}' >"$folder/body"
     printf 'GET %s/services/web\n\nPOST %s/configmaps\nContent-Type: application/json\n@%s\n' \
