@@ -115,7 +115,8 @@ fn kill(pid: u32) -> bool {
 
 /// Returns the process IDs of a program in the node whose PID 1 has the ID `init` on this machine.
 fn processes(init: u32, name: &str) -> Vec<u32> {
-    let namespace = |pid: u32| fs::read_link(format!("/proc/{pid}/ns/pid")).ok();
+    // The first start of etcd has a PID namespace of its own, and the network of its node.
+    let namespace = |pid: u32| fs::read_link(format!("/proc/{pid}/ns/net")).ok();
     let Some(node) = namespace(init) else { return Vec::new() };
     let here = fs::read_dir("/proc").expect("/proc can be read").flatten();
     let pids = here.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
