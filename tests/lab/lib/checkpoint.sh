@@ -5,19 +5,12 @@
 save_checkpoint() { copy_disks "$QUORATE_LAB" "$QUORATE_LAB/checkpoint"; }
 restore_checkpoint() { copy_disks "$QUORATE_LAB/checkpoint" "$QUORATE_LAB"; }
 
-power_off() {
-    local root
-    root=$(node_folder "$1")/root
-    node_kill "$1"
-    if mountpoint -q "$root"; then umount "$root"; fi
-}
-
 # copy_disks FROM TO: images, packages and programs are never written in place, so links stand in
 # for their gigabytes.
 copy_disks() {
     local nodes
     mapfile -t nodes < <(node_names)
-    side_by_side power_off "${nodes[@]}"
+    side_by_side node_unmount "${nodes[@]}"
     rm -rf --one-file-system "${2:?}"/{nodes,site}
     mkdir -p "$2"
     cp --archive --link "$1"/{nodes,site} "$2"

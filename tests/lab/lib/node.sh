@@ -146,12 +146,17 @@ node_kill() {
     clear_cgroups "$name"
 }
 
-node_remove() {
+# Kills a node, and unmounts its root.
+node_unmount() {
     local name=$1 folder
     folder=$(node_folder "$name")
     node_kill "$name"
     while mountpoint -q "$folder/root"; do
         umount "$folder/root" || fail "node $name: cannot unmount $folder/root; see who uses it with: fuser -vm $folder/root"
     done
-    rm -rf --one-file-system "$folder"
+}
+
+node_remove() {
+    node_unmount "$1"
+    rm -rf --one-file-system "$(node_folder "$1")"
 }
