@@ -60,7 +60,8 @@ async fn growth(program: &Path, nodes: u16) {
         for _ in 0..3 {
             costs.push(fleet.quorate(0, command).await);
         }
-        assert!(costs.iter().all(|cost| !cost.output.contains("unreachable")), "{command}");
+        let mut lines = costs.iter().flat_map(|cost| cost.output.lines());
+        assert_eq!(lines.find(|line| line.contains("unreachable")), None, "{command}");
         rounds(what, &costs);
     }
     let tenth = || fleet.machines.iter().skip(5).step_by(10);
