@@ -170,6 +170,10 @@ pub struct KubernetesFacts {
     /// Only while a new cluster is brought up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub transfer: Option<TransferFacts>,
+    /// Milliseconds since the API server started; `None` if none runs, or the agent is older than
+    /// 0.3.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub api_server_up_ms: Option<u64>,
 }
 
 impl KubernetesFacts {

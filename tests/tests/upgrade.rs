@@ -88,6 +88,25 @@ fn kubelets_change_on_drained_nodes_after_all_api_servers() {
 }
 
 #[test]
+fn control_plane_that_has_just_restarted_is_drained_later() {
+    let (world, mut observed) = to("v1.36.0");
+    let first_drained = |observed: &Observed| {
+        let order = in_order(&planned(&world, observed));
+        order.iter().find_map(|it| Some(it.split_once("node-drained:")?.1.to_owned())).unwrap()
+    };
+    for (ages_s, first) in [([600, 900], "cp-2"), ([55, 10], "cp-2"), ([10, 55], "cp-3")] {
+        for (node, age_s) in ["cp-2", "cp-3"].into_iter().zip(ages_s) {
+            facts_mut(&mut observed, node).kubernetes.api_server_up_ms = Some(age_s * 1_000);
+        }
+        assert_eq!(first_drained(&observed), first, "{ages_s:?}");
+    }
+    // A later run continues with the node that this order has cordoned.
+    facts_mut(&mut observed, "cp-2").kubernetes.api_server_up_ms = Some(600_000);
+    change_node(&mut observed, "cp-3", |node| node.drained = true);
+    assert_eq!(first_drained(&observed), "cp-3");
+}
+
+#[test]
 fn addons_follow_the_drains_unless_one_is_missing() {
     let (world, observed) = to("v1.36.0");
     let is_last = |drifts: &[Drift]| {

@@ -75,17 +75,21 @@ pub async fn kubernetes(host: &dyn Host) -> Result<KubernetesFacts> {
         transfer: transfer::facts(host).await?,
         ..KubernetesFacts::default()
     };
-    Ok(KubernetesFacts { stopped: stopped(host, &facts).await?, ..facts })
+    with_processes(host, facts).await
 }
 
-/// Returns the components that the files of the node are for, and that do not run.
-async fn stopped(host: &dyn Host, facts: &KubernetesFacts) -> Result<Vec<String>> {
+/// Adds which components do not run although the node has their files, and the API server's age.
+async fn with_processes(host: &dyn Host, mut facts: KubernetesFacts) -> Result<KubernetesFacts> {
     let pods =
         facts.static_pods.iter().map(String::as_str).filter(|it| manifest::COMPONENTS.contains(it));
     let mut stopped = Vec::new();
     for program in ["containerd", "kubelet"].into_iter().filter(|_| facts.kubelet_conf).chain(pods)
     {
-        stopped.extend(host.processes(program).await?.is_empty().then_some(program));
+        let started_ms = host.processes(program).await?.iter().map(|it| it.started_ms).max();
+        stopped.extend(started_ms.is_none().then_some(program));
+        if program == "kube-apiserver" {
+            facts.api_server_up_ms = started_ms.map(|at_ms| host.uptime_ms().saturating_sub(at_ms));
+        }
     }
     // These rename their processes.
     let mut units = balancers::in_use(host).await?;
@@ -94,7 +98,8 @@ async fn stopped(host: &dyn Host, facts: &KubernetesFacts) -> Result<Vec<String>
         let is_stopped = ServiceState::of(host, unit).await.is_ok_and(|state| !state.active());
         stopped.extend(is_stopped.then_some(unit));
     }
-    Ok(stopped.into_iter().map(str::to_owned).collect())
+    facts.stopped = stopped.into_iter().map(str::to_owned).collect();
+    Ok(facts)
 }
 
 /// The goal of backups reports a file that cannot be read.

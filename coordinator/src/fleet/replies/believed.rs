@@ -103,6 +103,7 @@ fn kubernetes(said: KubernetesFacts, standing: Standing) -> KubernetesFacts {
             encryption: standing.of_cluster(servers.encryption),
         }),
         transfer: standing.of_cluster(said.transfer),
+        api_server_up_ms: standing.of_cluster(said.api_server_up_ms),
         super_admin: standing.of_cluster(said.super_admin),
         ca_rotation: standing.of_cluster(said.ca_rotation),
         troubled_workloads: standing.of_cluster(said.troubled_workloads),

@@ -14,6 +14,10 @@ use crate::plan::edges::{ancestors, greatest_before, positions};
 use crate::plan::machines::{runs_control_plane, runs_external_etcd};
 use crate::plan::{DesiredSteps, Observed, PendingStep, Step};
 
+/// Until a kubelet watches its pods again after its API server has started: the time that the
+/// server takes to become ready, and client-go's back-off of up to a minute.
+const WATCH_DELAY_MS: u64 = 90_000;
+
 /// Orders the disruptive steps by dependencies: first the conditions, then one control plane after
 /// the other, then workers zone by zone, as many simultaneously as the specification allows.
 pub(crate) fn order(steps: &mut Vec<PendingStep>, observed: &Observed, desired: &DesiredSteps) {
@@ -52,7 +56,8 @@ pub(crate) fn order(steps: &mut Vec<PendingStep>, observed: &Observed, desired: 
         let stops_leader = serves && is_plane && disruption.stops_leader(graph.steps, observed);
         let is_member = observed.facts(&disruption.node).is_some_and(runs_external_etcd);
         let zone = desired.zones.get(&disruption.node);
-        (disruption.phase, serves, !is_member, disruption.worker, stops_leader, zone)
+        let delay_ms = disruption.drain_delay_ms(graph.steps, observed);
+        (disruption.phase, serves, !is_member, disruption.worker, stops_leader, delay_ms, zone)
     });
     let mut disruptions = after_their_dependencies(disruptions, &graph);
 
@@ -215,6 +220,19 @@ impl Disruption {
         let changes = self.steps.iter().filter_map(|at| steps.get(*at));
         let mut changes = changes.filter(|pending| pending.step.drained_node().is_none());
         changes.any(|pending| is_down(&pending.finding))
+    }
+
+    /// Returns how long a control plane's kubelet may still take to notice evictions, so that others
+    /// have their turn meanwhile. `None`, which sorts first, if its drain has begun.
+    fn drain_delay_ms(&self, steps: &[PendingStep], observed: &Observed) -> Option<u64> {
+        let up_ms = observed.facts(&self.node).and_then(|it| it.kubernetes.api_server_up_ms);
+        let Some(up_ms) = up_ms else { return Some(0) };
+        if observed.node_list().is_ok_and(|it| it.get(&self.node).is_some_and(|it| it.drained)) {
+            return None;
+        }
+        let mut own = self.steps.iter().filter_map(|at| steps.get(*at));
+        let drains = own.any(|it| it.step.drained_node().is_some());
+        Some(if drains { WATCH_DELAY_MS.saturating_sub(up_ms) } else { 0 })
     }
 
     fn stops_leader(&self, steps: &[PendingStep], observed: &Observed) -> bool {

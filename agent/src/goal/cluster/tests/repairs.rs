@@ -198,6 +198,15 @@ async fn active_settings_are_read_from_files() {
 }
 
 #[tokio::test]
+async fn only_a_control_plane_has_the_age_of_an_api_server() {
+    let (plane, (worker, _)) = (initialised().await, joined(Entry::Worker).await);
+    let before = facts::kubernetes(&plane).await.unwrap().api_server_up_ms.unwrap();
+    plane.state().uptime_ms += 7_000;
+    assert_eq!(facts::kubernetes(&plane).await.unwrap().api_server_up_ms, Some(before + 7_000));
+    assert_eq!(facts::kubernetes(&worker).await.unwrap().api_server_up_ms, None);
+}
+
+#[tokio::test]
 async fn changed_etcd_argument_is_in_use() {
     let host = initialised().await;
     let node = node_with(|node| {
