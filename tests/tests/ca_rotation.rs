@@ -291,7 +291,7 @@ fn accepts_client(ca: &str, certificate: &str) -> bool {
 
 #[tokio::test]
 async fn authority_is_replaced_in_stages() {
-    let mut nodes = Nodes::running().await;
+    let mut nodes = Box::pin(Nodes::running()).await;
     nodes.assert_accepted("before");
     let stages = nodes.rotate(None).await;
     let expected: Vec<&str> = [["on"; 5], ["no"; 5], ["n"; 5]].concat();
@@ -329,7 +329,7 @@ async fn replacement_continues_after_a_late_interruption() {
 
 async fn continues_after(interruptions: [usize; 2]) {
     for changes in interruptions {
-        let mut nodes = Nodes::running().await;
+        let mut nodes = Box::pin(Nodes::running()).await;
         nodes.rotate(Some(changes)).await;
         assert_eq!(nodes.authorities(&name("worker-2")), "n", "aborted after {changes} changes");
     }
