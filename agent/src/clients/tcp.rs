@@ -3,9 +3,11 @@
 use std::future::ready;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures_util::future::select;
 use quorate_proto::diagnosis::PortState;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -35,10 +37,12 @@ impl Tcp for LinuxHost {
             Ok(Err(_)) | Err(_) => return PortState::Unreachable,
         };
         let again = || TcpStream::connect(server);
-        // A server that hangs fails the second test, and one that was only slow the third.
-        let loses_large = !reacts(ready(Ok(stream)), LARGE).await
-            && reacts(again(), SMALL).await
-            && !reacts(again(), LARGE).await;
+        let mut first = pin!(reaction(ready(Ok(stream)), LARGE));
+        // A server that hangs fails the second test. One that is only slow fails the third: by
+        // then it has reached a later connection, so it also reacts on the first.
+        let loses_large = !is_prompt(&mut first).await
+            && is_prompt(reaction(again(), SMALL)).await
+            && !is_prompt(select(first, pin!(reaction(again(), LARGE)))).await;
         if loses_large { PortState::LosesLargePackets } else { PortState::Open }
     }
 
@@ -60,15 +64,19 @@ impl Tcp for LinuxHost {
     }
 }
 
-/// Sends zeros, and returns whether anything happens in time. A TLS server closes the connection
-/// when the first packet arrives.
-async fn reacts(stream: impl Future<Output = io::Result<TcpStream>>, bytes: usize) -> bool {
-    let exchange = async {
-        let mut stream = stream.await?;
-        stream.write_all(&vec![0; bytes]).await?;
-        stream.read(&mut [0]).await
-    };
-    timeout(REACTION, exchange).await.is_ok()
+/// Sends zeros, and waits until anything happens. A TLS server closes the connection when the first
+/// packet arrives.
+async fn reaction(
+    stream: impl Future<Output = io::Result<TcpStream>>,
+    bytes: usize,
+) -> io::Result<usize> {
+    let mut stream = stream.await?;
+    stream.write_all(&vec![0; bytes]).await?;
+    stream.read(&mut [0]).await
+}
+
+async fn is_prompt(reaction: impl Future) -> bool {
+    timeout(REACTION, reaction).await.is_ok()
 }
 
 #[cfg(test)]
@@ -94,6 +102,21 @@ mod tests {
             state = host.port_state(address) => state,
             never = serve => never,
         }
+    }
+
+    #[tokio::test]
+    async fn server_that_stalls_twice_loses_no_packets() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (host, address) = (LinuxHost::new(), listener.local_addr().unwrap());
+        let serve = async {
+            drop((listener.accept().await.unwrap(), listener.accept().await.unwrap()));
+            std::future::pending().await
+        };
+        let state = tokio::select! {
+            state = host.port_state(address) => state,
+            never = serve => never,
+        };
+        assert_eq!(state, PortState::Open);
     }
 
     #[tokio::test]
