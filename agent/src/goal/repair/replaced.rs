@@ -77,16 +77,22 @@ pub(super) async fn list(
 /// Returns what the remedies with these IDs have replaced.
 pub(in crate::goal) async fn by(host: &dyn Host, ids: &[String]) -> Result<Vec<ReplacedFile>> {
     let list: List = stored::read(host, LIST).await?.unwrap_or_default();
-    let mut replaced = Vec::new();
+    let mut replaced = Vec::<ReplacedFile>::new();
     for Entry { id, path, copy, state } in list.entries {
         let is_unchanged = match &state {
             State::Copied(digest) => host.sha256(&path).await?.as_ref() == Some(digest),
             State::Replaced | State::Undone => false,
         };
         if ids.contains(&id) && !is_unchanged {
+            // A replacement that was undone says nothing beside another one of the same file.
+            let is_undone = state == State::Undone;
+            if is_undone && replaced.iter().any(|file| file.path == path) {
+                continue;
+            }
+            replaced.retain(|file| file.path != path || !file.is_undone);
             let mut file = ReplacedFile::default();
             (file.path, file.copy) = (path, copy);
-            file.is_undone = state == State::Undone;
+            file.is_undone = is_undone;
             replaced.push(file);
         }
     }
@@ -117,6 +123,7 @@ pub(super) async fn set(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::host::fake::FakeHost;
 
     #[test]
     fn first_format_is_read() {
@@ -126,5 +133,22 @@ mod tests {
             Vec::from_iter(list.entries.iter().map(|entry| entry.state == State::Undone)),
             [false, false, true]
         );
+    }
+
+    #[tokio::test]
+    async fn file_that_was_tried_twice_is_listed_once() {
+        let ids = ["first", "second"].map(str::to_owned);
+        for (states, is_undone) in [
+            ([State::Undone, State::Undone], true),
+            ([State::Undone, State::Replaced], false),
+            ([State::Replaced, State::Undone], false),
+        ] {
+            let host = FakeHost::bare();
+            for (id, state) in ids.iter().zip(states) {
+                list(&host, id, "/etc/containerd/config.toml", id, state).await.unwrap();
+            }
+            let listed = by(&host, &ids).await.unwrap();
+            assert_eq!(Vec::from_iter(listed.iter().map(|file| file.is_undone)), [is_undone]);
+        }
     }
 }
