@@ -157,6 +157,11 @@ impl Goal {
             || self.backs_up_for_change()
     }
 
+    /// Returns the `files` of cluster.yaml that the goal puts on its node.
+    pub fn files(&self) -> &[NodeFile] {
+        if let Self::Host(HostGoal::Files(set)) = self { &set.files } else { &[] }
+    }
+
     /// Returns whether the goal gives up writes that etcd has acknowledged.
     pub(crate) fn accepts_data(&self) -> bool {
         matches!(self, Self::Host(HostGoal::Mended(goal)) if matches!(goal.action, Action::AcceptData(_)))
@@ -225,11 +230,17 @@ impl Goal {
 
     /// Returns the text for work on the goal, such as "joining etcd".
     pub fn doing(&self) -> String {
+        if self.accepts_data() {
+            return "recording etcd's present data".to_owned();
+        }
         self.fill(self.traits().doing)
     }
 
     /// Returns the text for the satisfied goal, such as "the etcd member has joined".
     pub fn done(&self) -> String {
+        if self.accepts_data() {
+            return "etcd's present data are recorded".to_owned();
+        }
         self.fill(self.traits().done)
     }
 

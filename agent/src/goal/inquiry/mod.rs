@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::ListParams;
 use quorate_proto::Goal;
-use quorate_proto::goal::HostGoal;
 use quorate_proto::inquiry::{Inquiry, Item};
 
 use super::addon::release;
@@ -79,10 +78,8 @@ async fn differences(
 
 async fn applied_files(host: &dyn Host) -> Result<Option<Item>> {
     let goals = drift::watched(host).await?;
-    let of_goal = |goal: &Goal| {
-        if let Goal::Host(HostGoal::Files(set)) = goal { set.files.clone() } else { Vec::new() }
-    };
-    Ok((!goals.is_empty()).then(|| Item::AppliedFiles(goals.iter().flat_map(of_goal).collect())))
+    let files = goals.iter().flat_map(Goal::files).cloned();
+    Ok((!goals.is_empty()).then(|| Item::AppliedFiles(files.collect())))
 }
 
 fn closed(budget: PodDisruptionBudget) -> Option<Item> {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures_util::future::join_all;
-use quorate_proto::goal::{HostGoal, Kind, NodeFile};
+use quorate_proto::goal::{Kind, NodeFile};
 use quorate_proto::inquiry::{FileDifference, Inquiry, Item};
 use quorate_proto::{Capability, Drift, Finding, Goal, NodeName, StepId};
 
@@ -125,15 +125,12 @@ async fn differences(
 
 /// Returns the texts of the `files` among these goals by their paths, except secret and large ones.
 fn sources(goals: &[Goal], spec: &ClusterSpec) -> BTreeMap<String, String> {
-    let of_goal = |goal: &Goal| {
-        if let Goal::Host(HostGoal::Files(set)) = goal { set.files.clone() } else { Vec::new() }
-    };
-    let source = |file: NodeFile| {
+    let source = |file: &NodeFile| {
         let content = spec.custom.upkeep.files.as_ref()?.contents.files.get(&file.digest)?.expose();
         let text = String::from_utf8(STANDARD.decode(content).ok()?).ok()?;
-        (!file.is_secret && text.len() <= LARGEST_SOURCE).then_some((file.path, text))
+        (!file.is_secret && text.len() <= LARGEST_SOURCE).then(|| (file.path.clone(), text))
     };
-    goals.iter().flat_map(of_goal).filter_map(source).collect()
+    goals.iter().flat_map(Goal::files).filter_map(source).collect()
 }
 
 /// Returns why a goal must not replace a file.
@@ -150,8 +147,7 @@ fn spared(
             hint: "add them to the section kubeadm of cluster.yaml; `quorate apply` removes all others",
         });
     }
-    let Goal::Host(HostGoal::Files(set)) = goal else { return None };
-    let applied = set.files.iter().find(|file| file.path == *path)?;
+    let applied = goal.files().iter().find(|file| file.path == *path)?;
     let mut local = spec.custom.upkeep.files.iter();
     (!local.any(|files| files.contents.files.contains_key(&applied.digest))).then(|| Spared {
         reason: format!("the source of {path} has changed since it was applied"),
