@@ -3,12 +3,12 @@
 use quorate::plan::{Blocked, DesiredSteps, Observed};
 use quorate::procedure::{Procedure, Repair, RepairWork, Upgrade};
 use quorate::spec::ClusterSpec;
-use quorate_proto::goal::{Action, Component, Evictions, Kind};
+use quorate_proto::goal::{Action, Component, Evictions, Kind, Scheduling};
 use quorate_proto::{Drift, Finding};
 use quorate_tests::sim::{name, sample, with_external_etcd};
 
 use super::wrong_data::{empty, recorded_in};
-use super::{each_view, facts_mut, judged, member_mut, running, running_cluster};
+use super::{change_node, each_view, facts_mut, judged, member_mut, running, running_cluster};
 
 fn steps(work: RepairWork, spec: &ClusterSpec, seen: &Observed) -> Result<DesiredSteps, Blocked> {
     Procedure::Repair(Repair::new("quorate repair", work)).desired_steps(spec, seen)
@@ -162,4 +162,20 @@ fn pods_of_the_system_restart_through_the_arbiter() {
     let work = RepairWork::Mend { id: "1".into(), nodes, action: Action::RestartKubeProxy };
     let desired = steps(work, &world.spec, &observed).unwrap();
     assert!(desired.steps.iter().all(|step| step.goal.interrupts().is_some()));
+}
+
+#[test]
+fn uncordon_after_maintenance_enables_the_backend() {
+    let (world, mut observed) = running_cluster(3, 1);
+    let enables = |observed: &Observed| {
+        let uncordon = Procedure::Cordon(Scheduling { node: name("cp-2"), unschedulable: false });
+        has(&uncordon.desired_steps(&world.spec, observed).unwrap(), Kind::BackendUp)
+    };
+    assert!(!enables(&observed));
+    change_node(&mut observed, "cp-2", |node| {
+        (node.handed_over, node.unschedulable) = (true, true)
+    });
+    assert!(enables(&observed));
+    facts_mut(&mut observed, "cp-2").nodes = None;
+    assert!(!enables(&observed), "it would wait for an API server that is down");
 }
