@@ -210,10 +210,6 @@ impl Machine {
     }
 }
 
-fn deb_machine() -> Option<Machine> {
-    Path::new("/usr/bin/dpkg").exists().then(|| Machine::new("deb"))
-}
-
 /// Plays the life of a node: returns without a former package, an upgrade, and a return with one.
 fn upgrades_and_returns(machine: &Machine) {
     let (broken, good) = (machine.agent("3.0", "exit 1"), machine.agent("2.0", "exit 0"));
@@ -251,18 +247,21 @@ fn returns_after_a_reboot(machine: &Machine) {
 }
 
 #[test]
+#[cfg_attr(not(has_dpkg), ignore = "needs dpkg")]
 fn deb_stays_only_if_confirmed() {
-    deb_machine().iter().for_each(upgrades_and_returns);
+    upgrades_and_returns(&Machine::new("deb"));
 }
 
 #[test]
+#[cfg_attr(not(has_dpkg), ignore = "needs dpkg")]
 fn deb_is_reverted_after_a_reboot() {
-    deb_machine().iter().for_each(returns_after_a_reboot);
+    returns_after_a_reboot(&Machine::new("deb"));
 }
 
 #[test]
+#[cfg_attr(not(has_dpkg), ignore = "needs dpkg")]
 fn unusable_deb_leaves_the_former_agent() {
-    let Some(machine) = deb_machine() else { return };
+    let machine = Machine::new("deb");
     machine.sh("echo quorate-agent hold | dpkg --set-selections");
     machine.write("../text", "no package");
     let failing = machine.package("quorate-agent", "2.0", "exit 0", "exit 1");
