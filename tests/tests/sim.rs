@@ -107,14 +107,17 @@ fn replay_is_exact() {
 #[test]
 fn wrong_disks_lose_no_write_unreported() {
     let external = quorate_tests::sim::with_external_etcd(quorate_tests::sim::sample(1, 0), 5);
-    let (mut losses, mut remedies) = (0, 0);
+    let (mut losses, mut new_members, mut survivors) = (0, 0, 0);
     for (world, _) in [crate::plan::running_cluster(3, 1), crate::plan::running(external)] {
         for seed in 0..number("QUORATE_SEEDS").unwrap_or(SEEDS) * 3 {
             let tally = disturb_disks(&world, seed, true).unwrap();
-            (losses, remedies) = (losses + tally.reported_losses, remedies + tally.remedies);
+            losses += tally.reported_losses;
+            new_members += tally.new_members;
+            survivors += tally.survivors;
         }
     }
-    assert!(losses > 0 && remedies > 0, "{losses} losses and {remedies} remedies were checked");
+    let checked = [("losses", losses), ("new members", new_members), ("survivors", survivors)];
+    assert!(checked.iter().all(|(_, count)| *count > 0), "a check has never run: {checked:?}");
 }
 
 #[test]

@@ -53,8 +53,10 @@ struct Disks<'a> {
 pub struct DiskTally {
     /// Moments in which etcd served without a recorded write, and `status` said so.
     pub reported_losses: usize,
-    /// Moments in which `status` advised a reset, or named the best copy.
-    pub remedies: usize,
+    /// Moments in which `status` advised a new member.
+    pub new_members: usize,
+    /// Moments in which `status` advised a restore from a survivor.
+    pub survivors: usize,
 }
 
 /// Plays the events of a seed on a complete cluster.
@@ -258,11 +260,19 @@ impl Disks<'_> {
         tally.reported_losses += usize::from(is_lost && is_reported);
 
         // A remedy keeps one log, which needs each recorded write that a reachable disk still has.
-        let best = up().find(|(_, name)| next.contains(&format!("{name} has the best copy")));
-        let after_reset = served.filter(|_| next.contains("--reset"));
-        let kept = best.map_or(after_reset, |(it, _)| it.log.as_ref());
-        let Some(kept) = kept.filter(|_| has_looked) else { return Ok(()) };
-        tally.remedies += 1;
+        let kept = match advised(&next).filter(|_| is_reported && has_looked) {
+            Some(Advice::NewMember) => {
+                tally.new_members += 1;
+                served
+            }
+            Some(Advice::Survivor(node)) => {
+                tally.survivors += 1;
+                let survivor = up().find(|(_, name)| name.as_str() == node);
+                survivor.and_then(|(machine, _)| machine.log.as_ref())
+            }
+            Some(Advice::Backup) | None => None,
+        };
+        let Some(kept) = kept else { return Ok(()) };
         let holds = |it: &Machine| it.log.as_ref().is_some_and(|log| log.starts_with(&it.recorded));
         let better = up().find(|(it, _)| holds(it) && it.recorded.starts_with(kept));
         match better.filter(|(it, _)| it.recorded != *kept) {
@@ -270,4 +280,22 @@ impl Disks<'_> {
             None => Ok(()),
         }
     }
+}
+
+/// What a person does who types the first remedy of a hint.
+enum Advice<'a> {
+    NewMember,
+    Survivor(&'a str),
+    Backup,
+}
+
+/// Reads the commands of a hint, which are an interface, unlike the sentences around them.
+fn advised(hint: &str) -> Option<Advice<'_>> {
+    let mut commands = hint.split('`').skip(1).step_by(2);
+    commands.find_map(|command| match Vec::from_iter(command.split(' '))[..] {
+        ["quorate", "repair", ..] | ["quorate", "node", "rejoin", ..] => Some(Advice::NewMember),
+        ["quorate", "restore", "--from-survivor", node, ..] => Some(Advice::Survivor(node)),
+        ["quorate", "restore", ..] => Some(Advice::Backup),
+        _ => None,
+    })
 }
