@@ -1,4 +1,4 @@
-# What a person runs here. `make` alone lists it.
+# What a person runs here. `make` alone lists the targets for every day, `make help-all` the others.
 
 # Always the whole workspace: for a part of it cargo may resolve other features, and then compiles
 # everything again.
@@ -10,22 +10,26 @@ PROMETHEUS := $(abspath tests/lab/prometheus)
 BIN := target/debug
 MEASURED := target/measured
 SIZES := 50,500,5000
-RESTORES := $(foreach etcd,stacked external,$(foreach test,backup_replaces_later_changes survivor_is_enough \
-	backup_returns_on_new_machines restore_is_aborted,restore_matrix::$(etcd)_$(test))) \
-	$(addprefix restore_matrix::,stacked_backup_returns_at_another_address stacked_newer_survivor_is_preferred \
-	external_common_repository_is_enough)
 # The lab's nodes install the agent as people do, by apt.
 LAB_ENV = QUORATE_BIN=$(abspath $(BIN)) QUORATE_AGENT=$(abspath $(BIN)/quorate-agent.deb)
+comma := ,
+# ONLY has parts of names, separated by commas.
+PLAY = $(LAB_ENV) tests/lab/run play $(if $(KEEP),--keep) $(if $(AGAIN),--again) --only "$(ONLY)" \
+	$(if $(SEED),--seed $(SEED)) $(if $(ROUNDS),--rounds $(ROUNDS))
+# These targets also accept blanks, because the names of their parts have none.
+PLAY_WORDS = $(PLAY) --only "$(subst $() ,$(comma),$(strip $(ONLY) $(PARTS)))"
 DEMO_ENV = QUORATE_BIN=$(abspath $(BIN)) CONTAINERD_2="$(CONTAINERD_2)" UPGRADES="$(UPGRADES)"
 # Runs the script of tests/web that WEB_SCRIPT names, against a simulated cluster.
 IN_CHROMIUM := cargo test $(CARGO_FLAGS) --test all web::browser -- --ignored --nocapture
 # Removes the nodes also if the command fails. KEEP=1 leaves them.
 DOWN_AFTER = $(if $(KEEP),,trap '$(LAB_COMMAND) down' EXIT;)
 
-.PHONY: help build test check test-all fmt lint doc api deny units ansible unit schema cases lab lab-test crash-matrix topologies doctor-matrix soak cilium-test drill-matrix monitoring-test rules demo demo-down web-test web-shots bench-page bench-bringup bench-failover bench-etcd bench-overhead bench-upgrade upgrade-chain restore-matrix bench-backup bench-apply bench-agent bench-storm bench-storm-lab bench-enrol bench-fleet bench-rollout fleet measured bench-large bench-ansible sim fuzz mac packages packages-check release release-test agent-deb vm-test
+.PHONY: help help-all stories runner build test check test-all fmt lint doc api deny units ansible unit schema cases lab lab-test crash-matrix topologies doctor-matrix soak cilium-test drill-matrix monitoring-test rules demo demo-down web-test web-shots bench-page bench-bringup bench-failover bench-etcd bench-overhead bench-upgrade upgrade-chain restore-matrix bench-backup bench-apply bench-agent bench-storm bench-storm-lab bench-enrol bench-fleet bench-rollout fleet measured bench-large bench-ansible sim fuzz mac packages packages-check release release-test agent-deb vm-test
+
+TARGETS = sed -n 's/^\#\# /\n/p; s/^\([a-z-]*\):.*\#\# /  \1\t/p' | tail -n +2 | expand -t 20
 
 help:
-	@sed -n 's/^## /\n/p; s/^\([a-z-]*\):.*## /  \1\t/p' $(MAKEFILE_LIST) | tail -n +2 | expand -t 20
+	@sed '/^## Parts of these/,$$d' $(MAKEFILE_LIST) | $(TARGETS)
 
 ## Every day
 
@@ -38,7 +42,7 @@ YEARS = cluster_lasts_three_unattended_years
 test: ## unit tests, the simulation, and the programs over mutual TLS (Rust and a C compiler)
 	cargo test $(CARGO_FLAGS) $(if $(CI),,-- --skip $(YEARS))
 
-check: fmt lint doc api units rules ansible ## formatting, clippy, shellcheck, Biome, Ruff, mypy, rustdoc, the public Rust API, systemd units and alerting rules
+check: fmt lint doc api units rules ansible runner ## formatting, clippy, shellcheck, Biome, Ruff, mypy, rustdoc, the public Rust API, systemd units and alerting rules
 
 web-test: ## the page in Chromium, which it installs; LAB=1 against real nodes (Debian)
 	$(if $(LAB),$(MAKE) lab STORY=web,WEB_SCRIPT=check $(IN_CHROMIUM))
@@ -53,17 +57,23 @@ demo: ## six bare nodes become a cluster on this machine (root, Debian)
 demo-down: ## ends the demo's nodes and its page, and removes their state
 	tests/lab/demo down
 
-lab: agent-deb ## one story on real nodes: STORY=settings; KEEP=1 leaves the nodes (root, Debian)
-	$(LAB_ENV) tests/lab/play $(STORY)
+stories: ## the tests on real nodes, with their last results; SINCE=COMMIT those that have not passed since
+	@tests/lab/run $(if $(SINCE),missing $(SINCE),list $(STORY))
 
-lab-test: agent-deb ## kubeadm and kubectl judge our files, and real nodes play the stories; ALL=1 every one (root, Debian)
+lab: agent-deb ## tests on real nodes: STORY=restraint; ONLY=copy,unit for some parts; KEEP=1 leaves the nodes (root, Debian)
+	$(PLAY) $(STORY)
+
+lab-test: agent-deb ## kubeadm and kubectl judge our files, and real nodes play an hour of tests; ALL=1 every one (root, Debian)
 	tests/lab/validate
 	$(LAB_COMMAND) prepare
 	tests/kubectl/ask "$$($(LAB_COMMAND) bin kubectl)"
-	$(LAB_ENV) tests/lab/play
+	$(if $(ALL),$(PLAY) --all,$(LAB_ENV) tests/lab/run ci)
 
 packages: ## quorate and quorate-agent as .deb and .rpm, in target/packages (Rust and Go)
 	packaging/build
+
+help-all: ## all targets: linters, long tests, releases and benchmarks
+	@cat $(MAKEFILE_LIST) | $(TARGETS)
 
 ## Parts of these
 
@@ -100,6 +110,10 @@ ansible: ## the recorded answers of ansible-inventory are still its answers; SEE
 	head -n 40 target/ansible.jsonl | cmp - tests/ansible/answers.jsonl
 	$(if $(SEEDS),ANSIBLE_ANSWERS=$(abspath target/ansible.jsonl) cargo test $(CARGO_FLAGS) --lib import::tests::ansible)
 
+runner: ## the tests of the lab's runner, and that its catalogue has all tests
+	cd tests/lab && python3 -B -m unittest --quiet runner.test_runner
+	tests/lab/run check
+
 sim: ## the simulation alone, optimised, with 20,000 cases; SEEDS=n for more of it
 	QUORATE_SEEDS=$(or $(SEEDS),122) cargo test $(FAST) --test all killed_runs -- --nocapture
 	cargo test $(FAST) --test all sim:: -- --nocapture --skip killed_runs
@@ -112,7 +126,7 @@ release: ## signed repositories for apt and dnf, quorate for any Linux and for m
 
 release-test: ## the stories `installed` and `released` with the packages of `make release`, or of DIST=DIRECTORY (root, Debian)
 	packaging/unpack $(or $(DIST),target/dist) target/unpacked
-	DIST=$(abspath $(or $(DIST),target/dist)) QUORATE_BIN=$(abspath target/unpacked) tests/lab/play $(or $(STORY),installed released)
+	DIST=$(abspath $(or $(DIST),target/dist)) QUORATE_BIN=$(abspath target/unpacked) tests/lab/run play $(or $(STORY),installed released)
 
 mac: ## quorate compiles and links for macOS on Apple silicon; the program cannot run here
 	packaging/mac
@@ -121,7 +135,7 @@ packages-check: ## the packages, lintian, rpmlint, the same bytes again, install
 	packaging/check
 
 test-all: export ALL := 1
-test-all: test sim check web-test lab-test crash-matrix ## all tests, all stories and the whole crash matrix (root, Debian, hours)
+test-all: test sim check web-test lab-test ## all tests, with the whole catalogue of the lab (root, Debian, a day)
 
 deny: ## licences, sources and duplicate versions of all crates, with cargo-deny; `make test` checks the same with less
 	command -v cargo-deny >/dev/null || cargo install --locked cargo-deny
@@ -138,39 +152,38 @@ fuzz: ## every reader of strangers' bytes, for SECONDS_EACH=n (60) each (needs c
 	SECONDS_EACH=$(or $(SECONDS_EACH),60) tests/fuzz/run
 
 crash-matrix: agent-deb ## everything is killed at every moment, on real nodes; PARTS="operations node" for some of it (root, Debian, two hours)
-	cargo build $(CARGO_FLAGS) --bin crash-matrix
-	$(DOWN_AFTER) $(LAB_ENV) $(BIN)/crash-matrix $(PARTS)
+	$(PLAY_WORDS) crash-matrix
 
 cases: agent-deb ## specifications and machines that people have met, from tests/cases (root, Debian, a quarter of an hour)
-	$(LAB_ENV) tests/lab/matrix cases::
+	cargo test $(CARGO_FLAGS) --test all cases::
+	$(PLAY) cases cases-matrix
 
-topologies: agent-deb ## clusters of different shapes and versions, each broken once; ONLY="v1.37.2 rpm::" for some (root, Debian, hours)
-	$(LAB_ENV) tests/lab/topologies $(ONLY)
+topologies: agent-deb ## clusters of different shapes and versions, each broken once; ONLY=v1.37.2,rpm for some (root, Debian, hours)
+	$(PLAY_WORDS) topologies balancers external_etcd node_local rpm
 
 doctor-matrix: agent-deb ## `quorate doctor` has to name provoked failures, and `quorate repair` to end them; ONLY=kubelet,VRRP for some (root, Debian, over an hour)
-	$(LAB_ENV) tests/lab/matrix doctor::matrix
+	$(PLAY) doctor-matrix
 
 soak: agent-deb ## pairs of faults on a cluster with tenants, and `quorate repair`; ROUNDS=30 from SEED=1 (root, Debian, hours)
-	SEED=$(or $(SEED),1) ROUNDS=$(or $(ROUNDS),30) $(LAB_ENV) tests/lab/play soak
+	$(PLAY) --rounds $(or $(ROUNDS),30) --seed $(or $(SEED),1) soak
 
 cilium-test: agent-deb ## Cilium, built from its Go module, replaces kube-proxy and enforces a NetworkPolicy (root, Debian, half an hour)
-	$(LAB_ENV) tests/lab/matrix cilium::
+	$(PLAY) cilium
 
 drill-matrix: agent-deb ## each fault of `quorate drill`, also with a killed coordinator; ONLY=reboot for some (root, Debian, half an hour)
-	$(LAB_ENV) tests/lab/matrix drill::matrix
+	$(PLAY) drill-matrix
 
 monitoring-test: agent-deb ## Prometheus and Alertmanager watch a cluster during faults; ONLY=none,alarm for some (root, Debian, three quarters of an hour)
-	$(LAB_ENV) tests/lab/matrix monitoring::
+	$(PLAY) monitoring
 
 vm-test: agent-deb ## a virtual machine's first boot: cloud-init, the .deb, enrolment, real kernel modules (root, Debian); WHOLE=1 to a cluster, and to a worker
-	$(LAB_ENV) tests/vm/first-boot $(if $(WHOLE),cluster)
-	$(if $(WHOLE),$(LAB_ENV) tests/vm/first-boot worker)
+	$(PLAY) $(if $(WHOLE),vm-cluster,first-boot)
 
 upgrade-chain: agent-deb ## upgrades from v1.30 to v1.37, and one with failures in the middle; ONLY=adopted for some (root, Debian, hours)
-	$(LAB_ENV) tests/lab/upgrade-chain $(ONLY)
+	$(PLAY_WORDS) upgrade-chain
 
-restore-matrix: agent-deb ## etcd is restored after each kind of loss, while everything is killed; ONLY=restore_matrix::external for some (root, Debian, an hour)
-	$(LAB_ENV) tests/lab/topologies $(or $(ONLY),$(RESTORES))
+restore-matrix: agent-deb ## etcd is restored after each kind of loss, while everything is killed; ONLY=external for some (root, Debian, an hour)
+	$(PLAY_WORDS) restore-matrix
 
 ## Benchmarks
 

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# A copy of all nodes' disks and of the site, from which each round of a benchmark starts.
+# A copy of all nodes' disks and of the site, from which a story or a round of a benchmark starts.
 
 # Both leave the nodes off.
 save_checkpoint() { copy_disks "$QUORATE_LAB" "$QUORATE_LAB/checkpoint"; }
@@ -9,8 +9,8 @@ restore_checkpoint() { copy_disks "$QUORATE_LAB/checkpoint" "$QUORATE_LAB"; }
 # for their gigabytes.
 copy_disks() {
     local nodes
-    mapfile -t nodes < <(node_names)
-    side_by_side node_unmount "${nodes[@]}"
+    mapfile -t nodes < <(ls "$QUORATE_LAB/nodes" 2>/dev/null)
+    if ((${#nodes[@]} > 0)); then side_by_side node_unmount "${nodes[@]}"; fi
     rm -rf --one-file-system "${2:?}"/{nodes,site}
     mkdir -p "$2"
     cp --archive --link "$1"/{nodes,site} "$2"

@@ -4,6 +4,8 @@
 
 QUORATE_CACHE=${QUORATE_CACHE:-/var/cache/quorate}
 QUORATE_LAB=${QUORATE_LAB:-/var/lib/quorate-lab}
+# Saved clusters are beside the nodes, because they share files by hard links.
+SAVED=$QUORATE_LAB-saved
 
 KUBERNETES=${KUBERNETES:-v1.33.4}
 # The versions to which tests can upgrade: the next minor version, and a patch version of that.
@@ -58,6 +60,7 @@ etcd-3 10.77.0.33 spare
 etcd-4 10.77.0.34 spare
 etcd-5 10.77.0.35 spare
 etcd-6 10.77.0.36 spare
+etcd-7 10.77.0.37 spare
 rpm-1 10.77.0.41 spare
 lb-13 10.77.0.51 spare
 cp-13 10.77.0.52 spare

@@ -12,11 +12,13 @@ const CHART: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/lab/addons/store");
 const GOOD: &str = "values: {settings: {mode: node}}";
 const BAD: &str = "values: {settings: {mode: node, harmful: enabled}, extra: true, port: 99999}";
 
-/// Returns the smallest cluster on which this part can be played.
-pub(crate) fn small_cluster() -> Cluster {
+#[test]
+#[ignore = "needs the lab"]
+fn release_survives_changes_on_a_small_cluster() {
     lab().lab(&["prepare"]);
     let helm = format!("  helm: {}  nodes:\n", lab().lab(&["helm"]));
-    Cluster::of(&["lb-1", "cp-1", "worker-1"], &[], &[("  nodes:\n", &helm)])
+    let nodes = ["lb-1", "cp-1", "worker-1"];
+    release_survives_changes(&Cluster::saved_of(&nodes, &[], &[("  nodes:\n", &helm)]));
 }
 
 pub(crate) fn release_survives_changes(cluster: &Cluster) {

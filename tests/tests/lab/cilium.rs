@@ -17,7 +17,7 @@ const LIMIT: Duration = Duration::from_mins(2);
 #[test]
 #[ignore = "needs the lab"]
 fn network_policy_blocks() {
-    let cluster = Cluster::kept().unwrap_or_else(specified);
+    let cluster = Cluster::continued(specified);
     cluster.must(&["apply"]);
     cluster.is_as_specified();
     cluster.lab.write_kubeconfig(&cluster.spec());

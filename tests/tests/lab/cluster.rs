@@ -30,29 +30,7 @@ pub(crate) struct Cluster {
     pub(crate) lab: Lab,
 }
 
-/// A part of a story, with the name by which `ONLY` selects it.
-pub(crate) type Part = (&'static str, fn(&Cluster));
-
 impl Cluster {
-    /// Returns the cluster that an earlier run has kept, if `ONLY` continues a story.
-    pub(crate) fn kept() -> Option<Self> {
-        let kept = Self { lab: lab() };
-        (std::env::var_os("ONLY").is_some() && kept.spec().exists()).then_some(kept)
-    }
-
-    /// Returns the running cluster if it matches the unedited sample, or brings one up.
-    pub(crate) fn ready() -> Self {
-        let cluster = Self { lab: lab() };
-        let sample = cluster.lab.lab(&["sample"]);
-        let is_sample = fs::read_to_string(cluster.spec()).is_ok_and(|spec| spec == sample);
-        if !is_sample || !cluster.quorate(&["verify"]).status.success() {
-            cluster.lab.lab(&["down"]);
-            assert!(cluster.lab.command("demo").status().unwrap().success(), "make demo");
-        }
-        cluster.lab.write_kubeconfig(&cluster.spec());
-        cluster
-    }
-
     /// Brings up a cluster of these nodes, with an edited sample of cluster.yaml. The spare nodes
     /// are only enrolled.
     pub(crate) fn of(nodes: &[&str], spare: &[&str], edits: &[(&str, &str)]) -> Self {
@@ -70,35 +48,6 @@ impl Cluster {
         cluster.lab.start_bare(&[nodes, spare].concat());
         fs::copy(cluster.lab.specify(nodes), cluster.spec()).unwrap();
         cluster
-    }
-
-    /// Returns a cluster with a stacked etcd and HAProxy, which survives the loss of any machine.
-    pub(crate) fn redundant_stacked() -> Self {
-        Self::redundant(&["cp-1", "cp-2", "cp-3"], "etcd: stacked", "haproxy")
-    }
-
-    /// Returns the same with an external etcd and nginx.
-    pub(crate) fn redundant_external() -> Self {
-        let etcd = external_etcd(&lab());
-        Self::redundant(&["etcd-1", "etcd-2", "etcd-3", "cp-1", "cp-2"], &etcd, "nginx")
-    }
-
-    /// Uses the running cluster if it has this shape.
-    fn redundant(nodes: &[&str], etcd: &str, program: &str) -> Self {
-        let balancer = format!("loadBalancer: {{{program}: {{}}, virtualIP: {{}}}}\n");
-        let running = Self { lab: lab() };
-        let spec = fs::read_to_string(running.spec()).unwrap_or_default();
-        let has_shape = [etcd, &balancer].iter().chain(nodes).all(|text| spec.contains(text));
-        if has_shape && running.quorate(&["apply"]).status.success() {
-            running.lab.write_kubeconfig(&running.spec());
-            return running;
-        }
-        let edits = [
-            ("etcd: stacked", etcd),
-            ("endpoint: {host: 10.77.0.10,", "endpoint: {host: 10.77.0.100,"),
-            ("loadBalancer: haproxy\n", &balancer),
-        ];
-        Self::of(&[&["lb-1", "lb-2"], nodes, &["worker-1"]].concat(), &[], &edits)
     }
 
     pub(crate) fn spec(&self) -> PathBuf {
@@ -137,7 +86,7 @@ impl Cluster {
     /// Kills the second control plane, and checks the longest gap between what is watched.
     pub(crate) fn survives_loss(&self, watched: &str, longest: Duration) {
         let gap = self.lose("cp-2", watched);
-        println!("longest gap between {watched} {:.3} s", gap.as_secs_f64());
+        println!("| longest gap between {watched} | {:.3} s |", gap.as_secs_f64());
         assert!(gap < longest, "a gap of {gap:?} between {watched}");
         self.is_as_specified();
     }
@@ -274,11 +223,6 @@ pub(crate) fn until<T>(limit: Duration, mut look: impl FnMut() -> Option<T>) -> 
         }
         std::thread::sleep(Duration::from_secs(1));
     }
-}
-
-/// Returns whether `ONLY`, a list with commas, is not set or has a part of this name.
-pub(crate) fn is_selected(name: &str) -> bool {
-    std::env::var("ONLY").ok().is_none_or(|only| only.split(',').any(|part| name.contains(part)))
 }
 
 /// Returns the first node of a heading such as `cp-[1-3], worker-1 (4 nodes)` or `all 6 nodes`.

@@ -8,9 +8,10 @@ use std::time::{Duration, Instant};
 use quorate_tests::lab::text;
 use serde_json::Value;
 
-use crate::cluster::{Cluster, is_selected, until};
+use crate::cluster::{Cluster, until};
 use crate::failures::{Case, EXTERNAL, STACKED};
 use crate::inventory::Inventory;
+use crate::parts::{conclude, selected};
 
 /// An API server takes up to a minute to end, and only then its successor can fail.
 const NAMED_WITHIN: Duration = Duration::from_secs(90);
@@ -147,41 +148,39 @@ fn play(cluster: &Cluster, case: &Case) -> (bool, String) {
     let row = format!(
         "| {name} | `{cause}` | {named} | {before} | {longest:.1} s | {contradictions} | {repaired} |"
     );
-    println!("{row}, healthy after {} s", began.elapsed().as_secs());
+    println!("healthy after {} s", began.elapsed().as_secs());
     (has_passed, row)
 }
 
 /// Does the same, and adds what was lost of the administrator's work.
-fn play_and_compare(cluster: &Cluster, case: &Case, inventory: &mut Inventory) -> (bool, String) {
+fn play_and_compare(cluster: &Cluster, case: &Case) -> (bool, String) {
+    let mut inventory = Inventory::of(cluster);
     let (has_passed, row) = play(cluster, case);
     let lost = inventory.take_again(cluster);
-    println!("lost: {lost:?}");
     (has_passed && lost.is_empty(), format!("{row} {} |", lost.join("; ")))
 }
 
-/// Plays the cases on a cluster that was edited by hand. It has to be found healthy three times before.
-fn play_all(cluster: &Cluster, cases: &[Case]) -> Vec<(bool, String)> {
-    cluster.add_handiwork();
+/// Returns whether three diagnoses find nothing in time, and the row of the table.
+fn play_nothing(cluster: &Cluster) -> (bool, String) {
     let healthy = [(); 3].map(|()| Diagnosis::of(cluster));
     cluster.quorate(&["doctor"]);
-    let longest = healthy.iter().map(|it| it.took).max().unwrap();
+    let longest = healthy.iter().map(|diagnosis| diagnosis.took).max().unwrap();
     let has_passed = healthy.iter().all(Diagnosis::is_clean) && longest < LIMITS[0];
-    let found: usize = healthy.iter().map(|it| it.causes().len()).sum();
-    let row = format!("| none | | | {found} | | {:.1} s | | | |", longest.as_secs_f64());
-    let mut inventory = Inventory::of(cluster);
-    let cases = cases.iter().filter(|case| is_selected(case.name));
-    std::iter::once((has_passed, row))
-        .chain(cases.map(|case| play_and_compare(cluster, case, &mut inventory)))
-        .collect()
+    let found: usize = healthy.iter().map(|diagnosis| diagnosis.causes().len()).sum();
+    (has_passed, format!("| none | | | {found} | | {:.1} s | | | |", longest.as_secs_f64()))
 }
 
-/// Prints a table, and checks that all its rows have passed.
-pub(crate) fn conclude(headings: &[&str], rows: &[(bool, String)]) {
-    println!("\n| {} |\n{}|", headings.join(" | "), "|---".repeat(headings.len()));
-    rows.iter().for_each(|(_, row)| println!("{row}"));
-    let failed = rows.iter().filter(|(has_passed, _)| !has_passed).count();
-    println!("\n{} passed, {failed} failed", rows.len() - failed);
-    assert_eq!(failed, 0);
+/// Plays the selected case on a cluster that was edited by hand.
+fn matrix(cases: &[Case], start: fn() -> Cluster) {
+    let failures = cases.iter().map(|case| (case.name, Some(case)));
+    let case = selected(std::iter::once(("none", None)).chain(failures));
+    let cluster = Cluster::continued(|| {
+        let cluster = start();
+        cluster.add_handiwork();
+        cluster
+    });
+    let row = case.map_or_else(|| play_nothing(&cluster), |case| play_and_compare(&cluster, case));
+    conclude(&HEADINGS, &[row]);
 }
 
 const HEADINGS: [&str; 9] = [
@@ -229,13 +228,11 @@ fn bundle_has_no_secrets() {
 #[test]
 #[ignore = "an hour: make doctor-matrix"]
 fn matrix_of_stacked_etcd() {
-    let cluster = Cluster::redundant_stacked();
-    conclude(&HEADINGS, &play_all(&cluster, STACKED));
+    matrix(STACKED, Cluster::redundant_stacked);
 }
 
 #[test]
 #[ignore = "ten minutes: make doctor-matrix"]
 fn matrix_of_external_etcd() {
-    let cluster = Cluster::redundant_external();
-    conclude(&HEADINGS, &play_all(&cluster, EXTERNAL));
+    matrix(EXTERNAL, Cluster::redundant_external);
 }

@@ -8,8 +8,9 @@ use quorate::drill::DrillReport;
 use quorate_proto::drill::Fault;
 use quorate_tests::lab::text;
 
-use crate::cluster::{Cluster, is_selected, until};
-use crate::doctor::{await_health, conclude};
+use crate::cluster::{Cluster, until};
+use crate::doctor::await_health;
+use crate::parts::{conclude, selected};
 
 /// The nodes that a drill may reboot.
 const PLANES: [&str; 3] = ["cp-1", "cp-2", "cp-3"];
@@ -92,17 +93,15 @@ fn play(cluster: &Cluster, fault: Fault) -> (bool, String) {
     );
     let ends = ends_without_coordinator(cluster, fault, || ());
     let row = format!("| `{fault}` | {figures} | {} |", if ends { "yes" } else { "no" });
-    println!("{row}");
     (output.status.success() && ends, row)
 }
 
-fn matrix(cluster: &Cluster) {
+fn matrix(start: fn() -> Cluster) {
+    let fault = selected(Fault::ALL.iter().map(|&fault| (fault.id(), fault)));
+    let cluster = &Cluster::continued(start);
     await_health(cluster).unwrap();
-    let faults = Fault::ALL.iter().filter(|fault| is_selected(fault.id()));
-    let rows = faults.map(|&fault| {
-        let play = || play(cluster, fault);
-        if fault == Fault::Reboot { booting(cluster, play) } else { play() }
-    });
+    let play = || play(cluster, fault);
+    let row = if fault == Fault::Reboot { booting(cluster, play) } else { play() };
     let headings = [
         "fault",
         "node",
@@ -113,21 +112,19 @@ fn matrix(cluster: &Cluster) {
         "recovery",
         "ends after kill -9",
     ];
-    conclude(&headings, &rows.collect::<Vec<_>>());
+    conclude(&headings, &[row]);
 }
 
 #[test]
 #[ignore = "a quarter of an hour: make drill-matrix"]
 fn matrix_of_stacked_etcd() {
-    let cluster = Cluster::redundant_stacked();
-    matrix(&cluster);
+    matrix(Cluster::redundant_stacked);
 }
 
 #[test]
 #[ignore = "a quarter of an hour: make drill-matrix"]
 fn matrix_of_external_etcd() {
-    let cluster = Cluster::redundant_external();
-    matrix(&cluster);
+    matrix(Cluster::redundant_external);
 }
 
 /// A second drill, the end of the agent, and a power failure, each during a fault.

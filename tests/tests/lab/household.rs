@@ -13,15 +13,6 @@ const PROXY_STRATEGY: &str =
 const SECRET_BYTES: usize = 600_000;
 
 impl Cluster {
-    /// Returns the cluster of the sample, with tenants.
-    pub(crate) fn lived_in() -> Self {
-        let cluster = Self::ready();
-        if cluster.typed("get namespace shop --ignore-not-found").is_empty() {
-            cluster.move_in();
-        }
-        cluster
-    }
-
     pub(crate) fn move_in(&self) {
         self.in_node(
             "cp-2",

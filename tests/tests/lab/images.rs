@@ -12,7 +12,7 @@ const PATIENCE: Duration = Duration::from_secs(180);
 #[test]
 #[ignore = "needs the lab"]
 fn imported_images_survive_disk_pressure() {
-    let cluster = Cluster::of(&["lb-1", "cp-1", "worker-1", "worker-2"], &[], &[]);
+    let cluster = Cluster::saved_of(&["lb-1", "cp-1", "worker-1", "worker-2"], &[], &[]);
     // The containerd of worker-1 ignores pins, and that of worker-2 honours them.
     let imports_again =
         |node| cluster.lab.in_node(node, &["systemctl", "is-active", "quorate-images"]);

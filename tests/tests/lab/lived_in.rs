@@ -1,12 +1,12 @@
-//! Every procedure of day 2 on a cluster with tenants, under an observer. `ONLY=upgrade,restore`
-//! plays some of them, on the running cluster if `KEEP=1` has kept one.
+//! Every procedure of day 2 on a cluster with tenants, under an observer.
 
 use std::process::Output;
 
 use quorate_tests::lab::{FIRST, NEXT_MINOR, text};
 
-use crate::cluster::{Cluster, Part, WORKERS, is_selected};
+use crate::cluster::{Cluster, WORKERS};
 use crate::observer::observe;
+use crate::parts::{Part, selected};
 
 const PARTS: [Part; 7] = [
     ("registration", deleted_node_returns),
@@ -23,13 +23,11 @@ const KUBELET_PKI: &str = "/var/lib/kubelet/pki";
 #[test]
 #[ignore = "needs the lab"]
 fn tenants_are_not_harmed_by_any_procedure() {
-    let cluster = Cluster::kept().unwrap_or_else(Cluster::lived_in);
-    for (name, play) in PARTS.into_iter().filter(|(name, _)| is_selected(name)) {
-        println!("== {name}");
-        play(&cluster);
-        cluster.must(&["verify"]);
-        cluster.has_edits();
-    }
+    let play = selected(PARTS);
+    let cluster = Cluster::continued(Cluster::lived_in);
+    play(&cluster);
+    cluster.must(&["verify"]);
+    cluster.has_edits();
 }
 
 /// Runs a command under the observer, and returns its output.

@@ -1,5 +1,5 @@
-//! Tests on real nodes with the real kubeadm, which take minutes. `make lab STORY=name` runs one of
-//! them. They share the cluster of `make demo` if the previous test has left it as in the sample.
+//! Tests on real nodes with the real kubeadm, which take minutes. tests/lab/catalogue.toml lists
+//! them, and `tests/lab/run` starts them.
 
 #![expect(
     clippy::unwrap_used,
@@ -42,6 +42,7 @@ mod node_local;
 mod observer;
 mod offline;
 mod pairs;
+mod parts;
 mod production;
 mod readme;
 mod rejoin;
@@ -54,6 +55,7 @@ mod restraint;
 mod rpm;
 mod runbook;
 mod runbooks;
+mod saved;
 mod server;
 mod service;
 mod settings;

@@ -1,5 +1,6 @@
 //! Nodes reboot, or a person works on their machines, with a writing client.
 
+use std::fs;
 use std::io::{BufRead as _, BufReader};
 use std::process::Stdio;
 use std::thread;
@@ -7,7 +8,8 @@ use std::time::{Duration, Instant};
 
 use quorate_tests::lab::{Watch, Watcher, text};
 
-use crate::cluster::{CONTROL_PLANES, Cluster, Part, WORKERS, is_selected};
+use crate::cluster::{CONTROL_PLANES, Cluster, WORKERS};
+use crate::parts::{Part, selected};
 
 const PARTS: [Part; 3] =
     [("reboot", reboot_all), ("drains", workers_drain_themselves), ("off", switch_off)];
@@ -26,10 +28,8 @@ systemctl daemon-reload";
 #[test]
 #[ignore = "needs the lab"]
 fn cluster_serves_during_maintenance() {
-    let cluster = Cluster::lived_in();
-    for (_, part) in PARTS.iter().filter(|(name, _)| is_selected(name)) {
-        part(&cluster);
-    }
+    let play = selected(PARTS);
+    play(&Cluster::continued(Cluster::lived_in));
 }
 
 /// Reboots all nodes but the only load balancer, one control plane after the other.
@@ -57,7 +57,7 @@ fn reboot_all(cluster: &Cluster) {
 
 /// Both workers may drain, as the control planes accept pods, but a budget holds the second one.
 fn workers_drain_themselves(cluster: &Cluster) {
-    if !is_selected("reboot") {
+    if !fs::read_to_string(cluster.spec()).unwrap().contains(TWO_AT_A_TIME.1) {
         cluster.edit(&[TWO_AT_A_TIME]);
     }
     cluster.edit(&[("roles: [control-plane]", "roles: [control-plane], taints: []")]);

@@ -11,9 +11,10 @@ use quorate_proto::diagnosis::Cause;
 use quorate_tests::lab::text;
 use serde_json::Value;
 
-use crate::cluster::{Cluster, is_selected, until};
-use crate::doctor::{await_health, conclude};
+use crate::cluster::{Cluster, until};
+use crate::doctor::await_health;
 use crate::failures::{Case, case};
+use crate::parts::{conclude, selected};
 
 const FILES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../packaging/monitoring");
 const PROMETHEUS: &str = "127.0.0.1:19090";
@@ -45,6 +46,21 @@ const DRILLED: [(&str, &str, &[&str]); 4] = [
         ],
     ),
     ("kubelet-stopped", "260s", &["ControlPlaneNotReady"]),
+];
+
+/// Causes faults, and returns whether each alert has fired, with its row of the table.
+type Faults = fn(&Cluster) -> Vec<(bool, String)>;
+
+const PARTS: [(&str, Faults); 9] = [
+    ("none", |_| of_health()),
+    (DRILLED[0].0, |cluster| drilled(cluster, DRILLED[0])),
+    (DRILLED[1].0, |cluster| drilled(cluster, DRILLED[1])),
+    (DRILLED[2].0, |cluster| drilled(cluster, DRILLED[2])),
+    ("quorum", of_quorum),
+    ("alarm", of_alarm),
+    ("leader", of_leader),
+    (DRILLED[3].0, |cluster| drilled(cluster, DRILLED[3])),
+    ("nodes", of_nodes),
 ];
 
 /// A server, which ends when this is dropped.
@@ -146,7 +162,6 @@ fn expect(fault: &str, alerts: &[&str]) -> Vec<(bool, String)> {
             .get(alert)
             .map_or_else(|| "no".to_owned(), |it| format!("{state} after {} s", it.as_secs()));
         let row = format!("| {alert} | {fault} | {} s | {result} |", wait_s(alert));
-        println!("{row}");
         (seen.get(alert).is_some_and(|after| *after <= limit(alert)), row)
     };
     alerts.iter().map(row).collect()
@@ -156,9 +171,6 @@ fn drilled(
     cluster: &Cluster,
     (fault, duration, alerts): (&str, &str, &[&str]),
 ) -> Vec<(bool, String)> {
-    if !is_selected(fault) {
-        return Vec::new();
-    }
     await_health(cluster).unwrap();
     let args = ["drill", "--yes", "--fault", fault, "--duration", duration];
     let mut drill = cluster.lab.quorate(&cluster.spec(), &args).spawn().unwrap();
@@ -169,9 +181,6 @@ fn drilled(
 
 /// Provokes failures together, and waits for their alerts.
 fn provoked(cluster: &Cluster, name: &str, cases: &[Case], alerts: &[&str]) -> Vec<(bool, String)> {
-    if !is_selected(name) {
-        return Vec::new();
-    }
     await_health(cluster).unwrap();
     cases.iter().for_each(|case| case.provoke(cluster));
     let rows = expect(name, alerts);
@@ -259,7 +268,8 @@ fn of_health() -> Vec<(bool, String)> {
 #[test]
 #[ignore = "three quarters of an hour: make monitoring-test"]
 fn alerts_fire_and_resolve() {
-    let cluster = Cluster::redundant_stacked();
+    let provoke = selected(PARTS);
+    let cluster = Cluster::continued(Cluster::redundant_stacked);
     let nodes = ["lb-1", "lb-2", "cp-1", "cp-2", "cp-3", "worker-1"];
     nodes.iter().for_each(|node| drop(cluster.in_node(node, SETTINGS)));
     assert!(cluster.lab.script("prometheus", &["promtool", "--version"]).status.success());
@@ -270,17 +280,7 @@ fn alerts_fire_and_resolve() {
     let scrape = cluster.lab.in_node("cp-1", &["curl", "-s", "http://127.0.0.1:7445/metrics"]);
     println!("{}", text(&scrape));
 
-    let mut rows = if is_selected("none") { of_health() } else { Vec::new() };
-    let [slow, balancer, cut, kubelet] = DRILLED;
-    for fault in [slow, balancer, cut] {
-        rows.extend(drilled(&cluster, fault));
-    }
-    for faults in [of_quorum, of_alarm, of_leader] {
-        rows.extend(faults(&cluster));
-    }
-    rows.extend(drilled(&cluster, kubelet));
-    rows.extend(of_nodes(&cluster));
-
+    let mut rows = provoke(&cluster);
     until(RESOLVED_WITHIN, || (active().is_empty() && firing().is_empty()).then_some(()));
     let left = &active() | &firing();
     rows.push((left.is_empty(), format!("| all | repaired | | not resolved: {} |", left.len())));

@@ -1,5 +1,5 @@
 //! A procedure stops halfway, then etcd loses its quorum. The printed hints lead to a verified
-//! cluster. `ONLY=upgrade,join` plays some parts, on the running cluster if `KEEP=1` has kept one.
+//! cluster.
 
 use std::fs;
 use std::time::Duration;
@@ -9,7 +9,8 @@ use quorate_proto::Event;
 use quorate_proto::goal::Kind;
 use quorate_tests::lab::{FIRST, NEXT_MINOR, Run, text};
 
-use crate::cluster::{CONTROL_PLANES, Cluster, Part, is_selected, until};
+use crate::cluster::{CONTROL_PLANES, Cluster, until};
+use crate::parts::{Part, selected};
 use crate::runbook::Runbook;
 use crate::runbooks::FULL_ETCD;
 
@@ -26,13 +27,11 @@ const LIMIT: Duration = Duration::from_mins(3);
 #[test]
 #[ignore = "needs the lab"]
 fn hints_lead_out_of_two_troubles() {
+    let play = selected(PARTS);
     let nodes = ["lb-1", "cp-1", "cp-2", "cp-3", "worker-1"];
-    let cluster = Cluster::kept()
-        .unwrap_or_else(|| Cluster::of(&nodes, &["worker-2"], &[("  kubeadm:\n", QUOTA)]));
-    for (name, play) in PARTS.into_iter().filter(|(name, _)| is_selected(name)) {
-        println!("== {name}");
-        play(&cluster);
-    }
+    let cluster =
+        Cluster::continued(|| Cluster::saved_of(&nodes, &["worker-2"], &[("  kubeadm:\n", QUOTA)]));
+    play(&cluster);
 }
 
 fn full_etcd_is_backed_up_and_repaired(cluster: &Cluster) {

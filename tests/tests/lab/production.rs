@@ -1,7 +1,5 @@
-//! A hardened cluster with patches, pools and add-ons is edited, upgraded, and loses its settings again.
-//! `ONLY=edit,upgrade` plays some parts, on the running cluster if `KEEP=1` has kept one. Each part
-//! needs those before it. `ONLY=charts` alone has a small cluster, and `ONLY=adopt` plays the
-//! adoption of another one.
+//! A hardened cluster with patches, pools and add-ons is edited, upgraded, and loses its settings
+//! again.
 //!
 //! Nodes share the kernel of this machine. So pools only have parameters of the network, which
 //! belong to each node, and no modules.
@@ -15,7 +13,8 @@ use quorate_tests::lab::{FIRST, Lab, NEXT_MINOR, text};
 
 use crate::adopt::adopted;
 use crate::charts;
-use crate::cluster::{CONTROL_PLANES, Cluster, Part, WORKERS, is_selected, lab, until};
+use crate::cluster::{CONTROL_PLANES, Cluster, WORKERS, lab, until};
+use crate::parts::{Part, selected};
 
 const PARTS: [Part; 6] = [
     ("hardened", cluster_is_hardened),
@@ -76,18 +75,11 @@ const STORAGE: &str = ", sysctls: {net.ipv4.tcp_keepalive_time: 601}, packages: 
 #[test]
 #[ignore = "needs the lab"]
 fn hardened_cluster_keeps_its_settings() {
-    if !PARTS.iter().any(|(name, _)| is_selected(name)) {
-        return;
-    }
+    let play = selected(PARTS);
     let of_machine = || SHARED.map(|name| fs::read_to_string(format!("/proc/sys/{name}")).unwrap());
     let before = of_machine();
-    let is_small = PARTS.iter().all(|(name, _)| is_selected(name) == (*name == "charts"));
-    let cluster =
-        Cluster::kept().unwrap_or_else(if is_small { charts::small_cluster } else { brought_up });
-    for (name, play) in PARTS.into_iter().filter(|(name, _)| is_selected(name)) {
-        println!("== {name}");
-        play(&cluster);
-    }
+    let cluster = Cluster::continued(brought_up);
+    play(&cluster);
     assert_eq!(of_machine(), before);
 }
 
@@ -321,9 +313,6 @@ fn removed_settings_are_undone(cluster: &Cluster) {
 #[test]
 #[ignore = "needs the lab"]
 fn cluster_with_patches_and_an_etcd_of_others_is_adopted() {
-    if !is_selected("adopt") {
-        return;
-    }
     let cluster = adopted(made_by_hand());
     let spec = fs::read_to_string(cluster.spec()).unwrap();
     for part in ["https://10.77.0.10:2379", "210m", "beacon", "leader-elect-retry-period"] {

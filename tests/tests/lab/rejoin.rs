@@ -1,5 +1,4 @@
 //! Nodes that are rebuilt in place, by `quorate node rejoin` and by `quorate repair`.
-//! `ONLY=moved,edit` plays some parts.
 
 use std::fs;
 use std::time::Duration;
@@ -7,8 +6,9 @@ use std::time::Duration;
 use quorate_tests::lab::{FIRST, NEXT_MINOR, Run, text};
 use serde_json::Value;
 
-use crate::cluster::{Cluster, Part, is_selected, until};
+use crate::cluster::{Cluster, until};
 use crate::failures::Case;
+use crate::parts::{Part, selected};
 
 const PARTS: [Part; 9] = [
     ("edit", pending_edit_is_neither_applied_nor_in_the_way),
@@ -27,13 +27,11 @@ const NOTICED: Duration = Duration::from_secs(120);
 #[test]
 #[ignore = "needs the lab"]
 fn nodes_are_rebuilt_in_place() {
-    let cluster = Cluster::kept().unwrap_or_else(Cluster::ready);
-    for (name, play) in PARTS.into_iter().filter(|(name, _)| is_selected(name)) {
-        println!("== {name}");
-        play(&cluster);
-        cluster.must(&["repair", "--yes"]);
-        cluster.must(&["verify"]);
-    }
+    let play = selected(PARTS);
+    let cluster = Cluster::continued(Cluster::ready);
+    play(&cluster);
+    cluster.must(&["repair", "--yes"]);
+    cluster.must(&["verify"]);
 }
 
 fn of_node(cluster: &Cluster, node: &str, path: &str) -> String {

@@ -29,14 +29,14 @@ impl Topology {
     fn stacked() -> Self {
         let members = ["cp-1", "cp-2", "cp-3"];
         let nodes = [&["lb-1", "worker-1"], &members[..]].concat();
-        Self { cluster: Cluster::of(&nodes, &[], &[]), members }
+        Self { cluster: Cluster::saved_of(&nodes, &[], &[]), members }
     }
 
     fn external() -> Self {
         let etcd = external_etcd(&lab());
         let members = ["etcd-1", "etcd-2", "etcd-3"];
         let nodes = [&["lb-1", "cp-1", "worker-1"], &members[..]].concat();
-        let cluster = Cluster::of(&nodes, &[], &[("etcd: stacked", &*etcd)]);
+        let cluster = Cluster::saved_of(&nodes, &[], &[("etcd: stacked", &*etcd)]);
         Self { cluster, members }
     }
 

@@ -1,5 +1,4 @@
 //! `quorate repair` changes only what is broken, on a cluster with an administrator's work.
-//! `ONLY=copy,runtime` plays some parts.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
@@ -9,9 +8,11 @@ use std::time::Duration;
 
 use quorate_tests::lab::{Run, text};
 
-use crate::cluster::{Cluster, Part, is_selected, until};
+use crate::cluster::{Cluster, until};
 use crate::failures::Case;
 use crate::inventory::Inventory;
+use crate::parts::{Part, selected};
+use crate::standard_tools::await_api_server;
 use crate::wrong_data::{await_verified, start_pods};
 
 const PARTS: [Part; 9] = [
@@ -33,16 +34,14 @@ const TWO_LOOKS: Duration = Duration::from_secs(12);
 #[test]
 #[ignore = "needs the lab"]
 fn repair_undoes_no_work() {
-    let cluster = Cluster::kept().unwrap_or_else(Cluster::lived_in);
+    let play = selected(PARTS);
+    let cluster = Cluster::continued(Cluster::lived_in);
     cluster.add_handiwork();
     let mut inventory = Inventory::of(&cluster);
-    for (name, play) in PARTS.into_iter().filter(|(name, _)| is_selected(name)) {
-        println!("== {name}");
-        play(&cluster);
-        await_verified(&cluster);
-        cluster.must(&["verify"]);
-        assert_eq!(inventory.take_again(&cluster), [""; 0]);
-    }
+    play(&cluster);
+    await_verified(&cluster);
+    cluster.must(&["verify"]);
+    assert_eq!(inventory.take_again(&cluster), [""; 0]);
 }
 
 /// Runs a repair that has to leave a problem, and returns its output.
@@ -101,9 +100,8 @@ fn node_in_maintenance_is_left_alone(cluster: &Cluster) {
     refers(cluster, &["cp-3"], "cp-3 is in maintenance");
     cluster.in_node("cp-3", "! systemctl is-enabled kubelet && ! systemctl is-active kubelet");
     start_pods(cluster, "cp-3");
+    await_api_server(cluster, "cp-3");
     cluster.must(&["node", "uncordon", "cp-3"]);
-    // The killed command has left its backend drained.
-    cluster.must(&["apply"]);
 }
 
 fn stopped_kubelet_of_a_cordoned_node_stays_stopped(cluster: &Cluster) {

@@ -1,10 +1,11 @@
 //! Causes the disasters of docs/runbooks, and runs the commands of their pages. `restore` has those
-//! that need a restore of etcd. `ONLY=etcd-damaged,network-split` selects pages.
+//! that need a restore of etcd.
 
 use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt as _;
 
-use crate::cluster::{CONTROL_PLANES, Cluster, is_selected};
+use crate::cluster::{CONTROL_PLANES, Cluster};
+use crate::parts::selected;
 use crate::runbook::{Runbook, home};
 
 /// The name of a page, and a function that causes its disaster and follows it.
@@ -55,40 +56,24 @@ pub(crate) const FULL_ETCD: &str = "export KUBECONFIG=/etc/kubernetes/admin.conf
 #[test]
 #[ignore = "needs the lab"]
 fn runbooks_repair_the_cluster() {
-    let disasters = selected(&OF_THE_DEMO);
-    if disasters.is_empty() {
-        assert!(!selected(&OF_A_SMALL_ETCD).is_empty(), "ONLY selects no runbook of this story");
-        return;
-    }
-    let cluster = Cluster::ready();
-    play(&cluster, &disasters);
+    let (name, follow) = selected_disaster(&OF_THE_DEMO);
+    let cluster = Cluster::continued(Cluster::ready);
+    follow(&cluster, Runbook::of(name));
     cluster.is_as_specified();
 }
 
-/// It leaves a small disk and a small quota, so the cluster is not reused.
 #[test]
 #[ignore = "needs the lab"]
 fn runbooks_make_space() {
-    let disasters = selected(&OF_A_SMALL_ETCD);
-    if disasters.is_empty() {
-        return;
-    }
+    let (name, follow) = selected_disaster(&OF_A_SMALL_ETCD);
     let quota = "  kubeadm:\n    extraArgs: {etcd: {quota-backend-bytes: 33554432}}\n";
     let nodes = [&["lb-1"], &CONTROL_PLANES[..]].concat();
-    let cluster = Cluster::of(&nodes, &[], &[("  kubeadm:\n", quota)]);
-    play(&cluster, &disasters);
-    cluster.lab.lab(&["down"]);
+    let cluster = Cluster::continued(|| Cluster::saved_of(&nodes, &[], &[("  kubeadm:\n", quota)]));
+    follow(&cluster, Runbook::of(name));
 }
 
-fn selected(disasters: &[Disaster]) -> Vec<Disaster> {
-    disasters.iter().copied().filter(|(name, _)| is_selected(name)).collect()
-}
-
-fn play(cluster: &Cluster, disasters: &[Disaster]) {
-    for (name, follow) in disasters {
-        println!("== {name}");
-        follow(cluster, Runbook::of(name));
-    }
+fn selected_disaster(disasters: &[Disaster]) -> Disaster {
+    selected(disasters.iter().map(|&disaster| (disaster.0, disaster)))
 }
 
 /// Takes nodes away with one command of the lab, and brings them back with another.

@@ -1,9 +1,8 @@
 //! Two faults at a time on a cluster with tenants and edits by hand, chosen by a seed, and `quorate
-//! repair` for what needs no person. `SEED` is that of the first of `ROUNDS` rounds. With `ONLY=1` they
-//! use the cluster that `KEEP=1` has kept.
+//! repair` for what needs no person.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use quorate::run::RunEvent;
 use quorate_proto::diagnosis::Cause;
@@ -14,6 +13,7 @@ use crate::cluster::{CONTROL_PLANES, Cluster, WORKERS};
 use crate::failures::{Case, STACKED, case, from_outside};
 use crate::inventory::Inventory;
 use crate::observer::fewest_replicas;
+use crate::parts::seed;
 use crate::wrong_data::{Client, have_all};
 
 /// The faults of disks and power, beside those of `make doctor-matrix`.
@@ -30,22 +30,13 @@ const FURTHER: [Case; 3] = [
 /// How long the faults last before anybody acts.
 const UNNOTICED: Duration = Duration::from_secs(20);
 
-fn number(variable: &str) -> Option<u64> {
-    std::env::var(variable).ok().filter(|it| !it.is_empty()).map(|it| it.parse().unwrap())
-}
-
 #[test]
 #[ignore = "needs the lab"]
 fn pairs_of_faults_are_repaired() {
-    let cluster = Cluster::kept().unwrap_or_else(Cluster::lived_in);
+    let cluster = Cluster::continued(Cluster::lived_in);
     cluster.add_handiwork();
-    let first = number("SEED").or_else(|| number("TURN")).unwrap_or(1);
-    for seed in first..first + number("ROUNDS").unwrap_or(1) {
-        println!("== round {seed}; again with `make soak SEED={seed} ROUNDS=1`");
-        let began = Instant::now();
-        round(&cluster, &mut Random::new(seed));
-        println!("== round {seed} passed in {} s", began.elapsed().as_secs());
-    }
+    println!("again with `make soak SEED={} ROUNDS=1`", seed());
+    round(&cluster, &mut Random::new(seed()));
 }
 
 /// Returns two faults that fit the nodes, the one that takes a machine away last. Only one destroys

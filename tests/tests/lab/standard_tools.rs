@@ -1,5 +1,5 @@
-//! quorate follows what administrators do to etcd with the standard tools, and its temporary servers
-//! leave the node alone. `ONLY=disk,restore` plays some parts.
+//! quorate follows what administrators do to etcd with the standard tools, and its temporary
+//! servers leave the node alone.
 
 use std::fs;
 use std::thread::sleep;
@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use quorate_tests::lab::text;
 
-use crate::cluster::{CONTROL_PLANES, Cluster, Part, is_selected, until};
+use crate::cluster::{CONTROL_PLANES, Cluster, until};
+use crate::parts::{Part, selected};
 use crate::wrong_data::{await_verified, start_pods};
 
 const PARTS: [Part; 4] = [
@@ -35,13 +36,11 @@ const AUDIT: &str = "  kubeadm:
 #[test]
 #[ignore = "needs the lab"]
 fn standard_tools_stay_usable() {
-    let cluster = Cluster::kept().unwrap_or_else(Cluster::lived_in);
-    for (name, play) in PARTS.into_iter().filter(|(name, _)| is_selected(name)) {
-        println!("== {name}");
-        play(&cluster);
-        await_verified(&cluster);
-        cluster.must(&["verify"]);
-    }
+    let play = selected(PARTS);
+    let cluster = Cluster::continued(Cluster::lived_in);
+    play(&cluster);
+    await_verified(&cluster);
+    cluster.must(&["verify"]);
 }
 
 /// The Secrets of the tenants make more than 2 MB of audit log.
@@ -104,8 +103,7 @@ fn member_moves_to_a_new_disk(cluster: &Cluster) {
         assert!(!said.contains("older data") && !said.contains("remove the member"));
     }
     cluster.must(&["repair", "--yes"]);
-    // The kubelet has to wait for the mount of the new directory.
-    cluster.must(&["apply"]);
+    cluster.must(&["verify"]);
     cluster.in_node("cp-3", &format!("grep 'path: /srv/etcd' {MANIFEST}"));
 }
 
@@ -145,7 +143,7 @@ fn restore_by_hand_is_accepted(cluster: &Cluster) {
     accept(cluster, "writes from about");
 }
 
-fn await_api_server(cluster: &Cluster, node: &str) {
+pub(crate) fn await_api_server(cluster: &Cluster, node: &str) {
     let ready = || cluster.lab.in_node(node, &["curl", "-fk", "https://127.0.0.1:6443/readyz"]);
     until(Duration::from_mins(3), || ready().status.success().then_some(())).unwrap();
 }

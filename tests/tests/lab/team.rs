@@ -1,5 +1,5 @@
 //! Two operators, a pipeline and two services share one cluster, each with a state directory of its
-//! own. `ONLY=service,removal` plays some parts.
+//! own.
 
 use std::fs;
 use std::path::PathBuf;
@@ -10,7 +10,8 @@ use quorate::run::RunEvent;
 use quorate_tests::lab::{FIRST, Lab, NEXT_MINOR, Run, edit, text};
 use serde_json::Value;
 
-use crate::cluster::{Cluster, Part, is_selected, until};
+use crate::cluster::{Cluster, until};
+use crate::parts::{Part, selected};
 use crate::server::Server;
 
 const PARTS: [Part; 8] = [
@@ -97,14 +98,11 @@ fn copy(cluster: &Cluster) -> Cluster {
 #[test]
 #[ignore = "needs the lab"]
 fn team_shares_a_cluster() {
+    let play = selected(PARTS);
     let nodes = ["lb-1", "cp-1", "worker-1", "worker-2"];
-    let cluster = Cluster::kept().unwrap_or_else(|| Cluster::of(&nodes, &[], &[]));
-    for (name, play) in PARTS.into_iter().filter(|(name, _)| is_selected(name)) {
-        println!("== {name}");
-        play(&cluster);
-        pull(&cluster);
-    }
-    cluster.must(&["verify"]);
+    let cluster = Cluster::continued(|| Cluster::saved_of(&nodes, &[], &[]));
+    play(&cluster);
+    pull(&cluster);
 }
 
 fn one_waits_for_the_upgrade_of_another(cluster: &Cluster) {
@@ -247,4 +245,6 @@ fn record_does_not_go_back(cluster: &Cluster) {
     let before = generation(cluster);
     assert!(cluster.must(&["restore", "--replace", "--no-backup"]).contains("has gone back"));
     assert_eq!(generation(cluster), before + 1);
+    pull(cluster);
+    cluster.must(&["verify"]);
 }

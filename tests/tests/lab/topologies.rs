@@ -1,13 +1,19 @@
 //! Clusters of different shapes: each comes up, and continues without one of its control planes.
 //! `make topologies` runs all of them, and other stories besides.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
+
+use quorate_tests::lab::{Watcher, text};
 
 use crate::cluster::{Cluster, external_etcd, lab};
+use crate::wrong_data::{Client, await_verified, have_all};
 
 /// Longest accepted time between two writes after the loss of a control plane: etcd elects a leader
 /// in up to two seconds, and API servers and load balancers try another one after a second.
 const WRITE_GAP: Duration = Duration::from_secs(5);
+/// An API server keeps sending requests to a lost external member until its keep-alive of 30 s, and
+/// 10 s for the answer, have passed.
+const GAP_OF_THREE_LOSSES: Duration = Duration::from_secs(45);
 const STACKED: [&str; 5] = ["lb-1", "cp-1", "cp-2", "cp-3", "worker-1"];
 const ENDPOINT: &str = "endpoint: {host: 10.77.0.10, port: 6443}";
 const BALANCER: &str = "loadBalancer: haproxy\n";
@@ -78,7 +84,6 @@ fn dual_stack() {
         assert!(cluster.in_node("worker-1", &fetch).contains("coredns_build_info"), "{address}");
     }
     cluster.survives_loss("writes", WRITE_GAP);
-    cluster.lab.lab(&["down"]);
 }
 
 #[test]
@@ -95,10 +100,41 @@ fn ipv6_alone() {
     survives(&STACKED, &addresses.chain(others).collect::<Vec<_>>());
 }
 
+/// The leader is among the three, and a fourth loss would end the quorum.
+#[test]
+#[ignore = "needs the lab"]
+fn seven_members_lose_three() {
+    let members = ["etcd-1", "etcd-2", "etcd-3", "etcd-4", "etcd-5", "etcd-6", "etcd-7"];
+    let nodes = [&["lb-1", "cp-1", "worker-1"], &members[..]].concat();
+    let cluster = Cluster::of(&nodes, &[], &[("etcd: stacked", &external_etcd(&lab()))]);
+    let leader = members.into_iter().find(|member| cluster.lab.leads_etcd(member)).unwrap();
+    let followers = members.into_iter().filter(|member| *member != leader);
+    let lost = Vec::from_iter(followers.take(2).chain([leader]));
+
+    let client = Client::start(&cluster);
+    let writes = Watcher::start(&cluster.lab, "writes");
+    writes.expect(10, "before the losses");
+    let began = Instant::now();
+    for member in &lost {
+        cluster.lab.lab(&["kill", member]);
+    }
+    writes.expect(40, "with four of seven members");
+    let gap = writes.longest_gap(began, Instant::now());
+    println!("| longest gap between writes | {:.3} s |", gap.as_secs_f64());
+    assert!(gap < GAP_OF_THREE_LOSSES, "no write for {gap:?}");
+    let status = text(&cluster.quorate(&["status"]));
+    assert_eq!(status.matches("voter, healthy").count(), 4);
+    drop(writes);
+
+    for member in &lost {
+        cluster.lab.lab(&["boot", member]);
+    }
+    await_verified(&cluster);
+    cluster.is_as_specified();
+    have_all(&cluster, &["cp-1"], &client.end());
+}
+
 /// Brings up a cluster, kills its second control plane, and lets that recover.
 fn survives(nodes: &[&str], edits: &[(&str, &str)]) {
-    let cluster = Cluster::of(nodes, &[], edits);
-    cluster.survives_loss("writes", WRITE_GAP);
-    // Other stories need another cluster.
-    cluster.lab.lab(&["down"]);
+    Cluster::of(nodes, &[], edits).survives_loss("writes", WRITE_GAP);
 }

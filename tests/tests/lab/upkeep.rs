@@ -1,6 +1,5 @@
-//! Patches, gates, files of nodes and the rehearsal of an upgrade, on deb and rpm nodes with tenants.
-//! All downloads pass a proxy with a password, and backups go to S3. `ONLY=gates,window` plays some
-//! parts, on the running cluster if `KEEP=1` has kept one.
+//! Patches, gates, files of nodes and the rehearsal of an upgrade, on deb and rpm nodes with
+//! tenants. All downloads pass a proxy with a password, and backups go to S3.
 
 mod files;
 mod gates;
@@ -11,7 +10,8 @@ use std::fs;
 
 use quorate_tests::lab::text;
 
-use crate::cluster::{Cluster, Part, is_selected};
+use crate::cluster::Cluster;
+use crate::parts::{Part, selected};
 use crate::rpm::{ADD_REPOSITORIES, RPM_REPOSITORY};
 
 const NODES: [&str; 7] = ["lb-1", "lb-2", "cp-1", "cp-2", "rpm-1", "worker-1", "worker-2"];
@@ -64,12 +64,10 @@ const API_SERVER: &str = "  kubeadm:
 #[test]
 #[ignore = "needs the lab"]
 fn cluster_with_storage_is_kept_up_unattended() {
-    let cluster = Cluster::kept().unwrap_or_else(machines);
-    for (name, play) in PARTS.into_iter().filter(|(name, _)| is_selected(name)) {
-        println!("== {name}");
-        play(&cluster);
-        cluster.must(&["verify"]);
-    }
+    let play = selected(PARTS);
+    let cluster = Cluster::continued(machines);
+    play(&cluster);
+    cluster.must(&["verify"]);
 }
 
 fn machines() -> Cluster {

@@ -10,7 +10,8 @@ use std::time::{Duration, Instant};
 
 use quorate_tests::lab::{Watcher, text};
 
-use crate::cluster::{CONTROL_PLANES, Cluster, Part, WORKERS, is_selected, lab, until};
+use crate::cluster::{CONTROL_PLANES, Cluster, WORKERS, lab, until};
+use crate::parts::{Part, selected};
 use crate::runbook::Runbook;
 
 const MANIFEST: &str = "/etc/kubernetes/manifests/etcd.yaml";
@@ -36,31 +37,19 @@ const PARTS: [Part; 6] = [
 #[test]
 #[ignore = "needs the lab"]
 fn new_and_restored_cluster_keeps_its_data() {
-    let mut parts = PARTS.iter().filter(|(name, _)| is_selected(name)).peekable();
-    if parts.peek().is_none() {
-        return;
-    }
-    let cluster = Cluster::kept().unwrap_or_else(Cluster::ready);
-    for (name, part) in parts {
-        println!("== {name}");
-        part(&cluster);
-    }
+    let play = selected(PARTS);
+    play(&Cluster::continued(Cluster::ready));
 }
 
 #[test]
 #[ignore = "needs the lab"]
 fn adopted_cluster_keeps_its_data() {
-    if is_selected("adopted") {
-        first_apply_protects(&crate::adopt::made_by_hand(&[]));
-    }
+    first_apply_protects(&crate::adopt::made_by_hand(&[]));
 }
 
 #[test]
 #[ignore = "needs the lab"]
 fn released_cluster_keeps_its_data() {
-    if !is_selected("released") {
-        return;
-    }
     let new = Cluster { lab: lab() };
     let programs = PathBuf::from(new.lab.must("../compat/build", &["a067959a"]).trim());
     let old = Cluster { lab: new.lab.with_programs(&programs) };

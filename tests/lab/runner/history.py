@@ -1,0 +1,59 @@
+"""Asks git about the checkout."""
+
+import hashlib
+import subprocess
+
+from . import CHECKOUT, UsageError
+
+# The length of the hashes in results.tsv.
+SHORT = 8
+# What the runner writes, or no test reads, changes no result.
+SOURCES = ["--", ".", ":!tests/lab/results.tsv", ":!docs/LAB.md"]
+
+
+def _git(*args: str) -> str:
+    done = subprocess.run(
+        ["git", *args],
+        cwd=CHECKOUT,
+        capture_output=True,
+        encoding="utf-8",
+        errors="replace",
+        check=False,
+    )
+    if done.returncode:
+        raise UsageError(f"git {' '.join(args)}: {done.stderr.strip()}")
+    return done.stdout
+
+
+def _edits() -> str:
+    new = _git("ls-files", "--others", "--exclude-standard", *SOURCES)
+    return _git("diff", "HEAD", *SOURCES) + new
+
+
+def commit() -> str:
+    """Returns the present commit, with a + if the checkout has uncommitted changes."""
+    return _git("rev-parse", "HEAD")[:SHORT] + ("+" if _edits() else "")
+
+
+def state() -> str:
+    """Returns a text that changes with each commit and each edit."""
+    return commit() + hashlib.sha256(_edits().encode()).hexdigest()
+
+
+def newest_first() -> list[str]:
+    return [line[:SHORT] for line in _git("rev-list", "HEAD").split()]
+
+
+def since(first: str) -> set[str]:
+    """Returns a commit, and those of this branch that contain it."""
+    own = _git("rev-parse", "--verify", "--end-of-options", f"{first}^{{commit}}")
+    later = _git("rev-list", "--ancestry-path", f"{own.strip()}..HEAD")
+    return {line[:SHORT] for line in (own + later).split()}
+
+
+def changed_paths(base: str) -> list[str]:
+    """Returns the paths that differ from a commit; all of them if the clone lacks it."""
+    try:
+        return _git("diff", "--name-only", base, "--").splitlines()
+    except UsageError:
+        return _git("ls-files").splitlines()
