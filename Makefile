@@ -12,12 +12,11 @@ MEASURED := target/measured
 SIZES := 50,500,5000
 # The lab's nodes install the agent as people do, by apt.
 LAB_ENV = QUORATE_BIN=$(abspath $(BIN)) QUORATE_AGENT=$(abspath $(BIN)/quorate-agent.deb)
-comma := ,
-# ONLY has parts of names, separated by commas.
-PLAY = $(LAB_ENV) tests/lab/run play $(if $(KEEP),--keep) $(if $(AGAIN),--again) --only "$(ONLY)" \
-	$(if $(SEED),--seed $(SEED)) $(if $(ROUNDS),--rounds $(ROUNDS))
-# These targets also accept blanks, because the names of their parts have none.
-PLAY_WORDS = $(PLAY) --only "$(subst $() ,$(comma),$(strip $(ONLY) $(PARTS)))"
+SELECTED = --only "$(strip $(ONLY) $(PARTS))"
+RUN = tests/lab/run play $(SELECTED) $(if $(KEEP),--keep) $(if $(AGAIN),--again) $(if $(SEED),--seed $(SEED)) \
+	$(if $(ROUNDS),--rounds $(ROUNDS))
+# Without exec, a signal from make would end only the shell.
+PLAY = exec env $(LAB_ENV) $(RUN)
 DEMO_ENV = QUORATE_BIN=$(abspath $(BIN)) CONTAINERD_2="$(CONTAINERD_2)" UPGRADES="$(UPGRADES)"
 # Runs the script of tests/web that WEB_SCRIPT names, against a simulated cluster.
 IN_CHROMIUM := cargo test $(CARGO_FLAGS) --test all web::browser -- --ignored --nocapture
@@ -58,7 +57,7 @@ demo-down: ## ends the demo's nodes and its page, and removes their state
 	tests/lab/demo down
 
 stories: ## the tests on real nodes, with their last results; SINCE=COMMIT those that have not passed since
-	@tests/lab/run $(if $(SINCE),missing $(SINCE),list $(STORY))
+	@tests/lab/run list $(SELECTED) $(if $(SINCE),--since $(SINCE)) $(STORY)
 
 lab: agent-deb ## tests on real nodes: STORY=restraint; ONLY=copy,unit for some parts; KEEP=1 leaves the nodes (root, Debian)
 	$(PLAY) $(STORY)
@@ -67,7 +66,7 @@ lab-test: agent-deb ## kubeadm and kubectl judge our files, and real nodes play 
 	tests/lab/validate
 	$(LAB_COMMAND) prepare
 	tests/kubectl/ask "$$($(LAB_COMMAND) bin kubectl)"
-	$(if $(ALL),$(PLAY) --all,$(LAB_ENV) tests/lab/run ci)
+	$(if $(ALL),$(PLAY) --all,$(LAB_ENV) tests/lab/run ci $(if $(KEEP),--keep))
 
 packages: ## quorate and quorate-agent as .deb and .rpm, in target/packages (Rust and Go)
 	packaging/build
@@ -126,7 +125,7 @@ release: ## signed repositories for apt and dnf, quorate for any Linux and for m
 
 release-test: ## the stories `installed` and `released` with the packages of `make release`, or of DIST=DIRECTORY (root, Debian)
 	packaging/unpack $(or $(DIST),target/dist) target/unpacked
-	DIST=$(abspath $(or $(DIST),target/dist)) QUORATE_BIN=$(abspath target/unpacked) tests/lab/run play $(or $(STORY),installed released)
+	DIST=$(abspath $(or $(DIST),target/dist)) QUORATE_BIN=$(abspath target/unpacked) $(RUN) $(or $(STORY),installed released)
 
 mac: ## quorate compiles and links for macOS on Apple silicon; the program cannot run here
 	packaging/mac
@@ -152,14 +151,14 @@ fuzz: ## every reader of strangers' bytes, for SECONDS_EACH=n (60) each (needs c
 	SECONDS_EACH=$(or $(SECONDS_EACH),60) tests/fuzz/run
 
 crash-matrix: agent-deb ## everything is killed at every moment, on real nodes; PARTS="operations node" for some of it (root, Debian, two hours)
-	$(PLAY_WORDS) crash-matrix
+	$(PLAY) crash-matrix
 
 cases: agent-deb ## specifications and machines that people have met, from tests/cases (root, Debian, a quarter of an hour)
 	cargo test $(CARGO_FLAGS) --test all cases::
 	$(PLAY) cases cases-matrix
 
 topologies: agent-deb ## clusters of different shapes and versions, each broken once; ONLY=v1.37.2,rpm for some (root, Debian, hours)
-	$(PLAY_WORDS) topologies balancers external_etcd node_local rpm
+	$(PLAY) topologies balancers external_etcd node_local rpm
 
 doctor-matrix: agent-deb ## `quorate doctor` has to name provoked failures, and `quorate repair` to end them; ONLY=kubelet,VRRP for some (root, Debian, over an hour)
 	$(PLAY) doctor-matrix
@@ -180,10 +179,10 @@ vm-test: agent-deb ## a virtual machine's first boot: cloud-init, the .deb, enro
 	$(PLAY) $(if $(WHOLE),vm-cluster,first-boot)
 
 upgrade-chain: agent-deb ## upgrades from v1.30 to v1.37, and one with failures in the middle; ONLY=adopted for some (root, Debian, hours)
-	$(PLAY_WORDS) upgrade-chain
+	$(PLAY) upgrade-chain
 
 restore-matrix: agent-deb ## etcd is restored after each kind of loss, while everything is killed; ONLY=external for some (root, Debian, an hour)
-	$(PLAY_WORDS) restore-matrix
+	$(PLAY) restore-matrix
 
 ## Benchmarks
 

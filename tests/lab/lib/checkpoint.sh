@@ -5,8 +5,8 @@
 save_checkpoint() { copy_disks "$QUORATE_LAB" "$QUORATE_LAB/checkpoint"; }
 restore_checkpoint() { copy_disks "$QUORATE_LAB/checkpoint" "$QUORATE_LAB"; }
 
-# copy_disks FROM TO: images, packages and programs are never written in place, so links stand in
-# for their gigabytes.
+# copy_disks FROM TO: images, packages and the programs in /usr are replaced, not written in place,
+# so links stand in for their gigabytes.
 copy_disks() {
     local nodes
     mapfile -t nodes < <(ls "$QUORATE_LAB/nodes" 2>/dev/null)
@@ -15,7 +15,7 @@ copy_disks() {
     mkdir -p "$2"
     cp --archive --link "$1"/{nodes,site} "$2"
     tar --create --sparse --numeric-owner --warning=no-file-ignored --directory "$1" --exclude 'containerd/*/blobs' \
-        --exclude 'containerd/*/snapshots' --exclude upper/usr --exclude upper/opt --exclude '*.deb' \
+        --exclude 'containerd/*/snapshots' --exclude upper/usr --exclude '*.deb' \
         --exclude '*.tar.part' --file "$2/mutable.tar" nodes site
     # Not through a pipe: replacing a link counts as a change of the file that tar is reading.
     tar --extract --numeric-owner --file "$2/mutable.tar" --directory "$2"

@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # Clusters that outlive `lab down`, so that a story boots one instead of bringing it up.
 
-# Later, doctor would find its backups too old.
+# So that no story keeps passing on what an outdated quorate has brought up.
 SAVED_MINUTES=720
 
 # Prints the directory of a saved cluster. Its name covers everything that has formed the nodes,
@@ -10,7 +10,8 @@ saved_directory() {
     local key
     [[ $1 =~ ^[a-z0-9-]+$ ]] || fail "'$1' is no name of a saved cluster: use letters, digits and -"
     key=$({
-        echo "${VERSIONS[*]} $CONTAINERD_2 ${QUORATE_BIN:-}"
+        # On another day, the nodes would make up for their daily backup during the story.
+        echo "${VERSIONS[*]} $CONTAINERD_2 ${QUORATE_BIN:-} $(date --utc +%F)"
         cached "debian-$DEBIAN"
         cached images
         lab_sample
@@ -22,7 +23,9 @@ saved_directory() {
 lab_saved() {
     local directory
     directory=$(saved_directory "$1")
-    [[ -n $(find "$directory/complete" -mmin "-$SAVED_MINUTES" 2>/dev/null) ]]
+    [[ -n $(find "$directory/complete" -mmin "-$SAVED_MINUTES" 2>/dev/null) ]] || return 1
+    # A node may have written to a file that it shares with the saved disks.
+    [[ -z $(find "$directory" -type f -newer "$directory/complete" -print -quit) ]]
 }
 
 # Leaves the nodes off.

@@ -1,6 +1,7 @@
 """Reads catalogue.toml, which describes its own fields."""
 
 import re
+import shlex
 import tomllib
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
@@ -20,8 +21,10 @@ class Entry:
     test: str = ""
     command: str = ""
     part: str = ""
+    part_shows: str = ""
     env: Mapping[str, str] = field(default_factory=dict)
     sequence: bool = False
+    seeded: bool = False
     ci: Literal["always", "never", ""] = ""
     # Whether its cluster boots from saved disks.
     is_saved: bool = False
@@ -39,6 +42,16 @@ class Entry:
     def label(self) -> str:
         """Returns a name that also distinguishes the runs with different seeds."""
         return self.name if self.seed is None else f"{self.name} (seed {self.seed})"
+
+    @property
+    def command_line(self) -> str:
+        """Returns the command that plays it alone."""
+        words = ["make", "lab", f"STORY={self.table}"]
+        if self.part:
+            words.append(f"ONLY={shlex.quote(self.name)}")
+        if self.seed is not None:
+            words.append(f"SEED={self.seed}")
+        return " ".join(words)
 
     def is_below(self, name: str) -> bool:
         return f"{self.name}/".startswith(f"{name}/")
@@ -93,7 +106,7 @@ def _entries(
     if not parts:
         yield entry
     for part, shows in parts.items():
-        yield replace(entry, part=part, shows=shows)
+        yield replace(entry, part=part, part_shows=shows)
 
 
 def summarise(some: Iterable[Entry], entries: list[Entry]) -> str:

@@ -6,6 +6,7 @@ import os
 import signal
 import sys
 import time
+from collections.abc import Callable
 from pathlib import Path
 
 from . import CHECKOUT, LAB, UsageError, check, history, report
@@ -25,6 +26,8 @@ RESULTS_OF_CI = Results(
 MANUAL = CHECKOUT / "docs" / "LAB.md"
 LOCK = Path("/run/lock/quorate-lab-run")
 HOUR = 3600
+# With these variables, a test is not the one that the catalogue describes.
+VARIANTS = ("KUBERNETES", "UPGRADES", "CONTAINERD_2", "SPEC_OPTIONS", "DIST")
 
 
 def parser() -> argparse.ArgumentParser:
@@ -46,18 +49,23 @@ def parser() -> argparse.ArgumentParser:
     own.add_argument("--rounds", type=int, default=1, help="with the following seeds")
     own = command("ci", ci, "play the core, and what else fits before LAB_DEADLINE")
     own.add_argument("--dry-run", action="store_true", help="print the selection")
+    own.add_argument("--keep", action="store_true", help="leave the nodes")
     own = command("list", print_list, "print entries with their last results")
     own.add_argument("names", nargs="*", metavar="NAME")
-    own = command("missing", missing, "print what has not passed since a commit")
-    own.add_argument("commit")
+    own.add_argument("--only", default="", help="parts of names, separated by commas")
+    own.add_argument(
+        "--since", metavar="COMMIT", help="those without a pass since then"
+    )
     command("check", compare, "compare the catalogue with the tests and the results")
     return root
 
 
 def main(argv: list[str]) -> int:
     args = parser().parse_args(argv)
-    # Both remove the nodes.
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    # Like Ctrl-C, these remove the nodes, unless nohup has set them aside.
+    for number in (signal.SIGTERM, signal.SIGHUP):
+        if signal.getsignal(number) != signal.SIG_IGN:
+            signal.signal(number, signal.default_int_handler)
     try:
         catalogue = Catalogue.parse((LAB / "catalogue.toml").read_text())
         return int(args.action(catalogue, args))
@@ -72,29 +80,37 @@ def main(argv: list[str]) -> int:
 def play(catalogue: Catalogue, args: argparse.Namespace) -> int:
     entries = catalogue.entries
     names = [entry.story for entry in entries] if args.all else args.names
-    only = [word.strip() for word in args.only.split(",") if word.strip()]
-    plan = select(entries, names, only)
-    is_partial = len(plan) < len(select(entries, [plan[0].table], []))
-    continues = args.keep and (bool(only) or is_partial) and _has_cluster()
-    if not continues:
-        plan = with_predecessors(plan, entries)
-    if args.seed is not None or args.rounds != 1:
-        plan = with_seeds(plan, 1 if args.seed is None else args.seed, args.rounds)
-    commit = history.commit()
+    chosen = select(entries, names, args.only)
+    if (args.seed is not None or args.rounds != 1) and not any(
+        entry.seeded for entry in chosen
+    ):
+        raise UsageError(
+            "SEED and ROUNDS are for soak and crash, which have random faults"
+        )
+    first_seed = _seed() if args.seed is None else args.seed
+    chosen = with_seeds(chosen, first_seed, args.rounds)
+    lab = _lab(chosen)
+    resumes = args.keep and bool(args.only) and lab.resume(chosen[0])
+    plan = chosen if resumes else with_predecessors(chosen, entries)
+    if resumes:
+        print("continuing on the nodes that were kept, so no result is recorded")
+    elif len(plan) > len(chosen):
+        print("each part needs those before it, so they are played too")
+    variants = [f"{name}={os.environ[name]}" for name in VARIANTS if name in os.environ]
+    if variants:
+        print(f"with {' '.join(variants)}, no result is recorded")
+    recorder = _recorder(RESULTS)
 
     def record(entry: Entry, outcome: Outcome) -> None:
-        # With another version, it is not the entry of the catalogue.
-        if "KUBERNETES" not in os.environ:
-            _record(RESULTS, commit, entry, outcome)
+        if not variants:
+            recorder(entry, outcome)
             page = with_paragraph(MANUAL.read_text(), entries, RESULTS.read())
             write_whole(MANUAL, page)
 
-    lab = _lab(plan)
-    path = LOGS / "progress.json"
-    if args.again:
-        path.unlink(missing_ok=True)
-    progress = Progress(path, plan, history.state())
-    session = Session(lab, progress, record, args.keep, continues)
+    progress = Progress(LOGS, plan, " ".join([history.state(), *variants]))
+    if args.again or resumes:
+        progress.forget()
+    session = Session(lab, progress, record, args.keep, resumes)
     session.play(plan)
     _print_end(session, report.summary(plan, session.outcomes))
     return int(len(session.outcomes) < len(plan) or _has_failed(session))
@@ -110,7 +126,7 @@ def ci(catalogue: Catalogue, args: argparse.Namespace) -> int:
 
     results = RESULTS.read()
     for name, own in RESULTS_OF_CI.read().items():
-        if own.holds and age(own) < age(results.get(name, Result())):
+        if own.holds and age(own) <= age(results.get(name, Result())):
             results[name] = own
     budget = Budget(entries, results)
     changed = history.changed_paths(os.environ.get("BASE") or "HEAD~")
@@ -119,18 +135,15 @@ def ci(catalogue: Catalogue, args: argparse.Namespace) -> int:
     if args.dry_run:
         print(*_left_out(budget, plan), sep="\n")
         return 0
-    commit = history.commit()
-
-    def record(entry: Entry, outcome: Outcome) -> None:
-        _record(RESULTS_OF_CI, commit, entry, outcome)
+    plan = with_seeds(plan, _seed(), 1)
 
     def fits(entry: Entry, previous: Entry | None) -> bool:
         end = time.time() + budget.seconds(entry, previous)
         return entry.ci == "always" or end <= deadline
 
     lab = _lab(plan)
-    path = LOGS / "progress-ci.json"
-    session = Session(lab, Progress(path, plan, history.state()), record, fits=fits)
+    progress = Progress(LOGS, plan, history.state())
+    session = Session(lab, progress, _recorder(RESULTS_OF_CI), args.keep, fits=fits)
     session.play(plan)
     played = [entry for entry, _ in session.outcomes]
     lines = report.summary(played, session.outcomes) + _left_out(budget, played)
@@ -141,7 +154,7 @@ def ci(catalogue: Catalogue, args: argparse.Namespace) -> int:
 def _left_out(budget: Budget, played: list[Entry]) -> list[str]:
     reasons: dict[str, list[Entry]] = {}
     for entry in budget.entries:
-        if entry in played:
+        if any(entry.name == other.name for other in played):
             continue
         if entry.ci == "never":
             reason = "never in CI"
@@ -157,27 +170,27 @@ def _left_out(budget: Budget, played: list[Entry]) -> list[str]:
 
 
 def print_list(catalogue: Catalogue, args: argparse.Namespace) -> int:
-    entries = catalogue.entries
-    _print_entries(select(entries, args.names, []) if args.names else entries)
+    signal.signal(signal.SIGPIPE, signal.SIG_DFL)
+    stories = [entry.story for entry in catalogue.entries]
+    entries = select(catalogue.entries, args.names or stories, args.only)
+    results = RESULTS.read()
+    if args.since is None:
+        print(*report.listing(entries, results), sep="\n")
+        return 0
+    commits = history.since(args.since)
+    passed = {
+        name
+        for name, result in results.items()
+        if result.holds and result.commit in commits
+    }
+    lacking = [entry for entry in entries if entry.name not in passed]
+    count = f"{len(lacking)} of {len(entries)} have not passed since {args.since}"
+    print(*report.listing(lacking, results), count, sep="\n")
     return 0
 
 
-def missing(catalogue: Catalogue, args: argparse.Namespace) -> int:
-    commits = history.since(args.commit)
-    passed = {
-        name
-        for name, result in RESULTS.read().items()
-        if result.holds and result.commit in commits
-    }
-    lacking = [entry for entry in catalogue.entries if entry.name not in passed]
-    _print_entries(lacking)
-    total = len(catalogue.entries)
-    print(f"{len(lacking)} of {total} entries have not passed since {args.commit}")
-    return int(bool(lacking))
-
-
 def compare(catalogue: Catalogue, _: argparse.Namespace) -> int:
-    found = check.differences(catalogue, Lab(seed=0).tests)
+    found = check.differences(catalogue, Lab().tests)
     results = RESULTS.read()
     unknown = results.keys() - {entry.name for entry in catalogue.entries}
     found += [f"results.tsv: {name} is not in the catalogue" for name in unknown]
@@ -191,19 +204,9 @@ def compare(catalogue: Catalogue, _: argparse.Namespace) -> int:
     return int(bool(found))
 
 
-def _print_entries(entries: list[Entry]) -> None:
-    results = RESULTS.read()
-    for entry in entries:
-        result = results.get(entry.name, Result())
-        last = f"{result.passed:9} {result.seconds:4} s" if result.passed else "-"
-        if result.failed:
-            last = f"{result.failed:9} FAILED"
-        print(f"{last:17} {entry.name} ({entry.cluster}): {entry.shows}")
-
-
-def _has_cluster() -> bool:
-    nodes = os.environ.get("QUORATE_LAB", "/var/lib/quorate-lab")
-    return os.path.exists(f"{nodes}/site/cluster.yaml")
+def _seed() -> int:
+    """Returns another number for each commit."""
+    return int(history.commit().removesuffix("+"), 16)
 
 
 def _lab(plan: list[Entry]) -> Lab:
@@ -216,17 +219,24 @@ def _lab(plan: list[Entry]) -> Lab:
         fcntl.flock(os.open(LOCK, os.O_CREAT), fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError as error:
         raise UsageError("another run is using the lab; wait for its end") from error
-    lab = Lab(seed=int(history.commit().removesuffix("+"), 16))
+    lab = Lab()
     lab.prepare(plan)
     return lab
 
 
-def _record(results: Results, commit: str, entry: Entry, outcome: Outcome) -> None:
-    if outcome.failure:
-        results.record_failure(entry.name, commit)
-    else:
-        seconds = outcome.seconds - (outcome.start_seconds or 0)
-        results.record_pass(entry.name, commit, seconds)
+def _recorder(results: Results) -> Callable[[Entry, Outcome], None]:
+    first = history.commit()
+
+    def record(entry: Entry, outcome: Outcome) -> None:
+        # Scripts and pages are read while the tests run, so later edits are tested too.
+        commit = first if history.commit() == first else first.removesuffix("+") + "+"
+        if outcome.failure:
+            results.record_failure(entry, commit)
+        else:
+            seconds = outcome.seconds - (outcome.start_seconds or 0)
+            results.record_pass(entry, commit, seconds)
+
+    return record
 
 
 def _has_failed(session: Session) -> bool:

@@ -26,8 +26,13 @@ def _git(*args: str) -> str:
 
 
 def _edits() -> str:
-    new = _git("ls-files", "--others", "--exclude-standard", *SOURCES)
-    return _git("diff", "HEAD", *SOURCES) + new
+    new = _git("ls-files", "-z", "--others", "--exclude-standard", *SOURCES)
+    stamps = [
+        f"{path} {(CHECKOUT / path).lstat().st_mtime_ns}"
+        for path in new.split("\0")
+        if path
+    ]
+    return _git("diff", "HEAD", *SOURCES) + "".join(stamps)
 
 
 def commit() -> str:
@@ -46,7 +51,13 @@ def newest_first() -> list[str]:
 
 def since(first: str) -> set[str]:
     """Returns a commit, and those of this branch that contain it."""
-    own = _git("rev-parse", "--verify", "--end-of-options", f"{first}^{{commit}}")
+    try:
+        own = _git("rev-parse", "--verify", "--end-of-options", f"{first}^{{commit}}")
+    except UsageError as error:
+        raise UsageError(
+            f"this clone has no commit {first}. docs/VERSIONS.md has those of the releases; "
+            "in a shallow clone, run `git fetch --unshallow`"
+        ) from error
     later = _git("rev-list", "--ancestry-path", f"{own.strip()}..HEAD")
     return {line[:SHORT] for line in (own + later).split()}
 
@@ -54,6 +65,9 @@ def since(first: str) -> set[str]:
 def changed_paths(base: str) -> list[str]:
     """Returns the paths that differ from a commit; all of them if the clone lacks it."""
     try:
-        return _git("diff", "--name-only", base, "--").splitlines()
+        changed = _git("diff", "--name-only", "--no-renames", base, "--")
+        return (
+            changed + _git("ls-files", "--others", "--exclude-standard")
+        ).splitlines()
     except UsageError:
         return _git("ls-files").splitlines()

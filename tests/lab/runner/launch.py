@@ -3,9 +3,12 @@
 import json
 import os
 import re
+import shutil
+import signal
 import subprocess
 import sys
 import time
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
@@ -15,6 +18,8 @@ from . import CHECKOUT, LAB, UsageError
 from .catalogue import Entry
 
 LOGS = CHECKOUT / "target" / "lab"
+PROGRAMS = LOGS / "programs"
+NODES = Path(os.environ.get("QUORATE_LAB", "/var/lib/quorate-lab"))
 CLUSTER_READY = re.compile(r"(?m)^cluster ready after (\d+) s$")
 # For a name that matches no test, libtest reports 0 passed, and succeeds.
 ONE_PASSED = re.compile(r"(?m)^test result: ok\. 1 passed;")
@@ -41,8 +46,8 @@ class Outcome:
             )
         elif entry.test and not ONE_PASSED.search(output):
             failure = f"there is no test {entry.test}"
-        # The start of one cluster may include that of another.
-        start = max(map(int, CLUSTER_READY.findall(output)), default=None)
+        ready = CLUSTER_READY.search(output)
+        start = int(ready[1]) if ready else None
         figures = re.findall(r"(?m)^\|[ -].*\|$", output)
         return Outcome(failure, seconds, start, figures)
 
@@ -56,9 +61,6 @@ class Nodes(Protocol):
 
 
 class Lab:
-    def __init__(self, seed: int) -> None:
-        self.seed = seed
-
     @cached_property
     def tests(self) -> str:
         """Returns the program of tests/tests/lab: `LAB_TESTS`, or one that cargo builds now."""
@@ -82,18 +84,42 @@ class Lab:
         return [self.tests, "--ignored", "--nocapture", "--exact", entry.test]
 
     def prepare(self, plan: list[Entry]) -> None:
-        """Builds all that the entries share, so that it counts for none of their durations."""
+        """Builds all that the entries share, so that it counts for none of their durations.
+
+        The run gets copies of the programs, which a build during its hours would replace.
+        """
         if subprocess.run([LAB / "lab", "prepare"], check=False).returncode:
             raise UsageError("the lab cannot be prepared on this machine")
-        for entry in plan:
-            self.command(entry)
+        built = Path(os.environ["QUORATE_BIN"])
+        PROGRAMS.mkdir(parents=True, exist_ok=True)
+        for name in ("quorate", "quorate-agent", "quorate-agent.deb"):
+            (PROGRAMS / name).unlink(missing_ok=True)
+            if (built / name).exists():
+                shutil.copy(built / name, PROGRAMS)
+        if os.environ.get("QUORATE_AGENT") == str(built / "quorate-agent.deb"):
+            os.environ["QUORATE_AGENT"] = str(PROGRAMS / "quorate-agent.deb")
+        os.environ["QUORATE_BIN"] = str(PROGRAMS)
+        if any(entry.test for entry in plan):
+            self.tests = str(shutil.copy(self.tests, PROGRAMS / "lab"))
+
+    def resume(self, entry: Entry) -> bool:
+        """Gives the present agent to nodes that the same test has left; False if there are none."""
+        played = NODES / "played"
+        if not played.exists() or played.read_text() != entry.table:
+            return False
+        listed = subprocess.check_output([LAB / "lab", "list"], text=True)
+        rows = map(str.split, listed.splitlines())
+        running = [name for name, _, state in rows if state != "down"]
+        if running and (agent := os.environ.get("QUORATE_AGENT")):
+            subprocess.run([LAB / "lab", "up", "--agent", agent, *running], check=True)
+        return True
 
     def remove(self) -> None:
         subprocess.run([LAB / "lab", "down"], check=True)
 
     def play(self, entry: Entry, continues: bool) -> Outcome:
-        seed = self.seed if entry.seed is None else entry.seed
-        env = {**os.environ, **entry.env, "LAB_PART": entry.part, "LAB_SEED": str(seed)}
+        env = {**os.environ, **entry.env, "LAB_PART": entry.part}
+        env["LAB_SEED"] = "" if entry.seed is None else str(entry.seed)
         env.pop("LAB_CONTINUES", None)
         if continues:
             env["LAB_CONTINUES"] = "1"
@@ -102,6 +128,8 @@ class Lab:
         began = time.monotonic()
         exit_code = _follow(self.command(entry), env, log)
         seconds = round(time.monotonic() - began)
+        if NODES.is_dir():
+            (NODES / "played").write_text(entry.table)
         return Outcome.of(entry, exit_code, log.read_text(errors="replace"), seconds)
 
 
@@ -119,6 +147,7 @@ def _follow(command: list[str], env: dict[str, str], log: Path) -> int:
             stdin=subprocess.DEVNULL,
             stdout=written,
             stderr=subprocess.STDOUT,
+            process_group=0,
         )
         try:
             while True:
@@ -129,5 +158,16 @@ def _follow(command: list[str], env: dict[str, str], log: Path) -> int:
                     return exit_code
                 time.sleep(0.2)
         finally:
-            process.terminate()
-            process.wait()
+            # A test that is ended by a signal does not end its own children.
+            if process.poll() is None:
+                _end_group(process)
+
+
+def _end_group(process: subprocess.Popen[bytes]) -> None:
+    """Lets scripts clean up for some seconds, and kills what is left."""
+    os.killpg(process.pid, signal.SIGTERM)
+    with suppress(subprocess.TimeoutExpired):
+        process.wait(timeout=20)
+    with suppress(ProcessLookupError):
+        os.killpg(process.pid, signal.SIGKILL)
+    process.wait()

@@ -1,5 +1,6 @@
 """Remembers the outcomes of an unfinished selection, so that the same command continues it."""
 
+import hashlib
 import json
 from dataclasses import asdict
 from pathlib import Path
@@ -10,13 +11,14 @@ from .results import write_whole
 
 
 class Progress:
-    def __init__(self, path: Path, plan: list[Entry], state: str) -> None:
+    def __init__(self, directory: Path, plan: list[Entry], state: str) -> None:
         """`state` stands for the checkout: after an edit, earlier passes show nothing."""
-        self.path = path
-        self.key = [state, *(entry.label for entry in plan)]
+        labels = "\n".join(entry.label for entry in plan).encode()
+        self.path = directory / f"{hashlib.sha256(labels).hexdigest()[:12]}.json"
+        self.state = state
         self.passes: dict[str, Outcome] = {}
-        stored = json.loads(path.read_text()) if path.exists() else {}
-        if stored.get("key") != self.key:
+        stored = json.loads(self.path.read_text()) if self.path.exists() else {}
+        if stored.get("state") != state:
             return
         passes = stored["passes"]
         # The rest of a sequence needs the nodes that its first parts have prepared.
@@ -32,7 +34,8 @@ class Progress:
     def add(self, entry: Entry, outcome: Outcome) -> None:
         self.passes[entry.label] = outcome
         passes = {label: asdict(passed) for label, passed in self.passes.items()}
-        write_whole(self.path, json.dumps({"key": self.key, "passes": passes}))
+        write_whole(self.path, json.dumps({"state": self.state, "passes": passes}))
 
-    def finish(self) -> None:
+    def forget(self) -> None:
+        self.passes.clear()
         self.path.unlink(missing_ok=True)

@@ -1,7 +1,25 @@
-"""The last lines of a run."""
+"""What the runner prints: the list of entries, and the last lines of a run."""
 
 from .catalogue import Entry
 from .launch import Outcome, log_of
+from .results import Result
+
+
+def listing(entries: list[Entry], results: dict[str, Result]) -> list[str]:
+    lines = []
+    for entry, previous in zip(entries, [None, *entries], strict=False):
+        result = results.get(entry.name, Result())
+        last = f"{result.passed:9} {result.seconds:4} s" if result.passed else "-"
+        if result.failed:
+            last = f"FAILED {result.failed}"
+        heading = f"{entry.table} ({entry.cluster}): {entry.shows}"
+        if not entry.part:
+            lines.append(f"{last:17} {heading}")
+            continue
+        if previous is None or previous.table != entry.table:
+            lines.append(f"{'':17} {heading}")
+        lines.append(f"{last:17}   {entry.part}: {entry.part_shows}")
+    return lines
 
 
 def figures(outcomes: list[tuple[Entry, Outcome]]) -> list[str]:
@@ -24,7 +42,8 @@ def summary(plan: list[Entry], outcomes: list[tuple[Entry, Outcome]]) -> list[st
         lines.append(f"{outcome.seconds:5} s  {result}  {entry.label}")
         if outcome.failure:
             lines.append(f"{'':18}{outcome.failure}")
-            lines.append(f"{'':18}see {log_of(entry)}")
+            lines.append(f"{'':18}log: {log_of(entry)}")
+            lines.append(f"{'':18}again: {entry.command_line}")
     failed = sum(bool(outcome.failure) for outcome in played.values())
     passed = len(played) - failed
     skipped = len(plan) - len(played)

@@ -1,5 +1,6 @@
 """Reads and writes results.tsv, and the paragraph of the manual that follows from it."""
 
+import os
 import re
 import textwrap
 from dataclasses import dataclass, replace
@@ -10,8 +11,8 @@ from .catalogue import Entry, summarise
 
 HEADER = """\
 # Written by tests/lab/run. Columns: the entry of catalogue.toml, the commit of its last pass, the
-# seconds of that without the start of its cluster, and the commit of a later failure. A + marks a
-# checkout with uncommitted changes.
+# seconds of that without the start of its cluster, and the commit of a failure that has not passed
+# since, followed by the seeds that failed. A + marks a checkout with further changes.
 """
 PARAGRAPH = re.compile(r"(?s)(<!-- tests/lab/run writes this -->\n).*?(<!-- end -->)")
 
@@ -54,13 +55,22 @@ class Results:
                 ) from error
         return results
 
-    def record_pass(self, name: str, commit: str, seconds: int) -> None:
-        self._write(self.read() | {name: Result(commit, max(seconds, 1))})
-
-    def record_failure(self, name: str, commit: str) -> None:
+    def record_pass(self, entry: Entry, commit: str, seconds: int) -> None:
         results = self.read()
-        results[name] = replace(results.get(name, Result()), failed=commit)
-        self._write(results)
+        # The failure of a seed lasts until that seed has passed.
+        failed_at, *seeds = results.get(entry.name, Result()).failed.split(":")
+        seeds = [seed for seed in seeds if seed != str(entry.seed)]
+        failed = ":".join([failed_at, *seeds]) if seeds else ""
+        self._write(results | {entry.name: Result(commit, max(seconds, 1), failed)})
+
+    def record_failure(self, entry: Entry, commit: str) -> None:
+        results = self.read()
+        earlier = results.get(entry.name, Result())
+        seeds = earlier.failed.split(":")[1:]
+        if entry.seed is not None and str(entry.seed) not in seeds:
+            seeds.append(str(entry.seed))
+        failed = ":".join([commit, *seeds])
+        self._write(results | {entry.name: replace(earlier, failed=failed)})
 
     def _write(self, results: dict[str, Result]) -> None:
         lines = []
@@ -75,6 +85,11 @@ def write_whole(path: Path, text: str) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
     new = path.with_name(f"{path.name}.new")
     new.write_text(text)
+    if path.exists():
+        # Under sudo, the checkout belongs to another user.
+        old = path.stat()
+        new.chmod(old.st_mode)
+        os.chown(new, old.st_uid, old.st_gid)
     new.replace(path)
 
 

@@ -15,8 +15,9 @@ class Session:
     record: Callable[[Entry, Outcome], None]
     # Leaves the nodes at the end, and ends at the first failure, whose nodes a person wants to see.
     keeps: bool = False
-    # Whether the first entry continues on the nodes that are running.
-    continues: bool = False
+    # Whether the first entry continues on nodes that an earlier run has kept. What that has done to
+    # them is unknown, so no result is recorded.
+    resumes: bool = False
     # Returns whether there is time for an entry after the given one.
     fits: Callable[[Entry, Entry | None], bool] = lambda *_: True
     outcomes: list[tuple[Entry, Outcome]] = field(default_factory=list)
@@ -30,8 +31,7 @@ class Session:
 
     def _play_all(self, plan: list[Entry]) -> None:
         # The entry whose nodes are running, if a further one can use them.
-        previous: Entry | None = None
-        is_first = True
+        previous = plan[0] if self.resumes else None
         # The tests whose other parts cannot run.
         dropped: set[str] = set()
         for number, entry in enumerate(plan, 1):
@@ -43,30 +43,32 @@ class Session:
             if entry.table in dropped or not self.fits(entry, previous):
                 dropped.add(entry.table)
                 continue
-            print(f"{heading}: {entry.shows}", flush=True)
+            print(f"{heading}: {entry.part_shows or entry.shows}", flush=True)
             has_nodes = previous is not None and entry.follows(previous)
-            if not has_nodes and not (is_first and self.keeps):
+            if not has_nodes:
                 self.nodes.remove()
+                self.resumes = False
             continues = previous is not None and previous.table == entry.table
-            continues = continues or (is_first and self.continues)
-            is_first = False
             outcome = self.nodes.play(entry, continues)
             self._conclude(entry, outcome)
             if outcome.failure and self.keeps:
                 return
             previous = entry if entry.sequence or not outcome.failure else None
             has_no_cluster = not has_nodes and outcome.start_seconds is None
-            if outcome.failure and entry.is_saved and has_no_cluster:
+            if (
+                outcome.failure
+                and has_no_cluster
+                and (entry.is_saved or entry.sequence)
+            ):
                 dropped.add(entry.table)
-        self.progress.finish()
+        self.progress.forget()
 
     def _conclude(self, entry: Entry, outcome: Outcome) -> None:
         result = "FAILED" if outcome.failure else "passed"
         print(f"== {entry.label}: {result} after {outcome.seconds} s", flush=True)
         self.outcomes.append((entry, outcome))
-        # A later seed that passes does not undo the failure of an earlier one.
-        same = (other for played, other in self.outcomes if played.name == entry.name)
-        if outcome.failure or not any(other.failure for other in same):
-            self.record(entry, outcome)
+        if self.resumes:
+            return
+        self.record(entry, outcome)
         if not outcome.failure:
             self.progress.add(entry, outcome)

@@ -2,11 +2,12 @@
 
 import contextlib
 import io
+import shlex
 import tempfile
 import unittest
 from pathlib import Path
 
-from . import UsageError, report
+from . import LAB, UsageError, report
 from .budget import CLUSTER_SECONDS, Budget
 from .catalogue import Catalogue
 from .launch import Outcome
@@ -23,7 +24,7 @@ restore = {test = "restore::it", shows = "", cluster = "sample", paths = "^re", 
 data = {test = "data::it", shows = "", cluster = "sample", paths = "etcd", parts = {power = "", vote = "", data = ""}}
 data-matrix = {command = "matrix", shows = "", cluster = "bare", paths = "^matrix"}
 team = {test = "team::it", shows = "", cluster = "bare", paths = "^team", sequence = true, parts = {a = "", b = "", c = ""}}
-long = {command = "long", shows = "", cluster = "bare", paths = "", ci = "never"}
+long = {command = "long", shows = "", cluster = "bare", paths = "", seeded = true, ci = "never"}
 """
 ENTRIES = Catalogue.parse(TEXT).entries
 
@@ -32,8 +33,8 @@ def names(entries):
     return [entry.name for entry in entries]
 
 
-def chosen(*stories, only=()):
-    return select(ENTRIES, list(stories), list(only))
+def chosen(*stories, only=""):
+    return select(ENTRIES, list(stories), only)
 
 
 class WithDirectory(unittest.TestCase):
@@ -51,27 +52,45 @@ class Selection(unittest.TestCase):
 
     def test_typo_or_empty_selection_is_rejected(self):
         for stories, only in [
-            ([], []),
-            (["dat"], []),
-            (["data", "nothing"], []),
-            (["data"], ["powr"]),
-            (["data"], ["power", "vot3"]),
-            (["up"], ["power"]),
+            ([], ""),
+            (["dat"], ""),
+            (["data", "nothing"], ""),
+            (["data"], "powr"),
+            (["data"], "power,vot3"),
+            (["data"], "power vot3"),
+            (["data"], ","),
+            (["up"], "power"),
         ]:
             with self.subTest(stories=stories), self.assertRaises(UsageError):
                 select(ENTRIES, stories, only)
 
     def test_word_selects_parts_stories_and_tests(self):
-        self.assertEqual(names(chosen("data", only=["ata"])), ["data/data"])
-        self.assertEqual(names(chosen("up", "restore", only=["up"])), ["up"])
-        self.assertEqual(names(chosen("up", "restore", only=["up::"])), ["up"])
+        self.assertEqual(names(chosen("data", only="ata")), ["data/data"])
+        self.assertEqual(names(chosen("up", "restore", only="up")), ["up"])
+        self.assertEqual(names(chosen("up", "restore", only="up::")), ["up"])
+
+    def test_spellings_select_the_same(self):
+        for only in ["power,vote", "Vote, POWER", "power vote", "data/power,data/vo"]:
+            with self.subTest(only=only):
+                found = names(chosen("data,up", only=only))
+                self.assertEqual(found, ["data/power", "data/vote"])
+
+    def test_each_printed_command_selects_its_entry(self):
+        entries = Catalogue.parse((LAB / "catalogue.toml").read_text()).entries
+        for entry in filter(lambda entry: entry.part, entries):
+            words = dict(
+                word.split("=") for word in shlex.split(entry.command_line)[2:]
+            )
+            self.assertEqual(select(entries, [words["STORY"]], words["ONLY"]), [entry])
 
     def test_part_of_a_sequence_brings_earlier_ones(self):
         plan = with_predecessors(chosen("data/vote", "team/b"), ENTRIES)
         self.assertEqual(names(plan), ["data/vote", "team/a", "team/b"])
 
-    def test_no_rounds_are_rejected(self):
-        self.assertRaises(UsageError, with_seeds, chosen("up"), 1, 0)
+    def test_only_seeded_entries_have_rounds(self):
+        labels = [entry.label for entry in with_seeds(chosen("up", "long"), 3, 2)]
+        self.assertEqual(labels, ["up", "long (seed 3)", "long (seed 4)"])
+        self.assertRaises(UsageError, with_seeds, chosen("long"), 1, 0)
 
     def test_mistake_in_the_catalogue_is_rejected(self):
         for old, new in [
@@ -94,7 +113,7 @@ class Output(unittest.TestCase):
 
     def test_panic_start_and_figures_are_read(self):
         output = (
-            "cluster ready after 40 s\ncluster ready after 90 s\n| a |\n|---|\n"
+            "cluster ready after 90 s\n| a |\n|---|\n"
             "thread 'x' panicked at up.rs:3:5:\nno write\n"
         )
         expected = Outcome("up.rs:3:5: no write", 100, 90, ["| a |", "|---|"])
@@ -126,7 +145,7 @@ class Playing(WithDirectory):
         def record(entry, outcome):
             self.recorded[entry.name] = outcome.failure
 
-        progress = Progress(self.directory / "progress.json", plan, state)
+        progress = Progress(self.directory, plan, state)
         session = Session(nodes, progress, record, **options)
         session.play(plan)
         self.summary = report.summary(plan, session.outcomes)[-1]
@@ -153,8 +172,14 @@ class Playing(WithDirectory):
 
     def test_keep_leaves_the_nodes_of_a_failure(self):
         nodes = FakeNodes(["data/vote"])
-        events = self.play(chosen("data"), nodes, keeps=True, continues=True)
-        self.assertEqual(events, "+data/power +data/vote")
+        events = self.play(chosen("data"), nodes, keeps=True)
+        self.assertEqual(events, "down data/power +data/vote")
+
+    def test_nothing_is_recorded_on_kept_nodes(self):
+        plan = chosen("data/vote", "up")
+        events = self.play(plan, FakeNodes(), keeps=True, resumes=True)
+        self.assertEqual(events, "+data/vote down up")
+        self.assertEqual(list(self.recorded), ["up"])
 
     def interrupt(self, plan, at):
         nodes = FakeNodes(interrupted=at)
@@ -164,6 +189,7 @@ class Playing(WithDirectory):
     def test_interrupted_selection_continues_once(self):
         plan = chosen("data")
         self.interrupt(plan, "data/vote")
+        self.play(chosen("up"), FakeNodes())
         self.assertEqual(self.play(plan, FakeNodes()), "down data/vote +data/data down")
         self.assertEqual(self.summary, "lab: 3 passed, 0 failed, 0 not run")
         self.assertIn("data/power", self.play(plan, FakeNodes()))
@@ -173,10 +199,6 @@ class Playing(WithDirectory):
         self.assertIn("power", self.play(chosen("data"), FakeNodes(), state="edited"))
         self.interrupt(chosen("team"), "team/b")
         self.assertIn("team/a", self.play(chosen("team"), FakeNodes()))
-
-    def test_later_seed_does_not_undo_a_failure(self):
-        self.play(with_seeds(chosen("up"), 1, 2), FakeNodes(["up (seed 1)"]))
-        self.assertEqual(self.recorded, {"up": "failed"})
 
     def test_sequence_ends_where_time_does(self):
         events = self.play(
@@ -188,21 +210,31 @@ class Playing(WithDirectory):
 class Recording(WithDirectory):
     def test_failure_keeps_the_last_pass(self):
         results = Results(self.directory / "results.tsv")
-        results.record_pass("data/a b", "11111111", 7)
-        results.record_failure("data/a b", "22222222+")
-        results.record_failure("up", "22222222")
+        up, vote = chosen("up", "data/vote")
+        results.record_pass(vote, "11111111", 7)
+        results.record_failure(vote, "22222222+")
+        results.record_failure(up, "22222222")
         expected = {
-            "data/a b": Result("11111111", 7, "22222222+"),
+            "data/vote": Result("11111111", 7, "22222222+"),
             "up": Result(failed="22222222"),
         }
         self.assertEqual(results.read(), expected)
-        results.record_pass("up", "33333333", 0)
+        results.record_pass(up, "33333333", 0)
         self.assertTrue(results.read()["up"].holds)
+
+    def test_failure_lasts_until_its_seed_passes(self):
+        results = Results(self.directory / "results.tsv")
+        first, second, third = with_seeds(chosen("long"), 1, 3)
+        results.record_failure(first, "a")
+        results.record_failure(second, "b")
+        for entry, failed in [(third, "b:1:2"), (first, "b:2"), (second, "")]:
+            results.record_pass(entry, "c", 1)
+            self.assertEqual(results.read()["long"].failed, failed)
 
     def test_merge_conflict_is_rejected(self):
         results = Results(self.directory / "results.tsv")
         results.path.write_text("<<<<<<< HEAD\n")
-        self.assertRaises(UsageError, results.record_pass, "up", "11111111", 1)
+        self.assertRaises(UsageError, results.record_pass, ENTRIES[0], "11111111", 1)
         self.assertEqual(results.path.read_text(), "<<<<<<< HEAD\n")
 
     def test_manual_names_what_has_not_passed(self):

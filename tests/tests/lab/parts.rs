@@ -1,6 +1,7 @@
 //! The contract with `tests/lab/run`, which starts a test once for each of its parts.
 
 use std::env;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use crate::cluster::{Cluster, lab};
@@ -41,8 +42,14 @@ impl Cluster {
 
 /// Starts a cluster, and prints the time for that, which the runner does not count for the part.
 pub(crate) fn timed(start: impl FnOnce() -> Cluster) -> Cluster {
+    // One cluster may be made from another, and is ready only at the end.
+    static IS_STARTING: AtomicBool = AtomicBool::new(false);
+    if IS_STARTING.swap(true, Ordering::Relaxed) {
+        return start();
+    }
     let began = Instant::now();
     let cluster = start();
+    IS_STARTING.store(false, Ordering::Relaxed);
     println!("\ncluster ready after {} s", began.elapsed().as_secs());
     cluster
 }

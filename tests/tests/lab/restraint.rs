@@ -12,7 +12,6 @@ use crate::cluster::{Cluster, until};
 use crate::failures::Case;
 use crate::inventory::Inventory;
 use crate::parts::{Part, selected};
-use crate::standard_tools::await_api_server;
 use crate::wrong_data::{await_verified, start_pods};
 
 const PARTS: [Part; 9] = [
@@ -100,7 +99,7 @@ fn node_in_maintenance_is_left_alone(cluster: &Cluster) {
     refers(cluster, &["cp-3"], "cp-3 is in maintenance");
     cluster.in_node("cp-3", "! systemctl is-enabled kubelet && ! systemctl is-active kubelet");
     start_pods(cluster, "cp-3");
-    await_api_server(cluster, "cp-3");
+    assert!(cluster.awaits_api_server("cp-3"));
     cluster.must(&["node", "uncordon", "cp-3"]);
 }
 

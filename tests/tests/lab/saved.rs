@@ -2,28 +2,29 @@
 
 use std::fs;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use quorate_tests::lab::text;
 
 use crate::cluster::{Cluster, external_etcd, lab, until};
-use crate::doctor::await_health;
 use crate::parts::timed;
 
-/// Plans are blocked until etcd has its quorum again.
 const BOOTED_WITHIN: Duration = Duration::from_mins(3);
 
 impl Cluster {
     /// Returns the cluster of `make demo`: the running one, if it matches the unedited sample.
     pub(crate) fn ready() -> Self {
-        Self::running_sample().unwrap_or_else(|| {
-            Self::saved("sample", || {
-                let lab = lab();
-                lab.lab(&["down"]);
-                assert!(lab.command("demo").status().unwrap().success(), "make demo");
-                Self { lab }
-            })
-        })
+        Self::running_sample().unwrap_or_else(|| Self::saved("sample", Self::of_demo))
+    }
+
+    /// Brings up that cluster on new nodes.
+    pub(crate) fn of_demo() -> Self {
+        let cluster = Self { lab: lab() };
+        cluster.lab.lab(&["down"]);
+        assert!(cluster.lab.command("demo").status().unwrap().success(), "make demo");
+        cluster.lab.write_kubeconfig(&cluster.spec());
+        cluster
     }
 
     /// Returns the same with tenants.
@@ -82,27 +83,44 @@ impl Cluster {
     /// Boots the cluster that is saved under a name, after `bring_up` has made it if there is none.
     fn saved(name: &str, bring_up: impl FnOnce() -> Self) -> Self {
         timed(|| {
-            let lab = lab();
-            lab.lab(&["prepare"]);
-            if !lab.script("lab", &["saved", name]).status.success() {
-                bring_up().lab.lab(&["save", name]);
+            let cluster = Self { lab: lab() };
+            cluster.lab.lab(&["prepare"]);
+            if cluster.lab.script("lab", &["saved", name]).status.success() {
+                if cluster.boots(name) {
+                    return cluster;
+                }
+                // Another commit may have saved it.
+                println!("the saved cluster has not become healthy: bringing up a new one");
+                cluster.lab.lab(&["down"]);
             }
-            let agent = std::env::var("QUORATE_AGENT").unwrap();
-            lab.lab(&["down"]);
-            lab.lab(&["load", name, &agent]);
-            let cluster = Self { lab };
-            cluster.await_boot();
+            bring_up().lab.lab(&["save", name]);
+            assert!(cluster.boots(name), "{}", text(&cluster.quorate(&["doctor"])));
             cluster
         })
     }
 
-    /// Applies what a newer quorate wants, and waits for doctor. Kubernetes itself reports the pods
-    /// from before the boot as ready.
-    fn await_boot(&self) {
+    /// Boots saved disks with the present agent, and returns whether the cluster becomes healthy.
+    fn boots(&self, name: &str) -> bool {
+        let agent = std::env::var_os("QUORATE_AGENT").map(PathBuf::from);
+        let agent = agent.unwrap_or_else(|| self.lab.program("quorate-agent"));
+        self.lab.lab(&["down"]);
+        self.lab.lab(&["load", name, agent.to_str().unwrap()]);
+        // Plans are blocked while etcd or the API servers are starting.
+        let mut planes = self.nodes().into_iter().filter(|node| node.starts_with("cp-"));
+        if !planes.all(|node| self.awaits_api_server(&node)) {
+            return false;
+        }
         let applies = || self.quorate(&["apply"]).status.success().then_some(());
-        assert!(until(BOOTED_WITHIN, applies).is_some(), "`tests/lab/lab forget` discards it");
-        assert!(await_health(self).is_some(), "{}", text(&self.quorate(&["doctor"])));
-        self.must(&["apply"]);
-        self.lab.write_kubeconfig(&self.spec());
+        // Kubernetes still reports the pods from before the boot as ready. A diagnosis probes them,
+        // and that of a repair ignores the broken add-on of the tenants.
+        let works = || self.quorate(&["repair", "--dry-run"]).status.success().then_some(());
+        let is_healthy = until(BOOTED_WITHIN, applies).and_then(|()| until(BOOTED_WITHIN, works));
+        is_healthy.inspect(|()| self.lab.write_kubeconfig(&self.spec())).is_some()
+    }
+
+    /// Returns whether the API server of a node becomes ready.
+    pub(crate) fn awaits_api_server(&self, node: &str) -> bool {
+        let ready = || self.lab.in_node(node, &["curl", "-fk", "https://127.0.0.1:6443/readyz"]);
+        until(BOOTED_WITHIN, || ready().status.success().then_some(())).is_some()
     }
 }

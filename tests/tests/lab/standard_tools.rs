@@ -95,7 +95,7 @@ fn member_moves_to_a_new_disk(cluster: &Cluster) {
     );
     cluster.in_node("cp-3", &copy);
     start_pods(cluster, "cp-3");
-    await_api_server(cluster, "cp-3");
+    assert!(cluster.awaits_api_server("cp-3"));
     sleep(RECORDED);
     cluster.in_node("cp-3", STOP);
     for command in [&["status"][..], &["repair", "--dry-run"]] {
@@ -138,12 +138,7 @@ fn restore_by_hand_is_accepted(cluster: &Cluster) {
         start_pods(cluster, node);
     }
     for node in CONTROL_PLANES {
-        await_api_server(cluster, node);
+        assert!(cluster.awaits_api_server(node));
     }
     accept(cluster, "writes from about");
-}
-
-pub(crate) fn await_api_server(cluster: &Cluster, node: &str) {
-    let ready = || cluster.lab.in_node(node, &["curl", "-fk", "https://127.0.0.1:6443/readyz"]);
-    until(Duration::from_mins(3), || ready().status.success().then_some(())).unwrap();
 }

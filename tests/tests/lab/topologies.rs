@@ -11,9 +11,6 @@ use crate::wrong_data::{Client, await_verified, have_all};
 /// Longest accepted time between two writes after the loss of a control plane: etcd elects a leader
 /// in up to two seconds, and API servers and load balancers try another one after a second.
 const WRITE_GAP: Duration = Duration::from_secs(5);
-/// An API server keeps sending requests to a lost external member until its keep-alive of 30 s, and
-/// 10 s for the answer, have passed.
-const GAP_OF_THREE_LOSSES: Duration = Duration::from_secs(45);
 const STACKED: [&str; 5] = ["lb-1", "cp-1", "cp-2", "cp-3", "worker-1"];
 const ENDPOINT: &str = "endpoint: {host: 10.77.0.10, port: 6443}";
 const BALANCER: &str = "loadBalancer: haproxy\n";
@@ -121,7 +118,7 @@ fn seven_members_lose_three() {
     writes.expect(40, "with four of seven members");
     let gap = writes.longest_gap(began, Instant::now());
     println!("| longest gap between writes | {:.3} s |", gap.as_secs_f64());
-    assert!(gap < GAP_OF_THREE_LOSSES, "no write for {gap:?}");
+    assert!(gap < WRITE_GAP, "no write for {gap:?}");
     let status = text(&cluster.quorate(&["status"]));
     assert_eq!(status.matches("voter, healthy").count(), 4);
     drop(writes);

@@ -30,15 +30,19 @@ const PARTS: [Part; 6] = [
     ("vote", empty_member_does_not_vote),
     ("backups", empty_backups_remove_nothing),
     ("snapshots", reverted_majority_is_found),
-    // The previous part ends with a restore.
-    ("restored", |cluster| empty_founder_boots_first(cluster, Disk::Late)),
+    ("restored", |cluster| {
+        cluster.must(&["backup", "now"]);
+        cluster.must(&["restore", "--replace"]);
+        empty_founder_boots_first(cluster, Disk::Late);
+    }),
 ];
 
 #[test]
 #[ignore = "needs the lab"]
 fn new_and_restored_cluster_keeps_its_data() {
     let play = selected(PARTS);
-    play(&Cluster::continued(Cluster::ready));
+    // An apply on a saved cluster could add the protection that the bring-up has to give.
+    play(&Cluster::continued(Cluster::of_demo));
 }
 
 #[test]
