@@ -16,6 +16,7 @@ use quorate_proto::diagnosis::{
     Budget, Cause, Component, Disk, DnsAnswer, Evidence, Link, ManifestFile, NodeObject, Objects,
     PodObject, PortState, Practice, Readiness, RestrictedFolder, RunState, Severity,
 };
+use quorate_proto::goal::Kind;
 use quorate_proto::{Drift, Finding};
 use quorate_tests::sim::{Rules, SimCluster, name, observe, sample};
 
@@ -192,6 +193,25 @@ fn only_pods_that_no_node_needs_are_peripheral() {
         });
         assert_eq!(cluster.report().findings[0].is_peripheral, is_peripheral, "{owner}");
     }
+}
+
+#[test]
+fn broken_workload_hides_no_other_fault() {
+    let mut cluster = Examined::healthy();
+    let problem = Some("ErrImagePull: not found".to_owned());
+    let pods = &mut cluster.gathered.objects.as_mut().unwrap().pods;
+    pods[0].problem.clone_from(&problem);
+    let name = "kube-system/broken-67497947b6-6l65w".to_owned();
+    pods.insert(0, PodObject { name, node: "worker-1".into(), problem, ..PodObject::default() });
+    assert_eq!(cluster.findings(), ["image-pull cp-1", "image-pull worker-1"]);
+
+    cluster.gathered.objects.as_mut().unwrap().pods[1].problem = None;
+    let steps = Procedure::BringUp.desired_steps(&cluster.spec, &cluster.gathered.survey.observed);
+    let mut steps = steps.unwrap().steps.into_iter();
+    let addons = steps.find(|step| step.goal.kind() == Kind::Addons).unwrap();
+    let drift = Drift::new("DaemonSet kube-proxy", "missing", "present");
+    cluster.gathered.differences.push((addons, Finding::Drifted(vec![drift])));
+    assert_eq!(cluster.report().findings.len(), 2);
 }
 
 #[test]

@@ -39,13 +39,13 @@ pub(super) fn of(spec: &ClusterSpec, symptoms: &[Symptom]) -> Vec<Finding> {
 pub(super) fn cases(spec: &ClusterSpec, symptoms: &[Symptom]) -> Vec<Case> {
     let causes: Vec<Option<usize>> =
         symptoms.iter().map(|it| cause_of(it, symptoms, spec)).collect();
-    let mut groups: BTreeMap<String, Group<'_>> = BTreeMap::new();
+    let mut groups: BTreeMap<(String, bool), Group<'_>> = BTreeMap::new();
     for (at, symptom) in symptoms.iter().enumerate() {
         // A symptom explains only later parts or less certain symptoms, so this ends.
         let chain = std::iter::successors(Some(at), |at| causes.get(*at).copied().flatten());
         let Some(root) = chain.last().and_then(|root| symptoms.get(root)) else { continue };
         let new = || Group { first: root, roots: Vec::new(), effects: Vec::new() };
-        let group = groups.entry(root.text()).or_insert_with(new);
+        let group = groups.entry((root.text(), root.is_of_workload)).or_insert_with(new);
         if std::ptr::eq(root, symptom) { &mut group.roots } else { &mut group.effects }
             .push(symptom);
     }
