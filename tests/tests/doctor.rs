@@ -321,6 +321,17 @@ fn log_counts_only_for_a_failing_component() {
 }
 
 #[test]
+fn unit_that_fails_before_its_program_is_quoted() {
+    let mut cluster = Examined::healthy();
+    let log = [
+        "cp-3 systemd[1]: kubelet.service: Control process exited, status=1/FAILURE",
+        "cp-3 systemd[1]: Failed to start kubelet.service",
+    ];
+    cluster.set("cp-3", "kubelet", RunState::Exited, &log);
+    assert!(cluster.report().findings[0].evidence[0].contains("Control process exited"));
+}
+
+#[test]
 fn full_disk_explains_its_crashes() {
     let mut cluster = Examined::healthy();
     let disk =

@@ -83,7 +83,11 @@ fn state(component: &Component, part: Part, is_unwell: bool) -> Option<Symptom> 
         RunState::Stopped => Symptom::new(Cause::ServiceStopped, part, High, "it is inactive"),
         RunState::Exited => in_log(log.iter().rev(), part).unwrap_or_else(|| {
             let own = log.iter().rev().find(|line| !line.contains(" systemd["));
-            let evidence = own.map_or_else(|| "it has no log".to_owned(), |line| quoted(line));
+            // A unit can fail before its program starts.
+            let own = own.or_else(|| log.iter().rev().find(|line| line.contains("status=")));
+            let evidence = own
+                .or_else(|| log.last())
+                .map_or_else(|| "it has no log".to_owned(), |line| quoted(line));
             Symptom::new(Cause::ComponentFails, part, Medium, evidence)
         }),
     };

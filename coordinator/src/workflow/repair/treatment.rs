@@ -1,16 +1,16 @@
 //! Selects the mildest remedy of a finding that has something to do, by asking the nodes.
 
-use quorate_proto::NodeName;
 use quorate_proto::diagnosis::{Cause, Remedy};
+use quorate_proto::{Drift, Finding, NodeName};
 use uuid::Uuid;
 
-use super::choice::{Choice, Means, Situation};
+use super::choice::{Choice, Means, Situation, keys};
 use super::curable;
 use super::preview::{Preview, Spared};
 use super::rejoin::Options;
 use crate::doctor::Case;
 use crate::doctor::prescription::Referral;
-use crate::plan::{Blocked, Observed, Plan};
+use crate::plan::{Blocked, Observed, PendingStep, Plan};
 use crate::procedure::{BackUp, Defrag, Procedure, Renewal, RepairWork};
 use crate::run::driver::{Assessment, assess_as_data};
 use crate::workflow::Session;
@@ -114,7 +114,16 @@ async fn try_out(
             curable::require_no_obstacle(case, (node, *part), session, &observed, options).await?;
             return Ok(Some(treatment));
         }
-        Means::Mend(..) | Means::Run(RepairWork::Settings { .. }) => {}
+        Means::Run(RepairWork::Settings { nodes, .. }) => {
+            let restarts = keys(case, Remedy::Restart, nodes);
+            let has_restarted = restarts.iter().all(|key| situation.tried.contains(key));
+            let mut acting = plan.steps.iter().filter(|pending| acts(pending));
+            // It would fail like the restart, and leave the kubelet's files marked as untested.
+            if has_restarted && acting.all(|pending| only_starts(&pending.finding, &case.subject)) {
+                return Ok(None);
+            }
+        }
+        Means::Mend(..) => {}
         Means::Run(_) | Means::Renew | Means::Defragment | Means::BackUp | Means::StartAgent => {
             return Ok(changes(&plan).then_some(treatment));
         }
@@ -163,6 +172,18 @@ fn without_remedy(case: &Case, situation: &Situation<'_>) -> Referral {
         case.finding.cause.row().manual
     };
     Referral::of(case, reason, None)
+}
+
+/// Returns whether a step changes its node for its own sake, and not for other steps of its plan.
+fn acts(PendingStep { step, finding }: &PendingStep) -> bool {
+    !step.goal.is_awaited() && !step.transient && !finding.is_satisfied()
+}
+
+/// Returns whether all that differs is that a service does not run.
+fn only_starts(finding: &Finding, unit: &str) -> bool {
+    let is_start =
+        |drift: &Drift| drift.what == format!("service {unit}") && drift.wanted == "active";
+    matches!(finding, Finding::Drifted(drifts) if drifts.iter().all(is_start))
 }
 
 /// Returns whether a plan does more than wait.
