@@ -8,6 +8,7 @@ use std::time::Duration;
 use quorate_proto::goal::MemberRemoval;
 use quorate_proto::{ActivityKind, Drift, EtcdFacts, EtcdMember, Finding};
 
+use crate::etcd_data::client_url;
 use crate::goal::{Work, wait};
 use crate::host::{Host, HostError, MemberChange, Result};
 
@@ -34,10 +35,23 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, removal: &MemberRemo
         permit(&facts, member, removal)?;
         let doing = format!("removing the etcd member {node} ({id:x})");
         work.progress.doing(ActivityKind::Own, doing);
+        if let Some((leader, transfer)) = transfer(&facts, removal)
+            && let Err(error) = host.change_etcd(&[leader], &transfer).await
+        {
+            tracing::debug!(%node, %error, "the member keeps the lead until it is removed");
+        }
         host.change_etcd(&on.cluster.etcd_client_urls(), &MemberChange::Remove { id: *id }).await?;
     }
     let what = format!("the etcd member {node} is removed");
     wait::until(|| check(host, removal), host, work, &what, TIMEOUT).await
+}
+
+/// Returns the client URL of the member and its successor, if it leads. During an election no API
+/// server answers, and the next plan would take the other control planes for down.
+fn transfer(facts: &EtcdFacts, removal: &MemberRemoval) -> Option<(String, MemberChange)> {
+    facts.leader.filter(|leader| *leader == removal.id)?;
+    let successor = facts.voters().find(|voter| voter.healthy && voter.id != removal.id)?;
+    Some((client_url(&removal.peer_url)?, MemberChange::Lead { id: successor.id }))
 }
 
 /// Checks that a member may be removed.

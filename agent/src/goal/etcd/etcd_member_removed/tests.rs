@@ -67,6 +67,14 @@ fn healthy_member_is_removed_only_if_forced() {
 }
 
 #[test]
+fn leader_hands_over_before_its_removal() {
+    assert!(transfer(&etcd(|_| {}), &removal()).is_none());
+    let (url, change) = transfer(&etcd(|etcd| etcd.leader = Some(3)), &removal()).unwrap();
+    assert_eq!(url, "https://10.77.0.13:2379");
+    assert!(matches!(change, MemberChange::Lead { id: 1 }));
+}
+
+#[test]
 fn member_at_another_address_stays() {
     let moved = |etcd: &mut EtcdFacts| etcd.members[2].peer_urls = vec!["https://x:2380".into()];
     assert_snapshot!(refusal(moved, true));
