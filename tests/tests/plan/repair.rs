@@ -173,7 +173,7 @@ fn uncordon_after_maintenance_enables_the_backend() {
     };
     assert!(!enables(&observed));
     change_node(&mut observed, "cp-2", |node| {
-        (node.handed_over, node.unschedulable) = (true, true)
+        (node.handed_over, node.unschedulable) = (true, true);
     });
     assert!(enables(&observed));
     facts_mut(&mut observed, "cp-2").nodes = None;
