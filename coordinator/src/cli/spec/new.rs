@@ -173,7 +173,7 @@ mod tests {
     fn resolve(host: &str, _: Option<&str>) -> Result<Vec<IpAddr>, String> {
         let found = match host {
             "cp1" => "fd00::1 10.0.0.1 10.0.0.1",
-            "cp2" => "10.0.0.2",
+            "cp2" | "forwarded" => "10.0.0.2",
             "GPU_box.lan" => "10.0.0.7",
             "here" => "127.0.1.1",
             "twice" => "10.0.0.8 10.0.0.9",
@@ -222,6 +222,16 @@ mod tests {
             let spec = cluster(&format!("--control-planes {options}"));
             let found = (spec.endpoint.to_string(), spec.with_role(Role::LoadBalancer).count());
             assert_eq!(found, (endpoint.to_owned(), balancers), "{options}");
+        }
+    }
+
+    #[test]
+    fn machine_behind_the_same_address_is_not_dropped() {
+        for other in ["--workers forwarded", "--load-balancers forwarded", "--workers w=10.0.0.2"] {
+            assert!(new(&format!("--control-planes cp2 {other}")).is_err(), "{other}");
+        }
+        for same in ["--workers cp2", "--workers 10.0.0.2"] {
+            assert_eq!(cluster(&format!("--control-planes cp2 {same}")).nodes.len(), 1, "{same}");
         }
     }
 

@@ -296,11 +296,18 @@ impl Import {
         let written = written.filter(|_| !ends_local);
         let port = written.as_ref().map_or(port, |endpoint| endpoint.port);
         let given = self.endpoint.as_ref().map(|text| template::endpoint(text, port));
+        let is_unserved = balancer.is_none() && self.endpoint.is_none() && written.is_some();
         let found = given.or(written).or(balancer).or(plane);
         let found = found.unwrap_or(Endpoint { host: String::new(), port });
         if draft.spec.get("loadBalancer").is_some() {
             draft.assume(format!(
                 "a load balancer on each node, at {found}; --endpoint selects an external one"
+            ));
+        } else if is_unserved
+            && draft.nodes.all.iter().all(|node| node.first_address() != found.host)
+        {
+            draft.assume(format!(
+                "{found} leads to your own load balancer; with --load-balancers, quorate installs one"
             ));
         }
         found

@@ -243,7 +243,20 @@ impl Template {
 
     /// A control plane that is listed as a load balancer or a worker too is one node.
     fn entries(&self) -> Vec<Entry> {
-        let (planes, workers) = (addresses(&self.control_planes), addresses(&self.workers));
+        // Aliases can lead to one address with different ports. `spec check` then reports the nodes.
+        let is_plane_too = |machine: &&Machine, role| {
+            self.control_planes.iter().any(|plane| {
+                let differ = |[own, other]: [Option<String>; 2]| {
+                    own.zip(other).is_some_and(|(own, other)| own != other)
+                };
+                let names = [plane, machine].map(|one| one.name.as_ref().map(ToString::to_string));
+                let hosts = [plane, machine].map(|one| one.host.clone());
+                plane.address == machine.address
+                    && !differ(if role == Role::Worker { names } else { hosts })
+            })
+        };
+        let workers =
+            addresses(self.workers.iter().filter(|worker| is_plane_too(worker, Role::Worker)));
         let balancers = self.balancers();
         let mut entries: Vec<Entry> = Vec::new();
         for (role, prefix, list) in [
@@ -252,7 +265,7 @@ impl Template {
             (Role::Worker, "worker-", &self.workers),
         ] {
             let is_plane = role == Role::ControlPlane;
-            let all = list.iter().filter(|it| is_plane || !planes.contains(&it.address));
+            let all = list.iter().filter(|it| is_plane || !is_plane_too(it, role));
             for (number, Machine { name, address, second, user, host }) in (1..).zip(all) {
                 let address = *address;
                 let balances = is_plane && balancers.contains(&address);
@@ -265,7 +278,8 @@ impl Template {
                         .into_iter()
                         .chain(balances.then_some(Role::LoadBalancer))
                         .collect(),
-                    is_untainted: is_plane && (workers.is_empty() || workers.contains(&address)),
+                    is_untainted: is_plane
+                        && (self.workers.is_empty() || workers.contains(&address)),
                     login: [host.clone(), user.clone()],
                 };
                 match entries.last_mut().filter(|last| last.continues_with(&entry)) {

@@ -217,7 +217,13 @@ fn node(host: &Scope<'_>, role: Role, variables: &mut Taken<'_>) -> Node {
     }
     put(&mut node.fields, "/ssh/user", variables.take_first(USER, Type::Text));
     put(&mut node.fields, "/ssh/port", variables.take_first(PORT, Type::Integer));
-    put(&mut node.fields, "/ssh/identityFile", variables.take_first(KEY, Type::Text));
+    let key = variables.take_first(KEY, Type::Text);
+    // Ansible expands variables in this path.
+    let in_home = key
+        .as_str()
+        .and_then(|path| path.strip_prefix("$HOME/").or_else(|| path.strip_prefix("${HOME}/")));
+    let in_home = in_home.map(|rest| Value::from(format!("~/{rest}")));
+    put(&mut node.fields, "/ssh/identityFile", in_home.unwrap_or(key));
     if role != Role::Etcd {
         node.runs_pods = host.groups.contains(WORKERS);
         let taints = variables.take("node_taints", Type::List);

@@ -75,7 +75,15 @@ impl Nodes {
         let Some((at, node)) = known.and_then(|at| Some((at, self.all.get_mut(at)?))) else {
             return self.push(Node::new(name, address, role));
         };
-        node.name = name.map(str::to_owned).or_else(|| node.name.take());
+        let has_other_name = node.name.as_deref().zip(name).is_some_and(|(own, new)| own != new);
+        // Machines behind one address. `spec check` reports them, and none is lost.
+        if has_other_name && role == Role::Worker && !node.roles.contains(&role) {
+            return self.push(Node::new(name, address, role));
+        }
+        // A further role does not rename a node.
+        if !has_other_name || node.roles.contains(&role) {
+            node.name = name.map(str::to_owned).or_else(|| node.name.take());
+        }
         if !address.is_empty() && node.first_address() != address {
             address.clone_into(&mut node.address);
         }

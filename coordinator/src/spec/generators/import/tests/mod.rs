@@ -212,3 +212,30 @@ fn file_of_another_tool_is_named() {
         imported(&[("a", text)], Import::default()).unwrap_err().diagnostic();
     assert!(message.ends_with("KubeOne") && hints[0].text.contains("spec new"), "{message}");
 }
+
+#[test]
+fn worker_does_not_rename_a_control_plane() {
+    let mut import = with_machines();
+    import.machines = [(Role::ControlPlane, "cp1=10.0.0.1"), (Role::Worker, "w2=10.0.0.1")]
+        .map(|(role, machine)| (role, vec![machine.parse().unwrap()]))
+        .into();
+    let found = imported(&[("a", STACKED)], import).unwrap();
+    assert!(!found.valid && found.text.contains("cp1") && found.text.contains("w2"));
+}
+
+#[test]
+fn endpoint_without_a_load_balancer_is_assumed() {
+    let file = STACKED.replace("LOAD_BALANCER_DNS", "192.168.1.10");
+    let is_assumed = |file: &str| {
+        let found = imported(&[("a", file)], Import { endpoint: None, ..with_machines() }).unwrap();
+        found.assumed.iter().any(|line| line.contains("your own load balancer"))
+    };
+    assert!(is_assumed(&file) && !is_assumed(&file.replace(".10:", ".11:")));
+}
+
+#[test]
+fn key_in_the_home_directory_gets_a_tilde() {
+    let file = INI.replace("ansible_user = ubuntu", "ansible_ssh_private_key_file=$HOME/.ssh/id");
+    let found = imported(&[("hosts.ini", &file)], Import::default()).unwrap();
+    assert!(found.text.contains("~/.ssh/id"), "{}", found.text);
+}
