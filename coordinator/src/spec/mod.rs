@@ -181,6 +181,7 @@ fn cluster(
 ) -> Option<ClusterSpec> {
     let name = version::name(file, report);
     let file = file.spec.as_ref()?;
+    report.is_applied = file.is_without_files;
     let version = version::version(file.kubernetes.as_ref(), report);
     let ssh = ssh::ssh(&file.ssh, &SshSpec::default(), "spec.ssh", folder, report);
     let nodes = file.nodes.as_ref().map(|nodes| nodes::nodes(nodes, &ssh, folder, report));

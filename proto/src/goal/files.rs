@@ -154,6 +154,10 @@ pub struct TimeServers {
 }
 
 impl TimeServers {
+    /// The files of chrony and ntpd, which have the same directive. Not all read a directory.
+    pub const CONFIGS: [&str; 4] =
+        ["/etc/chrony/chrony.conf", "/etc/chrony.conf", "/etc/ntpsec/ntp.conf", "/etc/ntp.conf"];
+
     /// The name of the record on a node that has got some.
     pub const RECORD: &str = "time-servers";
 

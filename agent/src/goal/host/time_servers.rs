@@ -10,9 +10,6 @@ use crate::host::systemd::{ServiceState, systemctl};
 use crate::host::{Host, Result};
 use crate::kubeadm::additions;
 
-/// Those of chrony and ntpd, which have the same directive. Not all read a directory.
-const CONFIGS: [&str; 4] =
-    ["/etc/chrony/chrony.conf", "/etc/chrony.conf", "/etc/ntpsec/ntp.conf", "/etc/ntp.conf"];
 const TIMESYNCD: &str = "/etc/systemd/timesyncd.conf.d/quorate.conf";
 const BEGIN: &str = "# BEGIN quorate: spec.ntpServers";
 const END: &str = "# END quorate";
@@ -43,7 +40,7 @@ async fn drop_in(host: &dyn Host, servers: &[String]) -> Result<Option<String>> 
 pub(super) async fn check(host: &dyn Host, goal: &TimeServers) -> Result<Finding> {
     let shown = |all: &[String]| if all.is_empty() { "none".to_owned() } else { all.join(", ") };
     let (wanted, mut drifts) = (shown(&goal.servers), Vec::new());
-    for path in CONFIGS {
+    for path in TimeServers::CONFIGS {
         let config = Shared::read(host, path).await?;
         if !config.text.is_empty() && config.text != edited(&config.text, &goal.servers) {
             drifts.push(Drift::new(format!("servers of quorate in {path}"), "others", &wanted));
@@ -72,7 +69,7 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &TimeServers) 
     work.progress.doing(ActivityKind::Own, "configuring NTP servers");
     // Until the client has restarted, the record matches no specification.
     additions::write(host, TimeServers::RECORD, &vec!["(changing)".to_owned()]).await?;
-    for path in CONFIGS {
+    for path in TimeServers::CONFIGS {
         let config = Shared::read(host, path).await?;
         if !config.text.is_empty() {
             config.write(host, &edited(&config.text, &goal.servers)).await?;

@@ -1,5 +1,7 @@
 //! The gates that have to be open before a node is interrupted.
 
+mod effect;
+
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -131,6 +133,7 @@ pub(in crate::spec) fn gates(file: &[Entry], folder: &Path, report: &mut Report)
         let steady_s = seconds("for", entry.r#for.as_deref().unwrap_or(steady));
         let timeout_s = seconds("timeout", entry.timeout.as_deref().unwrap_or("30m"));
         entry.check_syntax(&path, report);
+        entry.check_effect(&path, report);
         let test = entry.test(&path, folder, report);
         Some(Gate::new(name?.to_owned(), test?, steady_s?, timeout_s?))
     };
@@ -163,7 +166,8 @@ impl Entry {
                 (Some(self.objects(test, path, report)), &["resource", "field", "condition"])
             }
             Self { query: Some(query), .. } => {
-                let (query, values) = (one_line(query), self.values(path, report));
+                let query = one_line(&without_comments(query));
+                let values = self.values(path, report);
                 if values.iter().any(|value| value.parse::<f64>().is_err()) {
                     report.error(
                         &format!("{path}.is"),
@@ -175,12 +179,25 @@ impl Entry {
                 (self.server(path, report).map(test), &["query", "prometheus", "is"])
             }
             Self { alert: Some(alert), .. } => {
-                let test = |prometheus| GateTest::Alert { prometheus, query: one_line(alert) };
+                let test = |prometheus| GateTest::Alert { prometheus, query: pattern(alert) };
                 (self.server(path, report).map(test), &["alert", "prometheus"])
             }
             Self { job: Some(file), .. } => {
                 let hint = "write the path of a manifest with one Job, which refers to its Secrets";
-                let content = report.parsed(&format!("{path}.job"), job(&folder.join(file)), hint);
+                let content = report.parsed(
+                    &format!("{path}.job"),
+                    job(&companion::locate(folder, file)),
+                    hint,
+                );
+                let manifest =
+                    content.as_deref().and_then(|json| serde_json::from_str::<Value>(json).ok());
+                if manifest.is_some_and(|job| job.pointer("/spec/template").is_none()) {
+                    report.correct(
+                        &format!("{path}.job"),
+                        "the Job has no spec.template",
+                        "add the pod that it runs",
+                    );
+                }
                 (content.map(|content| GateTest::Job { content }), &["job"])
             }
             _ => {
@@ -207,18 +224,14 @@ impl Entry {
             let mut stars = it.match_indices('*');
             stars.any(|(at, _)| !it.get(..at).is_some_and(|it| it.ends_with(['.', ']', ')'])))
         };
-        let value = self.is.as_ref().and_then(Value::as_str);
+        let value = self.texts().find(|text| text.starts_with(['<', '>', '=', '!']));
         let mistakes = [
             (
                 "alert",
                 self.alert.as_deref().filter(|it| is_glob(it) || is_unbalanced(it)),
                 "write a regular expression for the whole name, such as Ceph.*",
             ),
-            (
-                "is",
-                value.filter(|it| it.starts_with(['<', '>', '=', '!'])),
-                "there are no comparisons: list the permitted values, such as [2, 3]",
-            ),
+            ("is", value, "there are no comparisons: list the permitted values, such as [2, 3]"),
             (
                 "condition",
                 self.condition.as_deref().filter(|it| it.contains('=')),
@@ -239,6 +252,10 @@ impl Entry {
                 );
             }
         }
+    }
+
+    fn texts(&self) -> impl Iterator<Item = &str> {
+        self.is.iter().filter_map(Value::as_array).flatten().filter_map(Value::as_str)
     }
 
     fn given(&self) -> impl Iterator<Item = &'static str> {
@@ -310,6 +327,32 @@ impl Entry {
 
 fn one_line(text: &str) -> String {
     text.trim().replace('\n', " ")
+}
+
+/// Removes the comments of PromQL, which would swallow the following lines once these are joined.
+fn without_comments(query: &str) -> String {
+    let mut kept = String::new();
+    let mut quote = None;
+    let mut letters = query.chars();
+    while let Some(letter) = letters.next() {
+        if quote.is_none() && letter == '#' {
+            kept.extend(letters.find(|letter| *letter == '\n'));
+            continue;
+        }
+        kept.push(letter);
+        match (quote, letter) {
+            (None, '"' | '\'' | '`') => quote = Some(letter),
+            (Some('"' | '\''), '\\') => kept.extend(letters.next()),
+            (Some(open), _) if open == letter => quote = None,
+            _ => {}
+        }
+    }
+    kept
+}
+
+/// Returns a pattern without the spaces and line breaks around its alternatives.
+fn pattern(alert: &str) -> String {
+    Vec::from_iter(one_line(alert).split('|').map(str::trim)).join("|")
 }
 
 fn job(file: &Path) -> Result<String, String> {

@@ -10,7 +10,7 @@ use serde_json::json;
 use super::packages;
 use super::version::is_dns_name;
 use crate::spec::model::architecture::{Architecture, Specific};
-use crate::spec::parser::companion::{LARGEST, read};
+use crate::spec::parser::companion::{LARGEST, locate, read};
 use crate::spec::parser::report::Report;
 use crate::spec::parser::{file, schema};
 
@@ -30,7 +30,7 @@ pub(in crate::spec) fn archives(
     if let Some(path) = &file.archives_file {
         let hint =
             "write the path of a YAML or JSON list of {url, sha256, names}, relative to this file";
-        if let Some(text) = report.parsed(FILE, read(&folder.join(path), LARGEST), hint) {
+        if let Some(text) = report.parsed(FILE, read(&locate(folder, path), LARGEST), hint) {
             all.extend(listed(path, &text, report));
         }
     }

@@ -7,6 +7,7 @@ pub(super) mod backup;
 pub(super) mod bundle;
 pub(super) mod calendar;
 pub(super) mod components;
+pub(super) mod credentials;
 pub(super) mod custom;
 pub(super) mod doctor;
 pub(super) mod endpoint;

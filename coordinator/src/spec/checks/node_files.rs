@@ -5,13 +5,14 @@ use std::path::Path;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use quorate_proto::goal::{AddonContent, HookPoint, NodeFile, NodeFiles, Proxy};
+use quorate_proto::goal::{AddonContent, HookPoint, NodeFile, NodeFiles, Proxy, TimeServers};
 use quorate_proto::{NodeName, Secret};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::registries::{CREDENTIALS_HINT, credentials, private};
+use super::credentials::{CREDENTIALS_HINT, credentials, restic_variables};
+use super::registries::Registry;
 use crate::spec::model::cluster::{NodeSpec, Role};
 use crate::spec::parser::report::Report;
 use crate::spec::parser::{companion, file};
@@ -104,6 +105,7 @@ impl Files {
         &mut self,
         path: &str,
         entries: &[Entry],
+        writers: &BTreeMap<&str, &str>,
         folder: &Path,
         report: &mut Report,
     ) -> Vec<NodeFile> {
@@ -112,7 +114,13 @@ impl Files {
             let field = |name: &str| format!("{path}[{at}].{name}");
             let (Some(target), Some(from)) = (&entry.path, &entry.from) else { continue };
             if let Some(why) = NodeFile::objection(target) {
-                let hint = "choose another path; `quorate spec explain` lists the fields for what quorate manages";
+                let hint = if target.starts_with("/etc/kubernetes/manifests/") {
+                    "list a static pod in spec.kubeadm.staticPods"
+                } else if target.starts_with("/etc/kubernetes/") {
+                    "list a file of the API server, such as an audit policy, in spec.kubeadm.files"
+                } else {
+                    "choose another path; `quorate spec explain` lists the fields for what quorate manages"
+                };
                 report.error(&field("path"), format!("{target} {why}"), hint);
             } else if target.starts_with("/etc/quorate/") && !target.starts_with(HookPoint::FOLDER)
             {
@@ -120,6 +128,11 @@ impl Files {
                 report.error(&field("path"), format!("{target} belongs to quorate"), hint);
             } else if files.iter().any(|other| other.path == *target) {
                 report.error(&field("path"), format!("{target} is listed twice"), "remove one");
+            }
+            if let Some(writer) = writers.get(target.as_str()) {
+                let message =
+                    format!("{writer} also writes {target}, so each would undo the other");
+                report.error(&field("path"), message, "remove one of them");
             }
             let is_hook = is_hook(target, &field("path"), report);
             let is_secret = entry.secret == Some(true);
@@ -131,21 +144,24 @@ impl Files {
                     "write it in octal and in quotes, such as '0640'",
                 )
             });
-            let content = companion::read_bytes(&folder.join(from), LARGEST);
+            let content = companion::read_bytes(&companion::locate(folder, from), LARGEST);
             let hint = "write the path of a file, relative to this one";
             let Some(content) = report.parsed(&field("from"), content, hint) else { continue };
             let mut file = self.add(target, &content, mode.unwrap_or(usual));
             if is_hook && file.mode & 0o100 == 0 {
                 report.error(&field("mode"), "the hook is not executable", "write '0755'");
             }
-            let first = content.split(|byte| *byte == b'\n').next().unwrap_or_default();
-            if is_hook && first.starts_with(b"#!") && first.ends_with(b"\r") {
-                report.error(&field("from"), "the hook has CRLF line ends", "save it with LF");
+            if is_hook {
+                check_script(&content, &field("from"), report);
             }
             file.is_secret = is_secret;
             file.owner = entry.owner.clone().unwrap_or(file.owner);
             if file.owner.split(':').count() > 2 || !file.owner.split(':').all(is_name) {
                 report.error(&field("owner"), "this is not an owner", "write USER or USER:GROUP");
+            } else if file.owner.contains('.') && !file.owner.contains(':') {
+                // chown also accepts USER.GROUP, and the node would always report a difference.
+                let hint = "if the dot separates a user from a group, write USER:GROUP";
+                report.warn(&field("owner"), format!("{} is taken as one user", file.owner), hint);
             }
             file.restart = entry.restart.as_ref().map(|it| unit(it, &field("restart"), report));
             files.push(file);
@@ -163,6 +179,7 @@ pub(in crate::spec) fn files(
     report: &mut Report,
 ) -> Files {
     let mut all = Files::default();
+    let writers = other_writers(spec);
     let names = |is_it: &dyn Fn(&NodeSpec, &str) -> bool| {
         Some(
             nodes
@@ -172,21 +189,20 @@ pub(in crate::spec) fn files(
                 .collect(),
         )
     };
-    let common = all.list("spec.files", &spec.files, folder, report);
+    let common = all.list("spec.files", &spec.files, &writers, folder, report);
     all.lists.extend((!common.is_empty()).then_some((None, common)));
     for (at, entry) in
         spec.nodes.iter().flatten().enumerate().filter(|(_, it)| !it.files.is_empty())
     {
         let path = format!("spec.nodes[{at}]");
-        let own = all.list(&format!("{path}.files"), &entry.files, folder, report);
+        let own = all.list(&format!("{path}.files"), &entry.files, &writers, folder, report);
         all.lists.push((names(&|_, of| of == path), own));
     }
-    if let Some(file::Backup::Set(file::BackupSettings { credentials_file: Some(file), .. })) =
-        &spec.backup
+    if let Some(file::Backup::Set(backup)) = &spec.backup
+        && let Some(file) = &backup.credentials_file
     {
-        let hint = "write lines such as AWS_ACCESS_KEY_ID=KEY into it, and run `chmod 600` for it";
-        let lines =
-            report.parsed("spec.backup.credentialsFile", variables(&folder.join(file)), hint);
+        let file = companion::locate(folder, file);
+        let lines = restic_variables(&file, backup.repository.as_deref(), report);
         let own = lines.map(|it| all.add_secret(NodeFile::BACKUP_CREDENTIALS, it.expose()));
         let backs_up =
             |node: &NodeSpec, _: &str| matches!(node.main_role(), Role::ControlPlane | Role::Etcd);
@@ -195,7 +211,7 @@ pub(in crate::spec) fn files(
     if let Some(file) = spec.proxy.as_ref().and_then(|it| it.credentials_file.as_ref())
         && let Some((login, _)) = report.parsed(
             "spec.proxy.credentialsFile",
-            credentials(&folder.join(file)),
+            credentials(&companion::locate(folder, file)),
             CREDENTIALS_HINT,
         )
     {
@@ -212,6 +228,30 @@ pub(in crate::spec) fn files(
         report.error("spec.files", message, "install the largest ones as packages");
     }
     all
+}
+
+/// Returns the files that other fields edit, each with its field.
+fn other_writers(spec: &file::Spec) -> BTreeMap<&'static str, &'static str> {
+    let mut writers = BTreeMap::new();
+    if !spec.ntp_servers.is_empty() {
+        writers.extend(TimeServers::CONFIGS.map(|path| (path, "spec.ntpServers")));
+    }
+    if spec.registries.values().any(Registry::has_credentials) {
+        writers.insert("/var/lib/kubelet/config.json", "credentialsFile of spec.registries");
+    }
+    writers
+}
+
+/// Reports what editors of Windows do to a script.
+fn check_script(content: &[u8], path: &str, report: &mut Report) {
+    let unmarked = content.strip_prefix("\u{feff}".as_bytes());
+    let first = unmarked.unwrap_or(content).split(|byte| *byte == b'\n').next().unwrap_or_default();
+    if first.starts_with(b"#!") && first.ends_with(b"\r") {
+        report.error(path, "the hook has CRLF line ends", "save it with LF");
+    } else if unmarked.is_some() {
+        let message = "the hook starts with a byte order mark, which hides its first line";
+        report.warn(path, message, "save it as UTF-8 without that mark");
+    }
 }
 
 fn is_name(text: &str) -> bool {
@@ -239,40 +279,31 @@ fn unit(given: &str, path: &str, report: &mut Report) -> String {
         [".socket", ".timer", ".mount", ".target", ".path"].iter().any(|it| unit.ends_with(it));
     if !is_name(unit) || is_other || ["true", "false"].contains(&unit) {
         report.error(path, format!("{given:?} is not a service"), "write one such as multipathd");
-    } else if OWN_UNITS.iter().any(|own| unit.split('-').next() == Some(own)) {
+    } else if OWN_UNITS.contains(&unit) || unit.starts_with("quorate-") {
         report.error(path, format!("quorate restarts {unit} itself"), "remove it");
     }
     unit.to_owned()
 }
 
-/// YAML has no one meaning for 0644 without quotes.
-fn mode(given: &Value) -> Result<u32, &'static str> {
-    let text = given.as_str().ok_or("the mode is not in quotes")?;
+/// Reads the digits as they are written, in octal.
+fn mode(given: &Value) -> Result<u32, String> {
+    let text = given.as_str().unwrap_or_default();
     let mode = u32::from_str_radix(text.trim_start_matches("0o"), 8).ok();
-    mode.filter(|mode| text.len() >= 3 && *mode <= 0o7777).ok_or("this is not a mode")
+    let mode = mode.filter(|mode| text.len() >= 3 && *mode <= 0o7777);
+    // Tools for YAML 1.1 rewrite 0640 as 416. In octal, such a number makes no sense.
+    let decimal = text.parse().ok().filter(|number| !text.starts_with('0') && is_usual(*number));
+    match (mode, decimal) {
+        (Some(mode), Some(_)) if is_usual(mode) => Ok(mode),
+        (_, Some(meant)) => Err(format!("{text} looks like {meant:04o} in decimal")),
+        (Some(mode), None) => Ok(mode),
+        (None, None) => Err("this is not a mode".to_owned()),
+    }
 }
 
-/// Returns the lines `NAME=VALUE` of a file, which may be written for a shell.
-fn variables(file: &Path) -> Result<Secret, String> {
-    let mut lines = String::new();
-    for (number, line) in
-        (1..).zip(private(file)?.0.expose().trim_start_matches('\u{feff}').lines())
-    {
-        let line = line.trim().trim_start_matches("export ");
-        if line.is_empty() || line.starts_with('#') {
-            continue;
-        }
-        let pair = line.split_once('=').filter(|(name, _)| is_name(name));
-        let (name, value) =
-            pair.ok_or_else(|| format!("line {number} of {} is not NAME=VALUE", file.display()))?;
-        let unquoted = ['"', '\''].iter().find_map(|it| value.strip_prefix(*it)?.strip_suffix(*it));
-        lines.extend([name, "=", unquoted.unwrap_or(value), "\n"]);
-    }
-    if lines.is_empty() {
-        Err(format!("{} has no variable", file.display()))
-    } else {
-        Ok(Secret::new(lines))
-    }
+/// Returns whether the owner may read, and the group and others may do no more than the owner.
+fn is_usual(mode: u32) -> bool {
+    let owner = mode >> 6;
+    (4..=7).contains(&owner) && (mode >> 3 | mode) & 0o7 & !owner == 0
 }
 
 /// Returns the variables of a proxy with `USER:PASSWORD` in their URLs.

@@ -8,7 +8,7 @@ use quorate_proto::{Version, openpgp};
 
 use super::agents::VARIABLES;
 use crate::spec::model::cluster::PackageSettings;
-use crate::spec::parser::companion::{LARGEST, read};
+use crate::spec::parser::companion::{LARGEST, locate, read};
 use crate::spec::parser::file;
 use crate::spec::parser::report::Report;
 
@@ -229,7 +229,7 @@ fn key(
         (Some(key_file), None) => {
             let path = format!("{repository}.keyFile");
             let hint = "give the path of the armored public key that signs the repository, relative to this file";
-            let key = report.parsed(&path, read(&folder.join(key_file), LARGEST), hint)?;
+            let key = report.parsed(&path, read(&locate(folder, key_file), LARGEST), hint)?;
             (path, key)
         }
         (None, Some(key)) => (format!("{repository}.key"), key.clone()),

@@ -16,7 +16,7 @@ use serde_json::Value;
 use super::api_server_files::{LARGEST, has_secret, has_secret_variable};
 use super::custom::needs_minor;
 use super::etcd;
-use crate::spec::parser::companion::read;
+use crate::spec::parser::companion::{locate, read};
 use crate::spec::parser::report::Report;
 use crate::spec::parser::shape::advice;
 use crate::spec::parser::{file, yaml};
@@ -60,8 +60,11 @@ pub(in crate::spec) fn read_all(spec: &mut file::Spec, folder: &Path, report: &m
     let version =
         spec.kubernetes.as_ref().and_then(|it| it.version.as_ref()?.parse::<Version>().ok());
     let given = &spec.kubeadm.patches;
-    let mut all =
-        given.directory.as_ref().map(|it| of_folder(&folder.join(it), report)).unwrap_or_default();
+    let mut all = given
+        .directory
+        .as_ref()
+        .map(|it| of_folder(&locate(folder, it), report))
+        .unwrap_or_default();
     for (at, inline) in given.inline.iter().enumerate() {
         let path = format!("{PATH}.inline[{at}]");
         let (Some(target), Some(patch)) = (inline.target.clone(), &inline.patch) else { continue };

@@ -12,7 +12,7 @@ use super::kubeadm::Kubeadm;
 use super::version::is_label;
 use super::{images, manifest};
 use crate::spec::model::cluster::Plugin;
-use crate::spec::parser::companion::{LARGEST_MANIFEST, read};
+use crate::spec::parser::companion::{LARGEST_MANIFEST, locate, read};
 use crate::spec::parser::file::{self, FlannelBackend, PluginName, PluginSettings};
 use crate::spec::parser::report::Report;
 use crate::spec::parser::yaml::{self, kubectl};
@@ -183,7 +183,7 @@ fn own(
     }
     let name = file.file.as_deref()?;
     let hint = "write the path of the manifest, relative to this file";
-    let yaml = report.parsed(&path, read(&around.folder.join(name), LARGEST_MANIFEST), hint)?;
+    let yaml = report.parsed(&path, read(&locate(around.folder, name), LARGEST_MANIFEST), hint)?;
     let hint = "use a YAML file of Kubernetes objects, as for `kubectl apply -f`";
     let documents = kubectl::documents(&yaml).map_err(|error| format!("{name}: {error}"));
     let documents = report.parsed(&path, documents, hint)?;

@@ -1,21 +1,17 @@
 //! Checks the registries, and reads their authorities and credentials.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-use quorate_proto::{Secret, goal};
+use quorate_proto::goal;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use super::credentials::{CREDENTIALS_HINT, credentials};
 use super::{images, packages};
 use crate::spec::model::cluster::Registries;
-use crate::spec::parser::companion::{LARGEST, read};
+use crate::spec::parser::companion::{LARGEST, locate, read};
 use crate::spec::parser::report::Report;
-
-pub(super) const CREDENTIALS_HINT: &str =
-    "write one line USER:PASSWORD into it, and run `chmod 600` for it";
 
 /// How containerd reaches a registry.
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -33,6 +29,12 @@ pub(in crate::spec) struct Registry {
     credentials_file: Option<String>,
 }
 
+impl Registry {
+    pub(super) fn has_credentials(&self) -> bool {
+        self.credentials_file.is_some()
+    }
+}
+
 pub(in crate::spec) fn registries(
     file: &BTreeMap<String, Registry>,
     folder: &Path,
@@ -48,14 +50,14 @@ pub(in crate::spec) fn registries(
         let url = url(name, mirror.as_deref(), &format!("{path}.mirror"), report);
         let authority_pem = ca_file.as_ref().and_then(|file| {
             let hint = "write the path of a certificate in PEM, relative to this file";
-            report.parsed(&format!("{path}.caFile"), authority(&folder.join(file)), hint)
+            report.parsed(&format!("{path}.caFile"), authority(&locate(folder, file)), hint)
         });
         let credentials = credentials_file.as_ref().and_then(|file| {
             let path = format!("{path}.credentialsFile");
             if url.starts_with("http://") {
                 report.warn(&path, "the password is sent without TLS", "use https and caFile");
             }
-            report.parsed(&path, credentials(&folder.join(file)), CREDENTIALS_HINT)
+            report.parsed(&path, credentials(&locate(folder, file)), CREDENTIALS_HINT)
         });
         let (secret, credentials_of_s) = credentials.unzip();
         all.credentials.extend(secret.map(|secret| (name.clone(), secret)));
@@ -79,24 +81,4 @@ fn authority(file: &Path) -> Result<String, String> {
         return Err(format!("{} has no certificate, or also a private key", file.display()));
     }
     Ok(pem)
-}
-
-/// Returns the text of a file that only its owner reads, and when it was modified.
-pub(super) fn private(file: &Path) -> Result<(Secret, u64), String> {
-    let text = Secret::new(read(file, LARGEST).map_err(|error| error.to_string())?);
-    let metadata = fs::metadata(file).map_err(|error| error.to_string())?;
-    if metadata.mode() & 0o077 != 0 {
-        return Err(format!("other users can read {}", file.display()));
-    }
-    Ok((text, metadata.mtime().unsigned_abs()))
-}
-
-/// Returns `USER:PASSWORD` from such a file.
-pub(super) fn credentials(file: &Path) -> Result<(Secret, u64), String> {
-    let (text, modified_s) = private(file)?;
-    let line = text.expose().trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
-    if !line.contains(':') || line.contains(char::is_control) {
-        return Err(format!("{} has another format", file.display()));
-    }
-    Ok((Secret::new(line.to_owned()), modified_s))
 }

@@ -78,6 +78,10 @@ pub(in crate::spec) fn ssh(
         };
         report.error(&format!("{path}.identityFile"), message, hint);
     }
+    if identity_file.as_deref().is_some_and(|file| file.starts_with('$')) {
+        let hint = "for your home directory, write ~/";
+        report.correct(&format!("{path}.identityFile"), "no variable is expanded", hint);
+    }
     if let Some(hosts) = proxy_jump.as_deref().filter(|hosts| !hosts.split(',').all(is_jump_host)) {
         let hint = "write HOST, USER@HOST or USER@HOST:PORT, and a comma between several; further \
                     options belong in ~/.ssh/config";
@@ -110,6 +114,9 @@ pub(in crate::spec) fn hosts(
     let hosts = report.parsed(&path, ranges::names(text), hint).unwrap_or_default();
     if let Some(host) = hosts.iter().find(|host| !is_host(host)) {
         report.error(&path, format!("{host:?} is not a host"), hint);
+    } else if let Some(host) = hosts.iter().find(|host| host.matches(':').count() == 1) {
+        let hint = "write the port into its own field: ssh: {host: HOST, port: 2222}";
+        report.correct(&path, format!("ssh would take {host:?} as the name of a host"), hint);
     } else if !hosts.is_empty() && hosts.len() != count {
         let (hosts, nodes) = (plural(hosts.len(), "host"), plural(count, "node"));
         report.error(&path, format!("{hosts} for {nodes}"), hint);

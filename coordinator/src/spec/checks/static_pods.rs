@@ -38,7 +38,11 @@ pub(in crate::spec) fn read(
         let content = match (&given.file, &given.manifest) {
             (Some(name), None) => {
                 let hint = "write the path of a manifest, relative to this file";
-                report.parsed(&path, companion::read(&folder.join(name), LARGEST), hint)
+                report.parsed(
+                    &path,
+                    companion::read(&companion::locate(folder, name), LARGEST),
+                    hint,
+                )
             }
             // JSON means the same in every version of YAML.
             (None, Some(manifest)) => Some(format!("{manifest:#}\n")),

@@ -29,10 +29,15 @@ pub(in crate::spec) fn upkeep(
     report: &mut Report,
 ) -> Upkeep {
     for (at, server) in spec.ntp_servers.iter().enumerate() {
-        if server.parse::<IpAddr>().is_err() && !is_dns_name(&server.to_lowercase()) {
-            let (path, hint) =
-                (format!("spec.ntpServers[{at}]"), "write one name or address in each item");
+        if server.parse::<IpAddr>().is_ok() {
+            continue;
+        }
+        let path = format!("spec.ntpServers[{at}]");
+        let hint = "write one name or address in each item";
+        if !is_dns_name(&server.to_lowercase()) {
             report.error(&path, format!("{server:?} is not a host"), hint);
+        } else if server.chars().all(|letter| letter.is_ascii_digit() || letter == '.') {
+            report.correct(&path, format!("{server:?} is not an IP address"), hint);
         }
     }
     if !spec.ntp_servers.is_empty() && matches!(spec.time_sync, Some(file::TimeSync::None)) {

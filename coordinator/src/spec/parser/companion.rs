@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{self, Read};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The largest specification; one for 5000 labelled nodes without ranges has up to 2 MiB.
 pub(in crate::spec) const LARGEST: usize = 4 * 1024 * 1024;
@@ -23,6 +23,15 @@ pub(in crate::spec) enum ReadError {
 
 fn size(bytes: usize) -> String {
     if bytes >= 1 << 20 { format!("{} MiB", bytes >> 20) } else { format!("{} KiB", bytes >> 10) }
+}
+
+/// Returns the path that a specification in a directory means. It may start with `~/`.
+pub(in crate::spec) fn locate(directory: &Path, written: &str) -> PathBuf {
+    let literal = directory.join(written);
+    match written.strip_prefix("~/").zip(std::env::home_dir()) {
+        Some((rest, home)) if !literal.exists() => home.join(rest),
+        Some(_) | None => literal,
+    }
 }
 
 /// Returns the text of a file of at most so many bytes, in UTF-8 or UTF-16.

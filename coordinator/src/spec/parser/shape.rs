@@ -7,6 +7,7 @@ use strsim::levenshtein;
 use super::report::Report;
 use super::tree::{Key, Kind, Tree};
 use crate::spec::checks::agents::VARIABLES;
+use crate::spec::checks::gates;
 
 /// Returns the value without unknown and invalid fields. Text is taken literally, so `version:
 /// 1.30` stays 1.30.
@@ -81,6 +82,7 @@ impl Fit<'_> {
                 let below = |value| bound("maximum").is_none_or(|most| value <= most);
                 number.filter(|n| above(*n) && below(*n)).map(Value::from)
             }
+            ("", _) if path.starts_with(gates::PATH) => Some(self.compared(tree, path)),
             ("", _) => Some(self.any(tree, path)),
             _ => None,
         };
@@ -174,6 +176,27 @@ impl Fit<'_> {
             }
             Kind::Null | Kind::Bool(_) | Kind::Number(_) => tree.to_value(),
         }
+    }
+
+    /// Returns the values that a gate compares with the text of a field. `16.10` stays as it is
+    /// written, and `True` stands for the status of a condition as well as for a boolean.
+    fn compared(&mut self, tree: &Tree, path: &str) -> Value {
+        let items = if let Kind::List(items) = &tree.kind {
+            &items[..]
+        } else {
+            std::slice::from_ref(tree)
+        };
+        let mut values = Vec::new();
+        for item in items {
+            let read = self.any(item, path);
+            let usual = read.to_string();
+            let written = self.written(item).filter(|written| *written != usual);
+            let written = written.filter(|_| read.is_boolean() || read.is_f64());
+            let is_replaced = written.is_some() && read.is_f64();
+            values.extend(written.map(Value::String));
+            values.extend((!is_replaced).then_some(read));
+        }
+        Value::Array(values)
     }
 
     /// Reports a key without a value, unless `null` is written. Returns the value of a label or an

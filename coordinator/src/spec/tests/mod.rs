@@ -13,6 +13,7 @@ mod plugins;
 mod references;
 mod sources;
 mod ssh;
+mod typed;
 mod upkeep;
 
 use std::fs;

@@ -13,9 +13,9 @@ use quorate_proto::Secret;
 use quorate_proto::goal::{Addon, AddonContent, AddonSource, Chart, ChartOrigin, Helm};
 
 use super::{Around, Entry, Read, digest, plugin_values, printable, values};
+use crate::spec::checks::credentials::{CREDENTIALS_HINT, credentials};
 use crate::spec::checks::packages;
-use crate::spec::checks::registries::{CREDENTIALS_HINT, credentials};
-use crate::spec::parser::companion::{self, LARGEST_MANIFEST, ReadError};
+use crate::spec::parser::companion::{self, LARGEST_MANIFEST, ReadError, locate};
 use crate::spec::parser::report::Report;
 use crate::spec::parser::yaml::kubectl;
 
@@ -41,7 +41,7 @@ pub(super) fn read(
     let origin = if entry.file.repo.is_some() || chart.contains("://") {
         remote(entry, chart, &mut inputs, report)
     } else {
-        local(entry, &around.folder.join(chart), &mut inputs, &mut content, report)
+        local(entry, &locate(around.folder, chart), &mut inputs, &mut content, report)
     };
     if let Some(file) = &entry.file.credentials_file {
         let path = entry.at("credentialsFile");
@@ -52,7 +52,8 @@ pub(super) fn read(
                 "write repo, or a chart with oci://",
             );
         }
-        let login = report.parsed(&path, credentials(&around.folder.join(file)), CREDENTIALS_HINT);
+        let login =
+            report.parsed(&path, credentials(&locate(around.folder, file)), CREDENTIALS_HINT);
         content
             .secrets
             .extend(login.map(|(login, _)| (AddonContent::CREDENTIALS.to_owned(), login)));
