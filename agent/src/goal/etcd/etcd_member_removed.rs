@@ -39,6 +39,9 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, removal: &MemberRemo
             && let Err(error) = host.change_etcd(&[leader], &transfer).await
         {
             tracing::debug!(%node, %error, "the member keeps the lead until it is removed");
+            // The successor may have failed meanwhile.
+            let facts = host.etcd(&on.cluster.etcd_client_urls()).await?;
+            permit(&facts, member, removal)?;
         }
         host.change_etcd(&on.cluster.etcd_client_urls(), &MemberChange::Remove { id: *id }).await?;
     }
