@@ -22,20 +22,19 @@ impl Steps for Scheduling {
     fn steps(&self, spec: &ClusterSpec, observed: &Observed) -> Result<DesiredSteps, Blocked> {
         let state = ClusterState::of(spec, observed)?;
         let mut builder = StepsBuilder::new(spec, &state);
-        let mut backends = Vec::new();
+        // It does not wait for the backends: a person may keep one in HAProxy's own maintenance.
+        let scheduling = Goal::Cluster(ClusterGoal::NodeScheduling(self.clone()));
+        builder.add(&state.primary(spec)?.name, scheduling, &[]);
         if !self.unschedulable && returns_from_maintenance(&self.node, observed) {
             // The command that has drained its backends may not be running any more.
             for balancer in spec.balancers_that_drain() {
                 let facts = observed.facts(&balancer.name);
                 if facts.is_some_and(|facts| facts.kubernetes.stopped.is_empty()) {
                     let up = Goal::Balancer(BalancerGoal::BackendUp(self.node.clone()));
-                    backends.push(builder.add(&balancer.name, up, &[]));
+                    builder.add(&balancer.name, up, &[]);
                 }
             }
         }
-        // Last, because it ends the maintenance: a second attempt would not enable the backends.
-        let scheduling = Goal::Cluster(ClusterGoal::NodeScheduling(self.clone()));
-        builder.add(&state.primary(spec)?.name, scheduling, &backends);
         Ok(builder.finish())
     }
 }
