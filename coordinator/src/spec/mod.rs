@@ -41,6 +41,7 @@ use model::releases;
 pub(crate) use model::releases::{end_of_life, newest_tested};
 pub(crate) use model::{bundle_index, needs};
 use parser::companion::ReadError;
+pub(crate) use parser::companion::locate;
 pub use parser::file::kubeadm::{
     Dns, ExtraEnv, ExtraEnvs, ExtraVolume, ExtraVolumes, InlinePatch, Patches, Resources, StaticPod,
 };

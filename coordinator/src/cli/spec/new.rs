@@ -230,6 +230,7 @@ mod tests {
         for other in ["--workers forwarded", "--load-balancers forwarded", "--workers w=10.0.0.2"] {
             assert!(new(&format!("--control-planes cp2 {other}")).is_err(), "{other}");
         }
+        assert!(new("--control-planes 10.0.0.2 --workers cp2,forwarded").is_err());
         for same in ["--workers cp2", "--workers 10.0.0.2"] {
             assert_eq!(cluster(&format!("--control-planes cp2 {same}")).nodes.len(), 1, "{same}");
         }

@@ -8,7 +8,7 @@ use crate::spec::parser::report::Report;
 
 const PATH: &str = "spec.backup";
 /// On each of two nodes.
-const REPOSITORY: &str = "/var/backups/quorate";
+pub(super) const REPOSITORY: &str = "/var/backups/quorate";
 
 /// Returns `None` if the operator makes other backups.
 pub(in crate::spec) fn backups(

@@ -14,7 +14,7 @@ use super::packages;
 use crate::spec::model::architecture::{Architecture, Architectures};
 use crate::spec::model::bundle_index::{self, Index};
 use crate::spec::model::cluster::ClusterSpec;
-use crate::spec::parser::companion::{LARGEST, read};
+use crate::spec::parser::companion::{LARGEST, locate, read};
 use crate::spec::parser::report::Report;
 
 const PATH: &str = "spec.bundle";
@@ -56,7 +56,7 @@ pub(in crate::spec) fn with(
     for (place, OtherBundle { url, index_file }) in file.others.iter().enumerate() {
         let path = format!("{PATH}.others[{place}]");
         let hint = "copy the bundle.json of that bundle to the path in indexFile";
-        let index = read_index(&path, &folder.join(index_file.as_ref()?), hint, report);
+        let index = read_index(&path, &locate(folder, index_file.as_ref()?), hint, report);
         let (architecture, other) = with_one(&path, url.as_deref()?, index, &spec, report)?;
         if architecture.is_none() || all.iter().any(|(known, _)| *known == architecture) {
             let hint = "create it on a machine with the architecture of the other nodes";

@@ -11,6 +11,7 @@ use crate::spec::parser::report::Report;
 
 pub(super) const CREDENTIALS_HINT: &str =
     "write one line USER:PASSWORD into it, and run `chmod 600` for it";
+const EXPANSION: &str = "has a variable or a command of the shell";
 const OF_BACKUP: &str = "spec.backup.credentialsFile";
 
 /// Returns the text of a file that only its owner reads, and when it was modified.
@@ -31,8 +32,11 @@ pub(super) fn credentials(file: &Path) -> Result<(Secret, u64), String> {
     let Some((user, password)) = parts else {
         return Err(format!("{} has another format", file.display()));
     };
-    if password.starts_with("//") && (user.starts_with("http") || user.starts_with("socks")) {
+    if password.starts_with("//") && (user.contains("http") || user.contains("socks")) {
         return Err(format!("{} has a URL, not a user and a password", file.display()));
+    }
+    if user.contains(['"', '\'', '{']) {
+        return Err(format!("{} has quotes or JSON, not a user and a password", file.display()));
     }
     if user.trim() != user || password.starts_with(char::is_whitespace) {
         return Err(format!("{} has a space beside the user or the colon", file.display()));
@@ -48,7 +52,7 @@ pub(super) fn restic_variables(
 ) -> Option<Secret> {
     const HINT: &str =
         "write lines such as AWS_ACCESS_KEY_ID=KEY into it, and run `chmod 600` for it";
-    const LITERAL: &str = "write the value itself, in single quotes: quorate runs no shell";
+    const LITERAL: &str = "write one value on each line, in single quotes: quorate runs no shell";
     let (text, _) = report.parsed(OF_BACKUP, private(file), HINT)?;
     let mut lines = String::new();
     for (number, line) in (1..).zip(text.expose().trim_start_matches('\u{feff}').lines()) {
@@ -57,40 +61,45 @@ pub(super) fn restic_variables(
             continue;
         }
         let place = format!("line {number} of {}", file.display());
-        let assignment = assignment(line).ok_or_else(|| format!("{place} is not NAME=VALUE"));
+        let exported = line.strip_prefix("export").filter(|rest| rest.starts_with([' ', '\t']));
+        let assignment = assignment(exported.map_or(line, str::trim_start));
+        let assignment = assignment.ok_or_else(|| format!("{place} is not NAME=VALUE"));
         let (name, written) = report.parsed(OF_BACKUP, assignment, HINT)?;
-        let value = shell_value(written).map_err(|why| format!("{place} {why}"));
+        let value =
+            shell_value(written, exported.is_some()).map_err(|why| format!("{place} {why}"));
         let Value { text, is_ambiguous } = report.parsed(OF_BACKUP, value, LITERAL)?;
         if is_ambiguous {
             let message =
                 format!("a shell would change the value in {place}, and quorate does not");
             report.warn(OF_BACKUP, message, LITERAL);
         }
-        if let Some(hint) = why_ignored(name, &text, repository) {
+        if let Some(hint) = why_ignored(name, text, repository) {
             report.error(OF_BACKUP, format!("{name} in {place} has no effect"), hint);
         }
-        lines.extend([name, "=", &text, "\n"]);
+        lines.extend([name, "=", text, "\n"]);
     }
     let lines = Some(lines).filter(|lines| !lines.is_empty());
     let lines = lines.ok_or_else(|| format!("{} has no variable", file.display()));
     report.parsed(OF_BACKUP, lines, HINT).map(Secret::new)
 }
 
+/// Returns the name and what follows `=`.
 fn assignment(line: &str) -> Option<(&str, &str)> {
-    let exported = line.strip_prefix("export").filter(|rest| rest.starts_with([' ', '\t']));
-    let (name, value) = exported.map_or(line, str::trim_start).split_once('=')?;
+    let (name, value) = line.split_once('=')?;
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "._-@".contains(letter);
     (!name.is_empty() && name.chars().all(is_plain)).then_some((name, value))
 }
 
-/// Returns a hint for a variable that the nodes set themselves.
+/// Returns a hint for a variable that the nodes set to another value.
 fn why_ignored(name: &str, value: &str, repository: Option<&str>) -> Option<&'static str> {
-    match name {
-        "RESTIC_REPOSITORY" if repository == Some(value) => None,
-        "RESTIC_REPOSITORY" | "RESTIC_REPOSITORY_FILE" => {
+    let repository = repository.unwrap_or(super::backup::REPOSITORY).trim_end_matches('/');
+    match (name, value.trim_end_matches('/')) {
+        ("RESTIC_REPOSITORY", given) if given == repository => None,
+        ("RESTIC_PASSWORD_FILE", "/etc/quorate/backup.key") => None,
+        ("RESTIC_REPOSITORY" | "RESTIC_REPOSITORY_FILE", _) => {
             Some("remove the line, and write the repository into spec.backup.repository")
         }
-        "RESTIC_PASSWORD" | "RESTIC_PASSWORD_FILE" | "RESTIC_PASSWORD_COMMAND" => Some(
+        ("RESTIC_PASSWORD" | "RESTIC_PASSWORD_FILE" | "RESTIC_PASSWORD_COMMAND", _) => Some(
             "remove the line: the password of the repository is that of the state directory, see \
              docs/tasks/backups.md",
         ),
@@ -98,65 +107,70 @@ fn why_ignored(name: &str, value: &str, repository: Option<&str>) -> Option<&'st
     }
 }
 
-struct Value {
-    text: String,
+struct Value<'a> {
+    text: &'a str,
     /// Whether a shell and an environment file of Docker would read it differently.
     is_ambiguous: bool,
 }
 
-/// Reads what follows `=`. Without quotes, the text up to a comment is taken literally.
-fn shell_value(written: &str) -> Result<Value, &'static str> {
-    let code = without_comment(written);
-    let expanded = outside_single_quotes(code);
-    let is_variable = |name: &str| {
-        !name.is_empty() && name.chars().all(|letter| letter.is_ascii_uppercase() || letter == '_')
-    };
-    let is_reference = expanded.trim_matches('"').strip_prefix('$').is_some_and(is_variable);
-    if is_reference || expanded.contains("$(") || expanded.contains("${") || code.starts_with('`') {
-        return Err("has a variable or a command of the shell");
-    }
-    if !code.starts_with(['"', '\'']) {
+/// Reads what follows `=`. Where a shell and Docker differ, the text is taken literally, as 0.3.0
+/// did, except in a line with `export`, which is certainly for a shell.
+fn shell_value(written: &str, is_exported: bool) -> Result<Value<'_>, &'static str> {
+    if let Some((quote, text)) = quoted(written) {
+        if quote == '"' && has_expansion(text) {
+            return Err(EXPANSION);
+        }
         let is_ambiguous =
-            code.contains(['$', '`', '\\', '"', '\'']) || code.starts_with(['~', ' ']);
-        return Ok(Value { text: code.to_owned(), is_ambiguous });
+            text.contains(quote) || (quote == '"' && text.contains(['$', '`', '\\']));
+        return Ok(Value { text, is_ambiguous });
     }
-    match shlex::split(code).as_deref() {
-        Some([word]) => {
-            Ok(Value { text: word.clone(), is_ambiguous: expanded.contains(['$', '`']) })
-        }
-        Some(_) => Err("has text after its closing quote"),
-        None => Err("has a quote that does not end"),
+    if written.starts_with(['"', '\'']) {
+        return Err("has no closing quote at its end");
     }
-}
-
-/// Returns each character with its position and the quote that is open before it. A backslash and
-/// the character that it escapes are left out.
-fn with_quotes(text: &str) -> impl Iterator<Item = (usize, char, Option<char>)> {
-    let mut open = None;
-    let mut is_escaped = false;
-    text.char_indices().filter_map(move |(at, letter)| {
-        let before = open;
-        let is_skipped = is_escaped || (letter == '\\' && open != Some('\''));
-        is_escaped = is_skipped && !is_escaped;
-        match (open, letter) {
-            _ if is_skipped => return None,
-            (None, '"' | '\'') => open = Some(letter),
-            (Some(quote), _) if quote == letter => open = None,
-            _ => {}
-        }
-        Some((at, letter, before))
+    let (text, comment) = split_comment(written);
+    let text = if is_exported { text.trim_end_matches(';') } else { text };
+    if has_expansion(text) {
+        return Err(EXPANSION);
+    }
+    if text.contains("; export ") || (is_exported && text.contains([' ', '\t', ';'])) {
+        return Err("has more than one value");
+    }
+    // A comment has a space after its mark, and a password rarely does.
+    let may_be_cut = comment.is_some_and(|comment| !is_exported && !comment.starts_with("# "));
+    let is_special = text.contains(['$', '`', '\\', '"', '\'']) || text.starts_with(['~', ' ']);
+    Ok(Value {
+        text: if may_be_cut { written } else { text },
+        is_ambiguous: may_be_cut || is_special,
     })
 }
 
-fn without_comment(written: &str) -> &str {
-    let mut hashes =
-        with_quotes(written).filter(|&(_, letter, open)| letter == '#' && open.is_none());
-    let code =
-        hashes.find_map(|(at, ..)| written.get(..at).filter(|code| code.ends_with([' ', '\t'])));
-    code.unwrap_or(written).trim_end()
+/// Returns the quote and the text within, if only a semicolon or a comment follows.
+fn quoted(written: &str) -> Option<(char, &str)> {
+    let quote = written.chars().next().filter(|first| ['"', '\''].contains(first))?;
+    let rest = written.strip_prefix(quote)?;
+    rest.match_indices(quote).find_map(|(at, _)| {
+        let (text, tail) = rest.split_at_checked(at)?;
+        let (tail, _) = split_comment(tail.strip_prefix(quote)?);
+        ["", ";"].contains(&tail.trim()).then_some((quote, text))
+    })
 }
 
-fn outside_single_quotes(code: &str) -> String {
-    let outside = with_quotes(code).filter(|(.., open)| *open != Some('\''));
-    outside.map(|(_, letter, _)| letter).collect()
+fn split_comment(written: &str) -> (&str, Option<&str>) {
+    let mut splits = written.match_indices('#').filter_map(|(at, _)| written.split_at_checked(at));
+    let found = splits.find(|(code, _)| code.ends_with([' ', '\t']));
+    found.map_or((written, None), |(code, comment)| (code.trim_end(), Some(comment)))
+}
+
+/// Returns whether a text is clearly meant for a shell to expand. A password may have a `$` too.
+fn has_expansion(text: &str) -> bool {
+    let is_variable = |name: &str| {
+        let is_plain =
+            |letter: char| letter.is_ascii_uppercase() || letter.is_ascii_digit() || letter == '_';
+        name.starts_with(|first: char| first.is_ascii_uppercase()) && name.chars().all(is_plain)
+    };
+    let encloses =
+        |open, close| text.split_once(open).is_some_and(|(_, rest)| rest.contains(close));
+    let first = text.strip_prefix('$').and_then(|rest| rest.split('/').next());
+    let is_command = text.len() > 1 && text.starts_with('`') && text.ends_with('`');
+    first.is_some_and(is_variable) || encloses("$(", ')') || encloses("${", '}') || is_command
 }

@@ -224,14 +224,12 @@ impl Entry {
             let mut stars = it.match_indices('*');
             stars.any(|(at, _)| !it.get(..at).is_some_and(|it| it.ends_with(['.', ']', ')'])))
         };
-        let value = self.texts().find(|text| text.starts_with(['<', '>', '=', '!']));
         let mistakes = [
             (
                 "alert",
                 self.alert.as_deref().filter(|it| is_glob(it) || is_unbalanced(it)),
                 "write a regular expression for the whole name, such as Ceph.*",
             ),
-            ("is", value, "there are no comparisons: list the permitted values, such as [2, 3]"),
             (
                 "condition",
                 self.condition.as_deref().filter(|it| it.contains('=')),
@@ -252,10 +250,6 @@ impl Entry {
                 );
             }
         }
-    }
-
-    fn texts(&self) -> impl Iterator<Item = &str> {
-        self.is.iter().filter_map(Value::as_array).flatten().filter_map(Value::as_str)
     }
 
     fn given(&self) -> impl Iterator<Item = &'static str> {
@@ -352,7 +346,13 @@ fn without_comments(query: &str) -> String {
 
 /// Returns a pattern without the spaces and line breaks around its alternatives.
 fn pattern(alert: &str) -> String {
-    Vec::from_iter(one_line(alert).split('|').map(str::trim)).join("|")
+    // In `Disk( |_)Full`, the space is an alternative.
+    let is_only_space = |piece: &&str| piece.ends_with("( ") || piece.starts_with(" )");
+    let line = one_line(alert);
+    let pieces = line
+        .split('|')
+        .map(|piece| Some(piece).filter(is_only_space).unwrap_or_else(|| piece.trim()));
+    Vec::from_iter(pieces).join("|")
 }
 
 fn job(file: &Path) -> Result<String, String> {

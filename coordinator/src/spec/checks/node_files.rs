@@ -145,7 +145,7 @@ impl Files {
                 )
             });
             let content = companion::read_bytes(&companion::locate(folder, from), LARGEST);
-            let hint = "write the path of a file, relative to this one";
+            let hint = "write the path of a file, relative to this one or starting with ~/";
             let Some(content) = report.parsed(&field("from"), content, hint) else { continue };
             let mut file = self.add(target, &content, mode.unwrap_or(usual));
             if is_hook && file.mode & 0o100 == 0 {
@@ -250,7 +250,9 @@ fn check_script(content: &[u8], path: &str, report: &mut Report) {
         report.error(path, "the hook has CRLF line ends", "save it with LF");
     } else if unmarked.is_some() {
         let message = "the hook starts with a byte order mark, which hides its first line";
-        report.warn(path, message, "save it as UTF-8 without that mark");
+        // /bin/sh then runs it, and may end with 0 where its own interpreter would not.
+        let report_it = if first == b"#!/bin/sh" { Report::warn } else { Report::error };
+        report_it(report, path, message, "save it as UTF-8 without that mark");
     }
 }
 
@@ -291,9 +293,11 @@ fn mode(given: &Value) -> Result<u32, String> {
     let mode = u32::from_str_radix(text.trim_start_matches("0o"), 8).ok();
     let mode = mode.filter(|mode| text.len() >= 3 && *mode <= 0o7777);
     // Tools for YAML 1.1 rewrite 0640 as 416. In octal, such a number makes no sense.
-    let decimal = text.parse().ok().filter(|number| !text.starts_with('0') && is_usual(*number));
+    let decimal = text.parse().ok().filter(|number| *number <= 0o7777 && is_usual(*number));
+    let decimal = decimal.filter(|_| !text.starts_with('0'));
     match (mode, decimal) {
-        (Some(mode), Some(_)) if is_usual(mode) => Ok(mode),
+        // These two are 0770 and 0777, and would admit others in octal too.
+        (Some(mode), Some(_)) if is_usual(mode) && ![0o504, 0o511].contains(&mode) => Ok(mode),
         (_, Some(meant)) => Err(format!("{text} looks like {meant:04o} in decimal")),
         (Some(mode), None) => Ok(mode),
         (None, None) => Err("this is not a mode".to_owned()),
@@ -302,7 +306,7 @@ fn mode(given: &Value) -> Result<u32, String> {
 
 /// Returns whether the owner may read, and the group and others may do no more than the owner.
 fn is_usual(mode: u32) -> bool {
-    let owner = mode >> 6;
+    let owner = mode >> 6 & 0o7;
     (4..=7).contains(&owner) && (mode >> 3 | mode) & 0o7 & !owner == 0
 }
 

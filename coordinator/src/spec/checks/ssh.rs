@@ -78,7 +78,7 @@ pub(in crate::spec) fn ssh(
         };
         report.error(&format!("{path}.identityFile"), message, hint);
     }
-    if identity_file.as_deref().is_some_and(|file| file.starts_with('$')) {
+    if identity_file.as_deref().is_some_and(has_variable) {
         let hint = "for your home directory, write ~/";
         report.correct(&format!("{path}.identityFile"), "no variable is expanded", hint);
     }
@@ -114,7 +114,7 @@ pub(in crate::spec) fn hosts(
     let hosts = report.parsed(&path, ranges::names(text), hint).unwrap_or_default();
     if let Some(host) = hosts.iter().find(|host| !is_host(host)) {
         report.error(&path, format!("{host:?} is not a host"), hint);
-    } else if let Some(host) = hosts.iter().find(|host| host.matches(':').count() == 1) {
+    } else if let Some(host) = hosts.iter().find(|host| has_port(host)) {
         let hint = "write the port into its own field: ssh: {host: HOST, port: 2222}";
         report.correct(&path, format!("ssh would take {host:?} as the name of a host"), hint);
     } else if !hosts.is_empty() && hosts.len() != count {
@@ -122,6 +122,10 @@ pub(in crate::spec) fn hosts(
         report.error(&path, format!("{hosts} for {nodes}"), hint);
     }
     hosts
+}
+
+fn has_port(host: &str) -> bool {
+    host.split_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok())
 }
 
 pub(in crate::spec) fn is_host(text: &str) -> bool {
@@ -135,6 +139,11 @@ fn is_word(text: &str, marks: &str) -> bool {
 
 pub(in crate::spec) fn is_user(text: &str) -> bool {
     is_word(text, "._@-")
+}
+
+/// ssh itself expands `${NAME}`, but a path that starts with one counts as relative.
+fn has_variable(path: &str) -> bool {
+    path.starts_with('$') || path.contains("/$USER/") || path.starts_with("%USERPROFILE%")
 }
 
 fn is_path(text: &str) -> bool {

@@ -241,18 +241,23 @@ impl Template {
         }
     }
 
+    fn aliases_of(&self, address: IpAddr) -> usize {
+        let all = self.control_planes.iter().chain(&self.load_balancers).chain(&self.workers);
+        let at_address = all.filter(|machine| machine.address == address);
+        BTreeSet::from_iter(at_address.filter_map(|machine| machine.host.as_ref())).len()
+    }
+
     /// A control plane that is listed as a load balancer or a worker too is one node.
     fn entries(&self) -> Vec<Entry> {
         // Aliases can lead to one address with different ports. `spec check` then reports the nodes.
         let is_plane_too = |machine: &&Machine, role| {
             self.control_planes.iter().any(|plane| {
-                let differ = |[own, other]: [Option<String>; 2]| {
-                    own.zip(other).is_some_and(|(own, other)| own != other)
-                };
-                let names = [plane, machine].map(|one| one.name.as_ref().map(ToString::to_string));
-                let hosts = [plane, machine].map(|one| one.host.clone());
+                let names = plane.name.as_ref().zip(machine.name.as_ref());
+                let has_other_name =
+                    role == Role::Worker && names.is_some_and(|(own, other)| own != other);
                 plane.address == machine.address
-                    && !differ(if role == Role::Worker { names } else { hosts })
+                    && !has_other_name
+                    && self.aliases_of(plane.address) < 2
             })
         };
         let workers =

@@ -26,7 +26,7 @@ fn size(bytes: usize) -> String {
 }
 
 /// Returns the path that a specification in a directory means. It may start with `~/`.
-pub(in crate::spec) fn locate(directory: &Path, written: &str) -> PathBuf {
+pub(crate) fn locate(directory: &Path, written: &str) -> PathBuf {
     let literal = directory.join(written);
     match written.strip_prefix("~/").zip(std::env::home_dir()) {
         Some((rest, home)) if !literal.exists() => home.join(rest),

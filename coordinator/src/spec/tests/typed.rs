@@ -84,6 +84,7 @@ fn value_without_effect_is_rejected_unless_applied() {
     let mut cases = vec![
         (gate("use: rook, is: 'HEALTH_OK, HEALTH_WARN'"), "spec.updates.gates[0].is"),
         (gate("use: rook, is: [HEALTH_OK, health_warn]"), "spec.updates.gates[0].is"),
+        (gate("resource: sts, field: a, is: [3, '>=2']"), "spec.updates.gates[0].is"),
         (gate("resource: secrets, condition: Ready"), "spec.updates.gates[0].resource"),
         (gate("prometheus: a/b:1, query: '# later'"), "spec.updates.gates[0].query"),
         (with("  ntpServers: [10.0.0.256]\n"), "spec.ntpServers[0]"),
@@ -93,7 +94,8 @@ fn value_without_effect_is_rejected_unless_applied() {
             "spec.nodes[0].ssh.host",
         ),
     ];
-    let patterns = ["A, B", "", "/Ceph.*/", r#"severity="critical""#, "[a"];
+    let patterns =
+        ["A, B", "", "/Ceph.*/", "severity=critical", "[a", "Ceph{Health,OSD}.*", "(?!A).*"];
     cases.extend(patterns.map(|pattern| (alert(pattern), "spec.updates.gates[0].alert")));
     assert_snapshot!(messages(Severity::Error, &cases));
     for (text, _) in &cases {
@@ -131,7 +133,14 @@ fn file_of_another_field_is_rejected() {
 #[test]
 fn mode_in_decimal_is_rejected() {
     let fields = |mode: &str| format!("  files: [{{path: /etc/a, from: given, mode: {mode}}}]\n");
-    for (written, meant) in [("416", "0640"), ("420", "0644"), ("256", "0400"), ("493", "0755")] {
+    for (written, meant) in [
+        ("416", "0640"),
+        ("420", "0644"),
+        ("256", "0400"),
+        ("493", "0755"),
+        ("504", "0770"),
+        ("1517", "2755"),
+    ] {
         let expected = format!("{written} looks like {meant} in decimal");
         assert_eq!(problem(&fields(written), ""), (Severity::Error, expected));
     }
@@ -151,8 +160,9 @@ fn variables_are_read_as_by_a_shell() {
     for (line, value) in [
         (r#"export KEY="abc"  # may only write"#, "abc"),
         ("export\tKEY=abc # note", "abc"),
-        (r"KEY='it'\''s # $(text)'", "it's # $(text)"),
-        (r#"KEY="a\"b\$c""#, "a\"b$c"),
+        ("KEY='a # $(text)' # it's literal", "a # $(text)"),
+        ("export KEY=\"abc\";", "abc"),
+        ("export KEY=abc; # note", "abc"),
         ("KEY=a#b/c+d==", "a#b/c+d=="),
         ("KEY=''", ""),
         ("KEY=a b", "a b"),
@@ -161,7 +171,42 @@ fn variables_are_read_as_by_a_shell() {
         assert!(loaded.warnings.is_empty(), "{line}");
         assert_eq!(sent(loaded, NodeFile::BACKUP_CREDENTIALS).1, format!("KEY={value}\n"));
     }
-    beside(BACKUP, "RESTIC_REPOSITORY=s3:https://s3.example.org/a").unwrap();
+    beside(BACKUP, "RESTIC_REPOSITORY=s3:https://s3.example.org/a/").unwrap();
+}
+
+#[test]
+fn ambiguous_variable_keeps_its_value_of_0_3() {
+    for (line, value) in [
+        (r#"KEY="{"token":"abc"}""#, r#"{"token":"abc"}"#),
+        ("KEY='it's'", "it's"),
+        (r#"KEY="a\\b""#, r"a\\b"),
+        ("KEY=abc #1x", "abc #1x"),
+        ("KEY=k9$(Lm2x", "k9$(Lm2x"),
+    ] {
+        let loaded = beside(BACKUP, line).unwrap();
+        assert_eq!(loaded.warnings.len(), 1, "{line}");
+        assert_eq!(sent(loaded, NodeFile::BACKUP_CREDENTIALS).1, format!("KEY={value}\n"));
+    }
+}
+
+#[test]
+fn comment_in_a_folded_query_is_rejected() {
+    let query = |style: &str| {
+        with(&format!(
+            "  updates:\n    gates:\n    - name: a\n      prometheus: a/b:1\n      query: {style}\n        \
+             health # zero is good\n        == 0\n      for: 1m\n"
+        ))
+    };
+    assert_eq!(only_problem(&query(">")).path, "spec.updates.gates[0].query");
+    parsed(&query("|")).unwrap();
+}
+
+#[test]
+fn unusual_pattern_of_alerts_is_kept() {
+    for pattern in ["Disk( |_)Full", "Ceph[A-Z,a-z]+", "Disk full, node .*", "A{1,3}"] {
+        let test = test_of(&format!("prometheus: a/b:1, alert: '{pattern}'"));
+        assert!(matches!(test, GateTest::Alert { query, .. } if query == pattern), "{pattern}");
+    }
 }
 
 #[test]
@@ -169,8 +214,11 @@ fn credentials_that_would_change_are_reported() {
     for (fields, content, severity) in [
         (BACKUP, "A=1\nKEY=$(pass show canary)", Severity::Error),
         (BACKUP, "A=1\nKEY=\"${canary}\"", Severity::Error),
-        (BACKUP, "A=1\nKEY=$OTHER_KEY", Severity::Error),
+        (BACKUP, "A=1\nKEY=$B2_KEY", Severity::Error),
         (BACKUP, "A=1\nKEY='canary", Severity::Error),
+        (BACKUP, "A=1\nexport B=canary C=2", Severity::Error),
+        (PROXY, "HTTPS_PROXY=http://me:canary@proxy:3128", Severity::Error),
+        (PROXY, "\"me:canary\"", Severity::Error),
         (BACKUP, "A=1\nKEY='canary' B=2", Severity::Error),
         (BACKUP, "A=1\nRESTIC_PASSWORD=canary", Severity::Error),
         (BACKUP, "A=1\nRESTIC_REPOSITORY=s3:canary", Severity::Error),
@@ -192,6 +240,7 @@ fn byte_order_mark_hides_no_line_ends() {
     let hook = "  files: [{path: /etc/quorate/hooks/before-drain, from: given}]\n";
     assert_eq!(problem(hook, "\u{feff}#!/bin/sh\r\n").0, Severity::Error);
     assert_eq!(problem(hook, "\u{feff}#!/bin/sh\n").0, Severity::Warning);
+    assert_eq!(problem(hook, "\u{feff}#!/bin/bash\n").0, Severity::Error);
 }
 
 #[test]

@@ -90,7 +90,7 @@ impl Source {
             let content = match key {
                 "directory" if path.ends_with('/') => Vec::new(),
                 "credentialsFile" => NO_CREDENTIALS.into(),
-                _ => fs::read(folder.join(&path)).ok()?,
+                _ => fs::read(spec::locate(&folder, &path)).ok()?,
             };
             Some((path, BASE64_STANDARD.encode(content)))
         };
@@ -191,7 +191,7 @@ impl Source {
 /// Returns the path of a directory with a slash at its end, and those of its files.
 fn listed(folder: &Path, directory: &str) -> Vec<String> {
     // The comparison with the original notices a file that is missing.
-    let entries = fs::read_dir(folder.join(directory)).into_iter().flatten().flatten();
+    let entries = fs::read_dir(spec::locate(folder, directory)).into_iter().flatten().flatten();
     let names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
     names.chain([String::new()]).map(|name| format!("{directory}/{name}")).collect()
 }

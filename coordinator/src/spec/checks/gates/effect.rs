@@ -1,5 +1,7 @@
 //! Finds gates that are well-formed, but would never open or never close.
 
+use serde_json::Value;
+
 use super::{Entry, Preset, pattern, without_comments};
 use crate::spec::parser::report::Report;
 
@@ -16,20 +18,15 @@ impl Preset {
 impl Entry {
     pub(super) fn check_effect(&self, path: &str, report: &mut Report) {
         let field = |name: &str| format!("{path}.{name}");
-        if let Some(preset) = self.r#use
-            && let Some(text) = self.texts().find(|text| !preset.states().contains(text))
-        {
-            let hint = format!("write one or a list of [{}]", preset.states().join(", "));
-            report.correct(&field("is"), format!("{} never reports {text:?}", preset.name()), hint);
-        }
+        self.check_values(&field("is"), report);
         if let Some(alert) = &self.alert {
-            check_alert(&pattern(alert), &field("alert"), report);
+            check_alert(alert, &field("alert"), report);
         }
-        if self.query.as_deref().is_some_and(|query| without_comments(query).trim().is_empty()) {
-            report.correct(&field("query"), "the query is empty", "write one such as up == 1");
+        if let Some(query) = &self.query {
+            check_query(query, &field("query"), report);
         }
         let resource = self.resource.as_deref().map(str::to_lowercase);
-        if matches!(resource.as_deref(), Some("secret" | "secrets")) {
+        if matches!(resource.as_deref(), Some("secret" | "secrets" | "secrets.v1")) {
             report.correct(&field("resource"), "a gate reads no Secrets", "test another object");
         }
         if self.prometheus.as_deref().is_some_and(names_service) {
@@ -37,19 +34,65 @@ impl Entry {
             report.warn(&field("prometheus"), message, "write NAMESPACE/NAME:PORT");
         }
     }
+
+    fn check_values(&self, path: &str, report: &mut Report) {
+        let values = self.is.iter().filter_map(Value::as_array).flatten();
+        for value in values.filter(|value| !value.is_array() && !value.is_object()) {
+            let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+            if text.starts_with(['<', '>', '=', '!']) {
+                let hint = "there are no comparisons: list the permitted values, such as [2, 3]";
+                return report.correct(path, format!("{text:?} is not valid here"), hint);
+            }
+            if let Some(preset) = self.r#use.filter(|preset| !preset.states().contains(&&*text)) {
+                let hint = format!("write one or a list of [{}]", preset.states().join(", "));
+                return report.correct(
+                    path,
+                    format!("{} never reports {text:?}", preset.name()),
+                    hint,
+                );
+            }
+            if text.contains(',') || text.contains('|') {
+                let hint = "write several values as a list, such as [Running, Succeeded]";
+                return report.warn(path, format!("{text:?} is one value"), hint);
+            }
+        }
+    }
 }
 
-fn check_alert(pattern: &str, path: &str, report: &mut Report) {
+fn check_query(query: &str, path: &str, report: &mut Report) {
+    let code = without_comments(query);
+    let lines = |text: &str| {
+        let is_content = |line: &&str| !line.is_empty() && !["|", "|-", ">", ">-"].contains(line);
+        text.lines().map(str::trim).filter(is_content).count()
+    };
+    if code != query && lines(report.written(path)) > lines(query) {
+        let message = "YAML joins these lines, so the comment swallows the rest of the query";
+        report.correct(path, message, "write `query: |`, and the lines below it");
+    } else if code.trim().is_empty() {
+        report.correct(path, "the query is empty", "write one such as up == 1");
+    }
+}
+
+fn check_alert(alert: &str, path: &str, report: &mut Report) {
     const HINT: &str =
         "write a regular expression for the names, such as CephHealthError|CephOSD.*";
-    // A comma may also be in a repetition such as {1,3}.
-    let is_list = pattern.contains(',') && !pattern.contains('{');
-    let has_slashes = pattern.len() > 1 && pattern.starts_with('/') && pattern.ends_with('/');
-    let is_matcher = pattern.contains("=\"") || pattern.contains("=~");
+    let pattern = pattern(alert);
+    let is_name = |item: &str| {
+        item.trim().chars().all(|letter| letter.is_alphanumeric() || "_.*".contains(letter))
+    };
+    let is_list = [',', ';', '\n']
+        .into_iter()
+        .any(|mark| alert.trim().contains(mark) && alert.split(mark).all(is_name));
+    // Braces repeat a character, as in a{1,3}, and list no alternatives.
+    let has_braces = pattern.split('{').skip(1).any(|rest| rest.starts_with(char::is_alphabetic))
+        && !pattern.contains("\\p{");
+    let is_of_other_tools = pattern.starts_with(['/', '!', '+'])
+        || pattern.contains(['=', '"'])
+        || pattern.contains("(?!");
     let is_unclosed = pattern.matches('[').count() > pattern.matches(']').count();
-    if pattern.is_empty() || is_list || has_slashes || is_matcher || is_unclosed {
+    if pattern.is_empty() || is_list || has_braces || is_of_other_tools || is_unclosed {
         report.correct(path, format!("{pattern:?} matches the name of no alert"), HINT);
-    } else if pattern.contains(' ') {
+    } else if pattern.contains(' ') && !pattern.contains(['(', '[']) {
         report.warn(path, format!("{pattern:?} matches only names with a space"), HINT);
     }
 }

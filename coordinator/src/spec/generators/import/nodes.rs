@@ -29,6 +29,8 @@ pub(super) struct Nodes {
     by_address: BTreeMap<String, usize>,
     /// Nodes that take the address of a machine on the command line.
     waiting: Vec<usize>,
+    /// The machines that the command line has given so far.
+    given: BTreeSet<(String, Role)>,
 }
 
 impl Node {
@@ -71,13 +73,15 @@ impl Nodes {
 
     /// Adds a machine, or gives its name, address and role to the node that it is already.
     pub(super) fn add_machine(&mut self, name: Option<&str>, address: &str, role: Role) {
+        let is_repeated = !self.given.insert((address.to_owned(), role));
         let known = self.by_address.get(address).or_else(|| self.by_name.get(name?)).copied();
         let Some((at, node)) = known.and_then(|at| Some((at, self.all.get_mut(at)?))) else {
             return self.push(Node::new(name, address, role));
         };
         let has_other_name = node.name.as_deref().zip(name).is_some_and(|(own, new)| own != new);
         // Machines behind one address. `spec check` reports them, and none is lost.
-        if has_other_name && role == Role::Worker && !node.roles.contains(&role) {
+        let is_new_worker = role == Role::Worker && !node.roles.contains(&role);
+        if has_other_name && (is_new_worker || is_repeated) {
             return self.push(Node::new(name, address, role));
         }
         // A further role does not rename a node.

@@ -214,13 +214,15 @@ fn file_of_another_tool_is_named() {
 }
 
 #[test]
-fn worker_does_not_rename_a_control_plane() {
-    let mut import = with_machines();
-    import.machines = [(Role::ControlPlane, "cp1=10.0.0.1"), (Role::Worker, "w2=10.0.0.1")]
-        .map(|(role, machine)| (role, vec![machine.parse().unwrap()]))
-        .into();
-    let found = imported(&[("a", STACKED)], import).unwrap();
-    assert!(!found.valid && found.text.contains("cp1") && found.text.contains("w2"));
+fn second_name_of_an_address_loses_no_node() {
+    for role in [Role::Worker, Role::ControlPlane] {
+        let mut import = with_machines();
+        import.machines = [(Role::ControlPlane, "cp1=10.0.0.1"), (role, "w2=10.0.0.1")]
+            .map(|(role, machine)| (role, vec![machine.parse().unwrap()]))
+            .into();
+        let found = imported(&[("a", STACKED)], import).unwrap();
+        assert!(!found.valid && found.text.contains("cp1") && found.text.contains("w2"));
+    }
 }
 
 #[test]
