@@ -96,21 +96,10 @@ def play(catalogue: Catalogue, args: argparse.Namespace) -> int:
         print("continuing on the nodes that were kept, so no result is recorded")
     elif len(plan) > len(chosen):
         print("each part needs those before it, so they are played too")
-    variants = [f"{name}={os.environ[name]}" for name in VARIANTS if name in os.environ]
-    if variants:
-        print(f"with {' '.join(variants)}, no result is recorded")
-    recorder = _recorder(RESULTS)
-
-    def record(entry: Entry, outcome: Outcome) -> None:
-        if not variants:
-            recorder(entry, outcome)
-            page = with_paragraph(MANUAL.read_text(), entries, RESULTS.read())
-            write_whole(MANUAL, page)
-
-    progress = Progress(LOGS, plan, " ".join([history.state(), *variants]))
+    progress = Progress(LOGS, plan, _state())
     if args.again or resumes:
         progress.forget()
-    session = Session(lab, progress, record, args.keep, resumes)
+    session = Session(lab, progress, _recorder(entries), args.keep, resumes)
     session.play(plan)
     _print_end(session, report.summary(plan, session.outcomes))
     return int(len(session.outcomes) < len(plan) or _has_failed(session))
@@ -142,8 +131,8 @@ def ci(catalogue: Catalogue, args: argparse.Namespace) -> int:
         return entry.ci == "always" or end <= deadline
 
     lab = _lab(plan)
-    progress = Progress(LOGS, plan, history.state())
-    session = Session(lab, progress, _recorder(RESULTS_OF_CI), args.keep, fits=fits)
+    progress = Progress(LOGS, plan, _state())
+    session = Session(lab, progress, _recorder(entries), args.keep, fits=fits)
     session.play(plan)
     played = [entry for entry, _ in session.outcomes]
     lines = report.summary(played, session.outcomes) + _left_out(budget, played)
@@ -224,7 +213,21 @@ def _lab(plan: list[Entry]) -> Lab:
     return lab
 
 
-def _recorder(results: Results) -> Callable[[Entry, Outcome], None]:
+def _variants() -> str:
+    return " ".join(
+        f"{name}={os.environ[name]}" for name in VARIANTS if name in os.environ
+    )
+
+
+def _state() -> str:
+    return history.state() + _variants()
+
+
+def _recorder(entries: list[Entry]) -> Callable[[Entry, Outcome], None]:
+    if variants := _variants():
+        print(f"with {variants}, no result is recorded")
+        return lambda *_: None
+    results = RESULTS_OF_CI if os.environ.get("CI") else RESULTS
     first = history.commit()
 
     def record(entry: Entry, outcome: Outcome) -> None:
@@ -235,6 +238,7 @@ def _recorder(results: Results) -> Callable[[Entry, Outcome], None]:
         else:
             seconds = outcome.seconds - (outcome.start_seconds or 0)
             results.record_pass(entry, commit, seconds)
+        write_whole(MANUAL, with_paragraph(MANUAL.read_text(), entries, RESULTS.read()))
 
     return record
 
