@@ -231,6 +231,17 @@ impl Observed {
         let answers = self.nodes.keys().filter_map(reported);
         answers.max_by_key(|(_, facts)| (facts.leader.is_some(), facts.members.len()))
     }
+
+    /// Returns whether etcd has a leader with a quorum. A follower names a dead leader until its
+    /// election timeout, so none counts if most voters answer neither that member nor the coordinator.
+    pub(crate) fn has_etcd_leader(&self) -> bool {
+        let Some((_, etcd)) = self.etcd() else { return false };
+        let is_gone = |name: &str| {
+            self.nodes.iter().any(|(node, answer)| node.as_str() == name && answer.is_err())
+        };
+        let left = etcd.voters().filter(|voter| voter.healthy || !is_gone(&voter.name));
+        etcd.leader.is_some() && left.count() * 2 > etcd.voters().count()
+    }
 }
 
 /// The answer of a reachable node.

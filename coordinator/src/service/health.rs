@@ -55,7 +55,7 @@ fn is_settled(facts: &Facts) -> Result<(), String> {
 }
 
 fn etcd(spec: &ClusterSpec, observed: &Observed) -> Result<(), String> {
-    let led = observed.etcd().map(|(_, etcd)| etcd).filter(|etcd| etcd.leader.is_some());
+    let led = observed.etcd().map(|(_, etcd)| etcd).filter(|_| observed.has_etcd_leader());
     let members = &led.ok_or("etcd has no known leader")?.members;
     if let Some(member) = members.iter().find(|it| !it.healthy || it.is_joining()) {
         return Err(format!("etcd member {} is not a healthy voter", member.label()));

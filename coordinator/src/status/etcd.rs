@@ -56,7 +56,7 @@ pub(crate) fn repair(spec: &ClusterSpec, observed: &Observed) -> Option<String> 
     if let Some(wrong) = WrongData::of(spec, observed) {
         return Some(wrong.remedy);
     }
-    if observed.etcd().is_none_or(|(_, etcd)| etcd.leader.is_none()) {
+    if !observed.has_etcd_leader() {
         return without_quorum(spec, observed);
     }
     let mut databases = observed.all_facts().filter_map(|it| it.kubernetes.etcd_database.as_ref());
@@ -105,6 +105,7 @@ impl EtcdStatus {
     pub(super) fn of(spec: &ClusterSpec, observed: &Observed) -> Option<Self> {
         let (seen_from, facts) = observed.etcd().or_else(|| agreement(spec, observed))?;
         let count = Count::of(facts);
+        let is_stale = observed.etcd().is_some() && !observed.has_etcd_leader();
         let member = |member: &EtcdMember| {
             let node = spec.etcd_members().find(|node| member.is_of(&node.name, node.address));
             MemberStatus {
@@ -112,7 +113,7 @@ impl EtcdStatus {
                 name: member.name.clone(),
                 peer_urls: member.peer_urls.clone(),
                 state: state(member),
-                leader: facts.leader == Some(member.id),
+                leader: facts.leader == Some(member.id) && !is_stale,
                 healthy: member.healthy,
                 node: node.map(|node| node.name.clone()),
             }

@@ -399,3 +399,16 @@ fn status_json_has_all_fields() {
         assert!(read.get(key).is_some(), "{key}");
     }
 }
+
+#[test]
+fn dead_leader_without_a_quorum_does_not_count() {
+    let mut site = Site::half_way();
+    let dead = |id, node, host| EtcdMember { healthy: false, ..voter(id, node, host) };
+    site.etcd(&[dead(0xa1, "cp-1", 11), voter(0xb2, "cp-2", 12), dead(0xc3, "cp-3", 13)]);
+    site.set_unreachable("cp-1");
+    assert!(site.status().etcd.unwrap().leader.is_some(), "a firewall may hide cp-3");
+    site.set_unreachable("cp-3");
+    let status = site.status();
+    assert_eq!(status.etcd.unwrap().leader, None);
+    assert!(!status.next.contains("node remove"), "{}", status.next);
+}

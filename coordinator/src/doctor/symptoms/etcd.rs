@@ -22,7 +22,7 @@ pub(super) fn add(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
             && cluster.observed.facts(&node.name).is_none()
     };
     let is_unknown = cluster.spec.etcd_members().all(is_silent);
-    if view.is_none_or(|etcd| etcd.leader.is_none()) && !cluster.is_serving() && !is_unknown {
+    if !cluster.observed.has_etcd_leader() && !cluster.is_serving() && !is_unknown {
         let evidence = if view.is_some() { "no member reports one" } else { "no member answers" };
         found.push(Symptom::new(Cause::QuorumLost, Part::Etcd, Low, evidence));
     }
