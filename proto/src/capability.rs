@@ -95,8 +95,12 @@ impl Capability {
     pub const REPAIR_TRIALS: Self =
         Self::new("repair-trials", "0.4.0", "a repair that replaces files or resets a node");
     pub const ETCD_ACCEPT: Self = Self::new("etcd-accept", "0.4.0", "`quorate etcd accept`");
+    /// Also tells operated PodDisruptionBudgets from others.
+    pub const GATE_EVIDENCE: Self =
+        Self::new("gate-evidence", "0.4.0", "gates that open only on evidence");
 
     const ALL: &[Self] = &[
+        Self::GATE_EVIDENCE,
         Self::REPAIR_TRIALS,
         Self::ETCD_ACCEPT,
         Self::DOWNLOADS,

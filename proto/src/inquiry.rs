@@ -23,10 +23,14 @@ pub enum Inquiry {
     Clients(Version),
     /// The deployed releases of Helm.
     Releases,
-    /// The PodDisruptionBudgets that allow no eviction.
+    /// The PodDisruptionBudgets that allow no eviction, except the operated ones.
     Budgets,
+    /// Those whose pods are healthy, and whose operator may make room for a drain.
+    OperatedBudgets,
     /// The gates that are closed now. It starts no Job.
     Gates(Vec<Gate>),
+    /// The same, and also what the open ones have read.
+    Readings(Vec<Gate>),
     /// The files that these goals would replace. `sources` has the texts of `files`, by their paths.
     Differences { goals: Vec<Goal>, sources: BTreeMap<String, String> },
     /// The files that the remedies with these IDs have replaced.
@@ -86,6 +90,11 @@ pub enum Item {
     Closed {
         name: String,
         why: String,
+    },
+    /// A gate, with its evidence.
+    Open {
+        name: String,
+        read: String,
     },
     Difference(FileDifference),
     Replaced(ReplacedFile),

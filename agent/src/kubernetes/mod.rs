@@ -1,6 +1,7 @@
 //! The objects of the cluster, through `kube`. A read returns all that it asked for or an error:
 //! `None` and an empty list always mean that the API server has said so.
 
+pub(crate) mod budgets;
 pub(crate) mod config_maps;
 pub(crate) mod gates;
 pub(crate) mod kinds;

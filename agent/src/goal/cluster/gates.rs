@@ -10,7 +10,7 @@ use crate::goal::Work;
 use crate::goal::host::packages;
 use crate::host::{Host, HostError, Result};
 use crate::kubernetes::gates::job::Run;
-use crate::kubernetes::gates::{is_url, why_closed};
+use crate::kubernetes::gates::{Reader, is_url};
 
 /// The turn for which the gates were last open.
 const RECORD: &str = "/run/quorate/gates";
@@ -48,6 +48,7 @@ struct State {
     first_read_ms: Option<u64>,
     open_since_ms: Option<u64>,
     job: Run,
+    reader: Reader,
 }
 
 async fn wait<'a>(
@@ -96,7 +97,7 @@ impl State {
         let closed = if let GateTest::Job { content } = &gate.test {
             self.job.why_closed(host, gate, content).await
         } else {
-            why_closed(host, gate).await
+            self.reader.read(host, gate).await.why_closed()
         };
         let now_ms = host.uptime_ms();
         let Some(why) = closed else {

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::ListParams;
 use quorate_proto::Goal;
+use quorate_proto::goal::Gate;
 use quorate_proto::inquiry::{Inquiry, Item};
 
 use super::addon::release;
@@ -15,7 +16,8 @@ use super::difference;
 use super::host::updated;
 use super::repair::{cordons, obstacles, replaced};
 use crate::host::{Host, HostError, Result};
-use crate::kubernetes::{all, full_name, gates, list};
+use crate::kubernetes::gates::{Reader, Reading};
+use crate::kubernetes::{all, budgets, full_name, list};
 use crate::node::drift;
 
 pub(crate) async fn answer(host: &dyn Host, inquiry: &Inquiry) -> Result<Vec<Item>> {
@@ -29,15 +31,14 @@ pub(crate) async fn answer(host: &dyn Host, inquiry: &Inquiry) -> Result<Vec<Ite
         Inquiry::Unplaced(nodes) => Box::pin(placement::unplaced(host, nodes)).await,
         Inquiry::Clients(version) => clients::of_removed_apis(host, *version).await,
         Inquiry::Releases => Box::pin(release::deployed(host)).await,
-        Inquiry::Budgets => list(all(host).await?, ListParams::default(), closed).await,
-        Inquiry::Gates(all) => {
-            let mut closed = Vec::new();
-            for gate in all {
-                let why = gates::why_closed(host, gate).await;
-                closed.extend(why.map(|why| Item::Closed { name: gate.name.clone(), why }));
-            }
-            Ok(closed)
+        Inquiry::Budgets => closed_budgets(host, false).await,
+        Inquiry::OperatedBudgets => closed_budgets(host, true).await,
+        Inquiry::Gates(gates) => {
+            let mut items = readings(host, gates).await;
+            items.retain(|item| matches!(item, Item::Closed { .. }));
+            Ok(items)
         }
+        Inquiry::Readings(gates) => Ok(readings(host, gates).await),
         Inquiry::Differences { goals, sources } => differences(host, goals, sources).await,
         Inquiry::Replaced(ids) => {
             Ok(replaced::by(host, ids).await?.into_iter().map(Item::Replaced).collect())
@@ -82,10 +83,29 @@ async fn applied_files(host: &dyn Host) -> Result<Option<Item>> {
     Ok((!goals.is_empty()).then(|| Item::AppliedFiles(files.collect())))
 }
 
-fn closed(budget: PodDisruptionBudget) -> Option<Item> {
-    let name = full_name(&budget);
-    let status = budget.status.filter(|it| it.disruptions_allowed == 0 && it.expected_pods > 0)?;
-    let (healthy, needed) = (status.current_healthy, status.desired_healthy);
-    let why = format!("it needs {needed} healthy pods, and has {healthy}");
-    Some(Item::Closed { name, why })
+async fn readings(host: &dyn Host, gates: &[Gate]) -> Vec<Item> {
+    let mut items = Vec::new();
+    for gate in gates {
+        let name = gate.name.clone();
+        items.push(match Reader::default().read(host, gate).await {
+            Reading::Open(read) => Item::Open { name, read },
+            Reading::Closed(why) => Item::Closed { name, why },
+        });
+    }
+    items
+}
+
+async fn closed_budgets(host: &dyn Host, of_operators: bool) -> Result<Vec<Item>> {
+    let closed = |budget: PodDisruptionBudget| Some((budgets::why_closed(&budget)?, budget));
+    let mut items = Vec::new();
+    for (mut why, budget) in list(all(host).await?, ListParams::default(), closed).await? {
+        let lacks_standby = budgets::lacks_standby(host, &budget).await?;
+        if lacks_standby {
+            why.push_str(", and no instance is ready on another node");
+        }
+        if (budgets::is_operated(&budget) && !lacks_standby) == of_operators {
+            items.push(Item::Closed { name: full_name(&budget), why });
+        }
+    }
+    Ok(items)
 }

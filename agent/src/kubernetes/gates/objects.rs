@@ -6,44 +6,98 @@ use kube::{Api, ResourceExt as _};
 use quorate_proto::goal::{FieldTest, ObjectTest};
 use serde_json::Value;
 
+use super::schema::Zero;
+use super::{Reading, sample};
 use crate::host::{ApiServer, Host, Result};
 use crate::kubernetes::{full_name, kinds, list};
 
 /// The controller of an older status has stopped.
 const FRESH_S: i64 = 300;
 
-pub(super) async fn why_closed(host: &dyn Host, test: &ObjectTest) -> Result<Option<String>> {
+pub(super) async fn read(host: &dyn Host, test: &ObjectTest, zero: &mut Zero) -> Result<Reading> {
     let client = host.client(&ApiServer::Own).await?;
     let Some((resource, is_namespaced)) = kinds::named(&client, &test.resource).await? else {
-        return Ok(Some(format!("the cluster has no resource {}", test.resource)));
+        return Ok(Reading::Closed(format!("the cluster has no resource {}", test.resource)));
     };
     if resource.group.is_empty() && resource.kind == "Secret" {
-        return Ok(Some("a gate reads no Secrets".to_owned()));
+        return Ok(Reading::Closed("a gate reads no Secrets".to_owned()));
     }
-    let api: Api<DynamicObject> = match test.namespace.as_deref().filter(|_| is_namespaced) {
-        Some(namespace) => Api::namespaced_with(client, namespace, &resource),
-        None => Api::all_with(client, &resource),
+    let all: Api<DynamicObject> = Api::all_with(client.clone(), &resource);
+    let api = match test.namespace.as_deref().filter(|_| is_namespaced) {
+        Some(namespace) => Api::namespaced_with(client.clone(), namespace, &resource),
+        None => all.clone(),
     };
     let selection = ListParams {
         label_selector: test.selector.clone(),
         field_selector: test.object.as_ref().map(|name| format!("metadata.name={name}")),
         ..ListParams::default()
     };
-    let now_s = host.clock_s().await;
+    let zero = match test.field.as_ref().filter(|field| permits_zero(field)) {
+        // Without the schema, a field that is present still decides.
+        Some(field) => zero.of(&client, &resource, &field.path).await.unwrap_or_default(),
+        None => None,
+    };
+    let (kind, now_s) = (&resource.kind, host.clock_s().await);
     let judged = list(api, selection, |object| {
         let name = if is_namespaced { full_name(&object) } else { object.name_any() };
-        let why = objection(test, &serde_json::to_value(object).unwrap_or_default(), now_s);
-        Some(why.map(|why| format!("{} {name} has {why}", resource.kind)))
+        let mut object = serde_json::to_value(object).unwrap_or_default();
+        if let Some((field, zero)) = test.field.as_ref().zip(zero.as_ref()) {
+            restore_omitted(&mut object, &field.path, zero);
+        }
+        Some(match objection(test, &object, now_s) {
+            Some(why) => Err(format!("{kind} {name} has {why}")),
+            None => Ok(format!("{kind} {name} has {}", evidence(test, &object))),
+        })
     });
     let judged = judged.await?;
-    if judged.is_empty() && !test.may_be_empty {
-        return Ok(Some(format!("no {} matches", resource.kind)));
+    if judged.is_empty() {
+        // Among other objects, an empty selection is probably a typo.
+        let is_unused = test.may_be_empty
+            && all.list_metadata(&ListParams::default().limit(1)).await?.items.is_empty();
+        return Ok(if is_unused {
+            Reading::Open(format!("the cluster has no {kind}"))
+        } else {
+            Reading::Closed(format!("no {kind} matches"))
+        });
     }
-    Ok(super::first_of(&Vec::from_iter(judged.into_iter().flatten())))
+    let objections = Vec::from_iter(judged.iter().filter_map(|object| object.clone().err()));
+    Ok(Reading::of(&objections, || sample(&Vec::from_iter(judged.into_iter().flatten()))))
+}
+
+fn permits_zero(field: &FieldTest) -> bool {
+    let is_zero =
+        |value: &String| ["", "false"].contains(&value.as_str()) || value.parse() == Ok(0.0);
+    field.values.iter().any(is_zero)
+}
+
+/// Adds a field that the API omits at zero. An empty status says nothing: no controller has seen
+/// the object yet.
+fn restore_omitted(object: &mut Value, path: &str, zero: &Value) {
+    let (parent, key) = path.rsplit_once('.').unwrap_or(("", path));
+    let pointer = String::from_iter(parent.split_terminator('.').map(|key| format!("/{key}")));
+    if let Some(Value::Object(fields)) = object.pointer_mut(&pointer)
+        && !(fields.is_empty() && parent.starts_with("status"))
+    {
+        fields.entry(key).or_insert_with(|| zero.clone());
+    }
+}
+
+fn is_excepted(test: &ObjectTest, object: &Value) -> bool {
+    test.except.as_ref().is_some_and(|except| mismatch(except, object).is_none())
+}
+
+/// Returns what lets an object pass.
+fn evidence(test: &ObjectTest, object: &Value) -> String {
+    let deciding = if is_excepted(test, object) { &test.except } else { &test.field };
+    let value = deciding.as_ref().and_then(|FieldTest { path, .. }| {
+        Some(format!("{path} {:.80}", text(field(object, path)?)))
+    });
+    let condition = test.condition.as_ref().map(|name| format!("the condition {name} True"));
+    Vec::from_iter(value.into_iter().chain(condition)).join(" and ")
 }
 
 fn objection(test: &ObjectTest, object: &Value, now_s: i64) -> Option<String> {
-    if test.except.as_ref().is_some_and(|except| mismatch(except, object).is_none()) {
+    if is_excepted(test, object) {
         return None;
     }
     let number = |path| field(object, path).and_then(Value::as_i64);
@@ -71,8 +125,15 @@ fn objection(test: &ObjectTest, object: &Value, now_s: i64) -> Option<String> {
 fn mismatch(FieldTest { path, values, .. }: &FieldTest, object: &Value) -> Option<String> {
     let wanted = values.join(" or ");
     let Some(found) = field(object, path) else { return Some(format!("no {path}, not {wanted}")) };
-    let found = found.as_str().map_or_else(|| found.to_string(), str::to_owned);
-    (!values.contains(&found)).then(|| format!("{path} {found:.80}, not {wanted}"))
+    let shown = text(found);
+    let is_equal = |value: &String| {
+        *value == shown || found.as_f64().is_some_and(|number| value.parse() == Ok(number))
+    };
+    (!values.iter().any(is_equal)).then(|| format!("{path} {shown:.80}, not {wanted}"))
+}
+
+fn text(value: &Value) -> String {
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
 /// Follows a path with dots. Keys may have dots too, as those of labels do.
@@ -103,6 +164,24 @@ mod tests {
         assert_eq!(why("status.ready.0", "3"), None);
         assert_eq!(why("status.ready.1", "false").unwrap(), "status.ready.1 true, not false");
         assert_eq!(why("status.other", "3").unwrap(), "no status.other, not 3");
+    }
+
+    #[test]
+    fn only_a_number_is_compared_as_a_number() {
+        let object = json!({"share": 0.5, "version": "16.1"});
+        assert_eq!(objection(&of_field("share", "0.50"), &object, 0), None);
+        assert!(objection(&of_field("version", "16.10"), &object, 0).is_some());
+    }
+
+    #[test]
+    fn omitted_field_is_zero_in_a_written_status() {
+        let passes = |mut object: Value| {
+            restore_omitted(&mut object, "status.lost", &json!(0));
+            objection(&of_field("status.lost", "0"), &object, 0).is_none()
+        };
+        assert!(passes(json!({"status": {"ready": 2}})));
+        assert!(!passes(json!({"status": {"lost": 1}})));
+        assert!(!passes(json!({"status": {}})) && !passes(json!({})));
     }
 
     #[test]

@@ -38,7 +38,7 @@ pub(crate) async fn objects(host: &dyn Host) -> Result<Objects> {
     let nodes = Pages::of(all(host).await?, ListParams::default());
     let (nodes, has_nodes) = reader.read(nodes, |one| Some(node(one))).await?;
     let budgets = Pages::of(all(host).await?, ListParams::default());
-    let (budgets, has_budgets) = reader.read(budgets, |one| Some(budget(one))).await?;
+    let (budgets, has_budgets) = reader.read(budgets, budget).await?;
     let others = Pages::of(all(host).await?, ListParams::default());
     let (others, has_pods) = reader.read(others, |one| pod(one).filter(|it| !it.is_dns)).await?;
     pods.extend(others);
@@ -145,11 +145,15 @@ fn problem(container: &ContainerStatus) -> Option<String> {
     (!is_usual).then(|| message(texts))
 }
 
-fn budget(budget: &PodDisruptionBudget) -> Budget {
+fn budget(budget: &PodDisruptionBudget) -> Option<Budget> {
     let status = budget.status.clone().unwrap_or_default();
     let [pods, allowed] =
         [status.expected_pods, status.disruptions_allowed].map(|it| it.unsigned_abs().into());
-    Budget { name: full_name(budget), pods, allowed }
+    (!crate::kubernetes::budgets::is_operated(budget)).then(|| Budget {
+        name: full_name(budget),
+        pods,
+        allowed,
+    })
 }
 
 fn resources(quantities: Option<&BTreeMap<String, Quantity>>) -> Resources {

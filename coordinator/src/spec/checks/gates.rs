@@ -1,6 +1,7 @@
 //! The gates that have to be open before a node is interrupted.
 
 mod effect;
+mod query;
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -23,6 +24,8 @@ pub(in crate::spec) const PATH: &str = "spec.updates.gates";
 const LARGEST_JOB: usize = 32 << 10;
 /// Rook reads the health of Ceph every 60 s, and Longhorn needs half a minute to miss a replica.
 const STORAGE_STEADY: &str = "90s";
+/// By default Prometheus scrapes every minute, and evaluates its rules every minute.
+const PROMETHEUS_STEADY: &str = "2m";
 
 /// A condition: one of use, resource, query, alert and job.
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -30,7 +33,7 @@ const STORAGE_STEADY: &str = "90s";
 #[schemars(rename = "Gate", extend("x-hints" = {"equals": "write is", "value": "write is"}))]
 pub(in crate::spec) struct Entry {
     /// A gate of quorate. rook: each CephCluster is `HEALTH_OK`; longhorn: each attached volume is
-    /// healthy.
+    /// healthy, and none is faulted.
     r#use: Option<Preset>,
     /// Its name in the progress of a run. Default: that in use.
     name: Option<String>,
@@ -56,7 +59,8 @@ pub(in crate::spec) struct Entry {
     alert: Option<String>,
     /// Path of the manifest of a Job that has to succeed, relative to this file.
     job: Option<String>,
-    /// For how long it has to be open without a break. Default: 10s, and 90s with use.
+    /// For how long it has to be open without a break. Default: 10s, 90s with use, and 2m with
+    /// prometheus.
     r#for: Option<String>,
     /// For how long a run waits for it. Default: 30m.
     timeout: Option<String>,
@@ -90,7 +94,7 @@ impl Preset {
             Self::Longhorn => {
                 "volumes.longhorn.io".clone_into(&mut test.resource);
                 test.field = Some(FieldTest::new("status.robustness", "healthy"));
-                // Its robustness is always unknown.
+                // Its robustness is unknown, unless it is faulted.
                 test.except = Some(FieldTest::new("status.state", "detached"));
                 test.may_be_empty = true;
             }
@@ -118,6 +122,7 @@ pub(in crate::spec) fn gates(file: &[Entry], folder: &Path, report: &mut Report)
         let steady = match (entry.r#use, &entry.job) {
             (Some(_), _) => STORAGE_STEADY,
             (None, Some(_)) => "0s",
+            (None, None) if entry.prometheus.is_some() => PROMETHEUS_STEADY,
             (None, None) => "10s",
         };
         let mut seconds = |field: &str, text: &str| {
@@ -135,9 +140,23 @@ pub(in crate::spec) fn gates(file: &[Entry], folder: &Path, report: &mut Report)
         entry.check_syntax(&path, report);
         entry.check_effect(&path, report);
         let test = entry.test(&path, folder, report);
-        Some(Gate::new(name?.to_owned(), test?, steady_s?, timeout_s?))
+        let gate = Gate::new(name?.to_owned(), test?, steady_s?, timeout_s?);
+        let is_longhorn = matches!(entry.r#use, Some(Preset::Longhorn));
+        let second = without_faulted_volume(&gate).filter(|_| is_longhorn);
+        Some([gate].into_iter().chain(second))
     };
-    file.iter().enumerate().filter_map(gate).collect()
+    file.iter().enumerate().filter_map(gate).flatten().collect()
+}
+
+/// Returns the second gate of Longhorn, which detaches a volume that has lost all replicas. Agents of
+/// 0.3.0 understand it too.
+fn without_faulted_volume(first: &Gate) -> Option<Gate> {
+    let GateTest::Objects(mut test) = first.test.clone() else { return None };
+    let mut others = test.field.clone()?;
+    others.values = ["healthy", "degraded", "unknown", ""].map(str::to_owned).into();
+    test.except = Some(others);
+    let name = format!("{}.faults", first.name);
+    Some(Gate::new(name, GateTest::Objects(test), first.steady_s, first.timeout_s))
 }
 
 impl Entry {
@@ -191,12 +210,8 @@ impl Entry {
                 );
                 let manifest =
                     content.as_deref().and_then(|json| serde_json::from_str::<Value>(json).ok());
-                if manifest.is_some_and(|job| job.pointer("/spec/template").is_none()) {
-                    report.correct(
-                        &format!("{path}.job"),
-                        "the Job has no spec.template",
-                        "add the pod that it runs",
-                    );
+                if let Some(job) = manifest {
+                    effect::check_job(&job, &format!("{path}.job"), report);
                 }
                 (content.map(|content| GateTest::Job { content }), &["job"])
             }
@@ -219,7 +234,6 @@ impl Entry {
 
     /// Reports the syntax of other tools, with which a gate would never close, or never open.
     fn check_syntax(&self, path: &str, report: &mut Report) {
-        let is_unbalanced = |it: &str| it.matches('(').count() != it.matches(')').count();
         let is_glob = |it: &str| {
             let mut stars = it.match_indices('*');
             stars.any(|(at, _)| !it.get(..at).is_some_and(|it| it.ends_with(['.', ']', ')'])))
@@ -227,7 +241,7 @@ impl Entry {
         let mistakes = [
             (
                 "alert",
-                self.alert.as_deref().filter(|it| is_glob(it) || is_unbalanced(it)),
+                self.alert.as_deref().filter(|it| is_glob(it)),
                 "write a regular expression for the whole name, such as Ceph.*",
             ),
             (

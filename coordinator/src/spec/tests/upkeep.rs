@@ -67,3 +67,42 @@ fn each_node_gets_only_its_files_and_credentials() {
     let applied = parse_as(&text, "applied", Path::new("/absent"), Variant::WithoutAddons).unwrap();
     assert_eq!(applied.spec.custom.upkeep.files, None);
 }
+
+fn query(text: &str, more: &str) -> String {
+    with(&format!(
+        "  updates: {{gates: [{{name: a, prometheus: a/b:1, query: '{text}', {more}}}]}}\n"
+    ))
+}
+
+#[test]
+fn query_that_cannot_open_or_close_is_rejected() {
+    let cases = [
+        ("up = 1", ""),
+        ("rate(errors) == 0", ""),
+        ("up[5m]", "is: 1"),
+        ("vector(1) + 1", "is: 2"),
+        ("health == bool 0", ""),
+        ("(health == 0) or vector(0)", ""),
+        ("count(up == 0) == 0", ""),
+        ("count(up == 0)", "is: 0"),
+        ("health == 0", "is: 1"),
+    ];
+    let cases = cases.map(|(text, more)| (query(text, more), "spec.updates.gates[0].query"));
+    assert_snapshot!(messages(Severity::Error, &cases));
+}
+
+#[test]
+fn query_that_can_do_both_is_accepted() {
+    for (text, more, warnings) in [
+        ("health == 0", "", 0),
+        ("health == bool 0", "is: 1", 0),
+        ("count(up == 0) or vector(0)", "is: 0", 0),
+        ("count(up) >= 3", "is: [3, 4]", 0),
+        (r#"absent(ALERTS{severity="critical"})"#, "", 0),
+        ("hour() < 6", "", 0),
+        ("health", "", 1),
+        ("function_of_a_later_version(up) == 1", "", 1),
+    ] {
+        assert_eq!(parsed(&query(text, more)).unwrap().warnings.len(), warnings, "{text}");
+    }
+}

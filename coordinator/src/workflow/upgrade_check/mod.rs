@@ -1,12 +1,13 @@
 //! Finds what would stop an upgrade, or break after it. Changes nothing.
 
 mod range;
+mod waits;
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::path::Path;
 
-use quorate_proto::goal::{Addon, ClusterGoal, GateTest};
+use quorate_proto::goal::{Addon, ClusterGoal};
 use quorate_proto::inquiry::{Inquiry, Item};
 use quorate_proto::{
     Capability, Diagnose as _, Finding, Goal, NodeName, Right, Version, in_one_line,
@@ -57,7 +58,8 @@ pub(crate) async fn check(
     Box::pin(check.apis()).await;
     Box::pin(check.charts()).await;
     check.containerd();
-    Box::pin(check.waits()).await;
+    Box::pin(check.budgets()).await;
+    Box::pin(check.gates()).await;
     let path = [from].into_iter().chain(stops).chain([to]).collect();
     Ok((Readiness { path, findings: check.findings }, first))
 }
@@ -90,6 +92,12 @@ impl Check<'_> {
         self.last.loaded.spec.with_role(Role::ControlPlane).map(|it| it.name.clone()).collect()
     }
 
+    fn serving_plane(&self) -> Option<NodeName> {
+        let serves =
+            |node: &NodeName| self.observed.facts(node).is_some_and(|it| it.nodes.is_some());
+        self.planes().into_iter().find(serves)
+    }
+
     /// Asks a control plane; without one, any that serves.
     async fn ask(
         &mut self,
@@ -97,9 +105,7 @@ impl Check<'_> {
         plane: Option<&NodeName>,
         inquiry: Inquiry,
     ) -> Vec<Item> {
-        let serves =
-            |node: &NodeName| self.observed.facts(node).is_some_and(|it| it.nodes.is_some());
-        let why = match plane.cloned().or_else(|| self.planes().into_iter().find(serves)) {
+        let why = match plane.cloned().or_else(|| self.serving_plane()) {
             None => "no API server answers".to_owned(),
             Some(node) if !self.observed.supports(&node, Capability::UPGRADE_CHECK) => {
                 format!("{node} is unreachable, or needs `quorate agent upgrade`")
@@ -259,34 +265,5 @@ impl Check<'_> {
             self.add("containerd", Grade::Warning, warning.diagnostic().in_one_line());
         }
         self.otherwise("containerd", format!("recommended for {} on {known}", self.to()));
-    }
-
-    async fn waits(&mut self) {
-        if self.from.minor == self.to().minor {
-            self.otherwise("budgets", "a patch version drains no node".to_owned());
-        } else {
-            for item in self.ask("budgets", None, Inquiry::Budgets).await {
-                // Longhorn deletes these itself once their node is cordoned.
-                if let Item::Closed { name, why } = item
-                    && !name.contains("/instance-manager-")
-                {
-                    self.add("budgets", Grade::Blocks, format!("{name} allows no eviction: {why}"));
-                }
-            }
-            self.otherwise("budgets", "each PodDisruptionBudget allows an eviction".to_owned());
-        }
-        let mut gates = self.last.loaded.spec.custom.upkeep.gates.clone();
-        let jobs = gates.extract_if(.., |it| matches!(it.test, GateTest::Job { .. })).count();
-        let count = gates.len();
-        if count > 0 {
-            for item in self.ask("gates", None, Inquiry::Gates(gates)).await {
-                if let Item::Closed { name, why } = item {
-                    self.add("gates", Grade::Blocks, format!("{name} is closed: {why}"));
-                }
-            }
-        }
-        let jobs =
-            if jobs == 0 { String::new() } else { format!("; {} not run", plural(jobs, "Job")) };
-        self.otherwise("gates", format!("{} read, none closed{jobs}", plural(count, "gate")));
     }
 }

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{Entry, Preset, pattern, without_comments};
+use super::{Entry, Preset, pattern, query, without_comments};
 use crate::spec::parser::report::Report;
 
 impl Preset {
@@ -23,7 +23,7 @@ impl Entry {
             check_alert(alert, &field("alert"), report);
         }
         if let Some(query) = &self.query {
-            check_query(query, &field("query"), report);
+            self.check_query(query, &field("query"), report);
         }
         let resource = self.resource.as_deref().map(str::to_lowercase);
         if matches!(resource.as_deref(), Some("secret" | "secrets" | "secrets.v1")) {
@@ -57,20 +57,48 @@ impl Entry {
             }
         }
     }
+
+    fn check_query(&self, query: &str, path: &str, report: &mut Report) {
+        let code = without_comments(query);
+        let lines = |text: &str| {
+            let is_content =
+                |line: &&str| !line.is_empty() && !["|", "|-", ">", ">-"].contains(line);
+            text.lines().map(str::trim).filter(is_content).count()
+        };
+        if code != query && lines(report.written(path)) > lines(query) {
+            let message = "YAML joins these lines, so the comment swallows the rest of the query";
+            report.correct(path, message, "write `query: |`, and the lines below it");
+        } else if code.trim().is_empty() {
+            report.correct(path, "the query is empty", "write one such as min(up) == 1");
+        } else {
+            let given = self.is.iter().filter_map(Value::as_array).flatten();
+            let number = |value: &Value| value.as_f64().or_else(|| value.as_str()?.parse().ok());
+            let values = Vec::from_iter(given.filter_map(number));
+            query::check(
+                &code,
+                &values,
+                self.prometheus.as_deref().unwrap_or_default(),
+                path,
+                report,
+            );
+        }
+    }
 }
 
-fn check_query(query: &str, path: &str, report: &mut Report) {
-    let code = without_comments(query);
-    let lines = |text: &str| {
-        let is_content = |line: &&str| !line.is_empty() && !["|", "|-", ">", ">-"].contains(line);
-        text.lines().map(str::trim).filter(is_content).count()
+pub(super) fn check_job(job: &Value, path: &str, report: &mut Report) {
+    let policy = job.pointer("/spec/template/spec/restartPolicy").and_then(Value::as_str);
+    let (message, hint) = if job.pointer("/spec/template").is_none() {
+        ("the Job has no spec.template", "add the pod that it runs")
+    } else if job.pointer("/spec/template/spec/containers/0").is_none() {
+        ("the Job has no container", "add one to spec.template.spec.containers")
+    } else if !matches!(policy, Some("Never" | "OnFailure")) {
+        ("Kubernetes rejects a Job with this restartPolicy", "set Never in spec.template.spec")
+    } else if job.pointer("/spec/suspend") == Some(&Value::Bool(true)) {
+        ("a suspended Job never runs", "remove spec.suspend")
+    } else {
+        return;
     };
-    if code != query && lines(report.written(path)) > lines(query) {
-        let message = "YAML joins these lines, so the comment swallows the rest of the query";
-        report.correct(path, message, "write `query: |`, and the lines below it");
-    } else if code.trim().is_empty() {
-        report.correct(path, "the query is empty", "write one such as up == 1");
-    }
+    report.correct(path, message, hint);
 }
 
 fn check_alert(alert: &str, path: &str, report: &mut Report) {
@@ -89,8 +117,12 @@ fn check_alert(alert: &str, path: &str, report: &mut Report) {
     let is_of_other_tools = pattern.starts_with(['/', '!', '+'])
         || pattern.contains(['=', '"'])
         || pattern.contains("(?!");
-    let is_unclosed = pattern.matches('[').count() > pattern.matches(']').count();
-    if pattern.is_empty() || is_list || has_braces || is_of_other_tools || is_unclosed {
+    if pattern.is_empty()
+        || is_list
+        || has_braces
+        || is_of_other_tools
+        || !query::is_regex(&pattern)
+    {
         report.correct(path, format!("{pattern:?} matches the name of no alert"), HINT);
     } else if pattern.contains(' ') && !pattern.contains(['(', '[']) {
         report.warn(path, format!("{pattern:?} matches only names with a space"), HINT);
