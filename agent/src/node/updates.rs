@@ -17,6 +17,9 @@ struct Pending {
     checked_s: i64,
     all: BTreeMap<String, i64>,
     security: BTreeMap<String, i64>,
+    /// The packages that the next update removes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    old_kernels: Vec<String>,
 }
 
 /// The last rollout whose packages are installed.
@@ -25,6 +28,9 @@ pub(crate) struct Installed {
     pub id: String,
     /// The boot that has to end for them to be in use.
     pub outdated_boot: Option<String>,
+    /// The kernel that was running, and the one before it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub kernels: Vec<String>,
 }
 
 impl Installed {
@@ -47,7 +53,15 @@ async fn pending(host: &dyn Host) -> Option<Pending> {
     stored::read(host, PENDING).await.ok().flatten()
 }
 
-pub(crate) async fn record(host: &dyn Host, updates: &[PendingUpdate]) -> Result<()> {
+pub(crate) async fn old_kernels(host: &dyn Host) -> Vec<String> {
+    pending(host).await.unwrap_or_default().old_kernels
+}
+
+pub(crate) async fn record(
+    host: &dyn Host,
+    updates: &[PendingUpdate],
+    old_kernels: Vec<String>,
+) -> Result<()> {
     let (previous, checked_s) = (pending(host).await.unwrap_or_default(), host.clock_s().await);
     let since = |known: &BTreeMap<String, i64>, update: &PendingUpdate| {
         (update.name.clone(), known.get(&update.name).copied().unwrap_or(checked_s))
@@ -55,12 +69,12 @@ pub(crate) async fn record(host: &dyn Host, updates: &[PendingUpdate]) -> Result
     let all = updates.iter().map(|it| since(&previous.all, it)).collect();
     let security = updates.iter().filter(|it| it.security);
     let security = security.map(|it| since(&previous.security, it)).collect();
-    stored::write(host, PENDING, &Pending { checked_s, all, security }).await
+    stored::write(host, PENDING, &Pending { checked_s, all, security, old_kernels }).await
 }
 
 /// Returns `None` if the node has not listed its updates yet.
 pub(crate) async fn backlog(host: &dyn Host) -> Option<UpdateBacklog> {
-    let Pending { checked_s, all, security } = pending(host).await?;
+    let Pending { checked_s, all, security, .. } = pending(host).await?;
     let mut backlog = UpdateBacklog::default();
     (backlog.checked_s, backlog.all, backlog.security) = (checked_s, all.len(), security.len());
     backlog.since_s = all.into_values().min();

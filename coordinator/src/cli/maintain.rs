@@ -95,10 +95,12 @@ impl MaintainArgs {
             if !self.dry_run {
                 return run(cluster, &session, &request, false).await;
             }
-            let Some(first) = judge(cluster, &session, &request).await?.into_iter().next() else {
-                return Ok(Exit::Success);
+            let (course, omission) = judge(cluster, &session, &request).await?;
+            let exit = match course.first() {
+                Some(first) => show(cluster, &session, first, &[], Detail::Full).await?,
+                None => Exit::Success,
             };
-            return show(cluster, &session, &first, &[], Detail::Full).await;
+            return omission.map_or(Ok(exit), |problem| Err(problem.into()));
         }
         let hand_over = HandOverRequest { nodes, evictions, pods };
         let first = match (self.until_uncordoned, self.dry_run) {

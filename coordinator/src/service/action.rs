@@ -183,6 +183,9 @@ impl Job<'_> {
         for turn in &rollout.turns {
             note(record, &turn.node, format!("has {}", plural(turn.packages.len(), "update")))?;
         }
+        for (node, why) in &rollout.unlisted {
+            note(record, node, format!("is left out: {why}"))?;
+        }
         ledger.updates =
             Some(Updates { listed_s: seconds(self.now), class, rollout, stopped_at: None });
         Ok(Vec::new())

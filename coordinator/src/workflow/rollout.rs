@@ -12,7 +12,7 @@ use uuid::Uuid;
 use super::{Problem, Session};
 use crate::plan::Observed;
 use crate::procedure::{Procedure, Update};
-use crate::spec::{Role, UpdateClass};
+use crate::spec::{Role, UpdateClass, first_few};
 
 /// Most nodes that fetch their package lists from one mirror at a time.
 const PARALLEL: usize = 16;
@@ -51,8 +51,11 @@ pub(crate) struct Rollout {
     id: String,
     /// The nodes that still have to be updated, in their order.
     pub(crate) turns: Vec<Turn>,
-    /// The version of each package, by operating system.
+    /// The first version of each package, by operating system.
     versions: BTreeMap<String, BTreeMap<String, String>>,
+    /// The nodes that are left out, with the reason why their updates are unknown.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) unlisted: BTreeMap<NodeName, String>,
 }
 
 /// One node of a rollout.
@@ -61,6 +64,9 @@ pub(crate) struct Turn {
     pub(crate) node: NodeName,
     system: String,
     pub(crate) packages: BTreeSet<String>,
+    /// Its versions that differ from those of its system, as by a pin.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    versions: BTreeMap<String, String>,
     /// Whether it installs an update that no node before it has.
     pub(crate) is_first: bool,
     /// Whether a script of a package has failed there. No other node gets updates before it.
@@ -69,7 +75,7 @@ pub(crate) struct Turn {
 
 impl Rollout {
     /// Lists the updates of these nodes. One without updates has a turn if it needs a reboot, or
-    /// is still drained.
+    /// is still drained. A node that cannot list them does not keep them from the others.
     pub(crate) async fn of(
         session: &Session,
         observed: &Observed,
@@ -78,12 +84,24 @@ impl Rollout {
     ) -> Result<Self, Problem> {
         let listing = Box::pin(session.list_updates(observed, nodes, true)).await;
         let objects = observed.node_list();
-        let mut listed = Vec::new();
+        if listing.values().all(Result::is_err)
+            && let Some((node, Err(why))) = listing.first_key_value()
+        {
+            let problem = Problem::failed(format!("cannot list the updates of {node}"));
+            return Err(problem
+                .unchanged()
+                .because(why)
+                .hint("fix that, then run the same command again"));
+        }
+        let (mut listed, mut unlisted) = (Vec::new(), BTreeMap::new());
         for (node, updates) in listing {
-            let mut updates = updates.map_err(|why| {
-                let problem = Problem::failed(format!("cannot list the updates of {node}"));
-                problem.unchanged().because(why).hint("fix that, then run the same command again")
-            })?;
+            let mut updates = match updates {
+                Ok(updates) => updates,
+                Err(why) => {
+                    unlisted.insert(node, why);
+                    continue;
+                }
+            };
             updates.retain(|it| class == UpdateClass::All || it.security || it.unfinished);
             let Some(machine) = observed.facts(&node).map(|facts| &facts.machine) else { continue };
             let is_drained =
@@ -96,26 +114,46 @@ impl Rollout {
             }
         }
         listed.sort_by_key(|(rank, ..)| *rank);
-        Ok(Self::in_order(
-            listed.into_iter().map(|(_, node, system, updates)| (node, system, updates)),
-        ))
+        let listed = listed.into_iter().map(|(_, node, system, updates)| (node, system, updates));
+        Ok(Self { unlisted, ..Self::in_order(listed) })
     }
 
+    /// Each node gets the versions that its own apt or dnf has chosen.
     fn in_order(listed: impl Iterator<Item = (NodeName, String, Vec<PendingUpdate>)>) -> Self {
-        let mut rollout =
-            Self { id: Uuid::now_v7().to_string(), turns: Vec::new(), versions: BTreeMap::new() };
+        let mut of_systems: BTreeMap<String, BTreeMap<String, String>> = BTreeMap::new();
+        let (mut turns, mut tried) = (Vec::new(), BTreeSet::new());
         for (node, system, updates) in listed {
-            let versions = rollout.versions.entry(system.clone()).or_default();
+            let usual = of_systems.entry(system.clone()).or_default();
             let is_unfinished = updates.iter().any(|it| it.unfinished);
-            let is_first =
-                is_unfinished || updates.iter().any(|it| !versions.contains_key(&it.name));
             let packages = updates.iter().map(|it| it.name.clone()).collect();
+            let (mut is_first, mut versions) = (is_unfinished, BTreeMap::new());
             for PendingUpdate { name, version, .. } in updates {
-                versions.entry(name).or_insert(version);
+                is_first |= tried.insert((system.clone(), name.clone(), version.clone()));
+                if *usual.entry(name.clone()).or_insert_with(|| version.clone()) != version {
+                    versions.insert(name, version);
+                }
             }
-            rollout.turns.push(Turn { node, system, packages, is_first, is_unfinished });
+            turns.push(Turn { node, system, packages, versions, is_first, is_unfinished });
         }
-        rollout
+        Self {
+            id: Uuid::now_v7().to_string(),
+            turns,
+            versions: of_systems,
+            unlisted: BTreeMap::new(),
+        }
+    }
+
+    /// Returns which nodes get no updates, and why.
+    pub(crate) fn omission(&self) -> Option<Problem> {
+        let names = Vec::from_iter(self.unlisted.keys().map(ToString::to_string));
+        let reasons = Vec::from_iter(
+            self.unlisted.iter().take(8).map(|(node, why)| format!("{node}: {why}")),
+        );
+        (!names.is_empty()).then(|| {
+            Problem::failed(format!("the update leaves out {}", first_few(&names, 8)))
+                .because(reasons.join("; "))
+                .hint("fix that, then run the same command again")
+        })
     }
 
     /// Returns the turns of each run: each first node alone, then all others.
@@ -134,7 +172,8 @@ impl Rollout {
     ) -> Procedure {
         let packages = |turn: &&Turn| {
             let package = |name: &String| {
-                let version = self.versions.get(&turn.system)?.get(name).cloned();
+                let usual = self.versions.get(&turn.system)?.get(name);
+                let version = turn.versions.get(name).or(usual).cloned();
                 Some(Package { version, ..Package::any(name) })
             };
             (turn.node.clone(), turn.packages.iter().filter_map(package).collect())
@@ -158,7 +197,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_package_has_a_first_node_whose_version_the_others_get() {
+    fn each_version_has_a_first_node() {
         let node = |name: &str, system: &str, updates: &[(&str, &str)]| {
             let updates = updates.iter().map(|(name, to)| PendingUpdate::new(name, "1", to));
             (name.parse().unwrap(), system.to_owned(), updates.collect())
@@ -166,6 +205,7 @@ mod tests {
         let listed = [
             node("worker-1", "deb", &[("libc", "2")]),
             node("worker-2", "deb", &[("libc", "3")]),
+            node("worker-3", "deb", &[("libc", "3")]),
             node("lb-1", "deb", &[("libc", "2"), ("haproxy", "2")]),
             node("rpm-1", "rpm", &[("libc", "7")]),
             node("cp-1", "deb", &[]),
@@ -174,13 +214,16 @@ mod tests {
         let runs = rollout.runs();
         let names =
             runs.iter().map(|it| Vec::from_iter(it.iter().map(|it| it.node.as_str())).join(" "));
-        assert_eq!(Vec::from_iter(names), ["worker-1", "lb-1", "rpm-1", "worker-2 cp-1"]);
+        assert_eq!(
+            Vec::from_iter(names),
+            ["worker-1", "worker-2", "lb-1", "rpm-1", "worker-3 cp-1"]
+        );
         let Procedure::Update(last) =
-            rollout.procedure(&runs[3], Evictions::DEFAULT, String::new())
+            rollout.procedure(&runs[4], Evictions::DEFAULT, String::new())
         else {
             panic!()
         };
-        assert_eq!(last.packages[&"worker-2".parse().unwrap()][0].version.as_deref(), Some("2"));
+        assert_eq!(last.packages[&"worker-3".parse().unwrap()][0].version.as_deref(), Some("3"));
     }
 
     #[test]

@@ -7,7 +7,9 @@ use quorate_proto::goal::{DrainedPods, Evictions};
 use serde::{Deserialize, Serialize};
 
 use super::rollout::Rollout;
-use super::{Flow, MaintainRequest, Notice, Observer, Selection, Session, Workflow, WorkflowError};
+use super::{
+    Flow, MaintainRequest, Notice, Observer, Problem, Selection, Session, Workflow, WorkflowError,
+};
 use crate::procedure::Procedure;
 use crate::run::Outcome;
 use crate::spec::{UpdateClass, first_few, plural};
@@ -32,7 +34,8 @@ impl UpdateRequest {
 impl Workflow for UpdateRequest {
     const KIND: &str = "update";
     type Progress = ();
-    type Course = Vec<Procedure>;
+    /// The runs, and the nodes that they leave out.
+    type Course = (Vec<Procedure>, Option<Problem>);
 
     fn least_role(&self) -> Role {
         Role::Operator
@@ -47,7 +50,7 @@ impl Workflow for UpdateRequest {
         session: &Session,
         _: &mut (),
         observer: &dyn Observer,
-    ) -> Result<Vec<Procedure>, WorkflowError> {
+    ) -> Result<Self::Course, WorkflowError> {
         let observed = session.observe().await;
         let machines =
             MaintainRequest::of(self.nodes.clone()).machines(&session.loaded.spec, &observed)?;
@@ -57,6 +60,9 @@ impl Workflow for UpdateRequest {
             plural(nodes.len(), "node")
         )));
         let rollout = Rollout::of(session, &observed, nodes, self.class).await?;
+        for (node, why) in &rollout.unlisted {
+            observer.notify(Notice::Note(&format!("leaving out {node}: {why}")));
+        }
         let mut course = Vec::new();
         for turns in rollout.runs() {
             let nodes = first_few(&Vec::from_iter(turns.iter().map(|it| it.node.to_string())), 8);
@@ -74,15 +80,15 @@ impl Workflow for UpdateRequest {
             let procedure = rollout.procedure(&turns, self.evictions, self.command());
             course.push(procedure.with_drained_pods(self.pods.clone()));
         }
-        if course.is_empty() {
+        if course.is_empty() && rollout.unlisted.is_empty() {
             observer.notify(Notice::Result("no node has such updates, or needs a reboot"));
         }
-        Ok(course)
+        Ok((course, rollout.omission()))
     }
 
     async fn run(
         &self,
-        course: Vec<Procedure>,
+        (course, omission): Self::Course,
         flow: &mut Flow<'_, ()>,
     ) -> Result<Outcome, WorkflowError> {
         for procedure in course {
@@ -91,6 +97,6 @@ impl Workflow for UpdateRequest {
                 return Ok(outcome);
             }
         }
-        Ok(Outcome::Satisfied)
+        omission.map_or(Ok(Outcome::Satisfied), |problem| Err(problem.into()))
     }
 }

@@ -1,5 +1,6 @@
 //! apt and dpkg. Each repository has its own file, /etc/apt/sources.list.d/NAME.sources.
 
+mod kernels;
 mod sources;
 mod updates;
 
@@ -165,6 +166,23 @@ impl PackageManager for Apt {
 
     async fn upgrade(&self, host: &dyn Host, work: &Work<'_>, due: &[PendingUpdate]) -> Result<()> {
         updates::upgrade(host, work, due).await
+    }
+
+    async fn old_kernels(
+        &self,
+        host: &dyn Host,
+        used: &[String],
+        _updates: &[PendingUpdate],
+    ) -> Result<Vec<String>> {
+        kernels::old(host, used).await
+    }
+
+    async fn remove_kernels(&self, host: &dyn Host, work: &Work<'_>, old: &[String]) -> Result<()> {
+        kernels::remove(host, work, old).await
+    }
+
+    fn locking(&self) -> Option<Command> {
+        Some(Command::new("apt-get", &["--quiet", "-o", "DPkg::Lock::Timeout=0", "check"]))
     }
 
     async fn fetch(
@@ -436,7 +454,7 @@ fn packages_to_remove(output: &[String]) -> String {
     if names.is_empty() { "other packages".to_owned() } else { names.join(", ") }
 }
 
-fn is_lock_error(line: &str) -> bool {
+pub(super) fn is_lock_error(line: &str) -> bool {
     line.contains("Could not get lock") || line.contains("lock was locked by another process")
 }
 

@@ -163,6 +163,15 @@ impl PackageManager for Dnf {
         updates::upgrade(*self, host, work, due).await
     }
 
+    async fn old_kernels(
+        &self,
+        host: &dyn Host,
+        _used: &[String],
+        updates: &[PendingUpdate],
+    ) -> Result<Vec<String>> {
+        updates::displaced(*self, host, updates).await
+    }
+
     async fn fetch(
         &self,
         host: &dyn Host,

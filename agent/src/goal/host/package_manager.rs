@@ -131,6 +131,30 @@ pub(in crate::goal) trait PackageManager: Sync {
     /// Installs updates. It asks nothing, and keeps edited configuration.
     async fn upgrade(&self, host: &dyn Host, work: &Work<'_>, due: &[PendingUpdate]) -> Result<()>;
 
+    /// Returns the packages of the kernels that go with these updates. `used` are the releases
+    /// that the node runs, first, and has run before.
+    async fn old_kernels(
+        &self,
+        host: &dyn Host,
+        used: &[String],
+        updates: &[PendingUpdate],
+    ) -> Result<Vec<String>>;
+
+    /// Removes them, unless [`Self::upgrade`] does.
+    async fn remove_kernels(
+        &self,
+        _host: &dyn Host,
+        _work: &Work<'_>,
+        _old: &[String],
+    ) -> Result<()> {
+        Ok(())
+    }
+
+    /// Returns a command that fails while another program installs, if a refresh does not.
+    fn locking(&self) -> Option<Command> {
+        None
+    }
+
     /// Installs or upgrades packages without removing others, or only downloads what that needs.
     async fn fetch(
         &self,

@@ -6,10 +6,11 @@ use quorate_proto::goal::{OsUpdate, Package};
 use quorate_proto::inquiry::PendingUpdate;
 use quorate_proto::{ActivityKind, Drift, Finding};
 
-use super::package_manager::package_manager;
+use super::apt::is_lock_error;
+use super::package_manager::{has_dnf, package_manager};
 use super::{proxy, rebooted};
 use crate::goal::{Work, download, wait};
-use crate::host::{Command, Host, HostError, Result};
+use crate::host::{Command, Host, HostError, Output, Result};
 use crate::node::updates::{self, Installed};
 
 /// `quorate upgrade` and `quorate agent upgrade` change these, also if somebody has ended a hold.
@@ -21,7 +22,7 @@ const CORE: [&str; 12] = [
     "dbus",
     "glibc",
     "intel-microcode",
-    "kernel",
+    KERNEL,
     "libc6",
     "libssl",
     "linux-firmware",
@@ -30,6 +31,10 @@ const CORE: [&str; 12] = [
     "openssl-libs",
     "systemd",
 ];
+/// The start of the names of the rpm packages of a kernel.
+pub(super) const KERNEL: &str = "kernel";
+/// How long a listing waits for a lock. apt-daily holds one for seconds.
+const LOCK_PATIENCE_MS: u64 = 60_000;
 const REBOOT_REQUIRED: &str = "/run/reboot-required";
 const TIMEOUT: Duration = Duration::from_secs(600);
 const LISTS_DEADLINE: Duration = Duration::from_secs(240);
@@ -38,10 +43,23 @@ const LISTED_FOR_S: u64 = 3_600;
 
 /// Lists the pending updates by the package lists that the node has, and records them.
 pub(in crate::goal) async fn pending(host: &dyn Host) -> Result<Vec<PendingUpdate>> {
-    let mut all = package_manager(host).await?.updates(host).await?;
+    let manager = package_manager(host).await?;
+    let mut all = manager.updates(host).await?;
     all.retain(|it| !OWN.contains(&it.name.as_str()));
-    updates::record(host, &all).await?;
+    // If they are unknown, as beside a broken package, none is removed.
+    let old_kernels = manager.old_kernels(host, &used_kernels(host).await?, &all).await;
+    updates::record(host, &all, old_kernels.unwrap_or_default()).await?;
     Ok(all)
+}
+
+/// Returns the release of the running kernel, and the previous one that an update has seen running.
+async fn used_kernels(host: &dyn Host) -> Result<Vec<String>> {
+    let mut used = vec![host.machine().await?.kernel];
+    let last = Installed::read(host).await.ok().flatten();
+    used.extend(last.into_iter().flat_map(|last| last.kernels));
+    used.dedup();
+    used.truncate(2);
+    Ok(used)
 }
 
 pub(crate) async fn list_if_due(host: &dyn Host) -> Result<()> {
@@ -52,32 +70,70 @@ pub(crate) async fn list_if_due(host: &dyn Host) -> Result<()> {
     Ok(())
 }
 
-/// Fetches the package lists. Its unit is none of an operation, as one may be under way.
+/// Fetches the package lists, and requires that no other program keeps installing.
 pub(in crate::goal) async fn refresh(host: &dyn Host) -> Result<()> {
-    let Command { program, args, .. } = package_manager(host).await?.refreshing(host).await?;
+    let (manager, until_ms) = (package_manager(host).await?, host.uptime_ms() + LOCK_PATIENCE_MS);
+    let output = unlocked(host, &manager.refreshing(host).await?, until_ms).await?;
+    if output.status != 0 {
+        let mut lines = output.stderr.lines();
+        let why =
+            lines.find(|it| it.starts_with(['E', 'F'])).unwrap_or_else(|| output.stderr.trim());
+        return Err(HostError::Refused(format!("the package lists cannot be fetched: {why:.300}")));
+    }
+    // Otherwise the node would wait for the lock after its drain, and hold up all others.
+    if let Some(command) = manager.locking() {
+        unlocked(host, &command, until_ms).await?;
+    }
+    Ok(())
+}
+
+/// Repeats a command while another program has a lock that it needs.
+async fn unlocked(host: &dyn Host, command: &Command, until_ms: u64) -> Result<Output> {
+    loop {
+        let output = in_own_unit(host, command.clone()).await?;
+        let Some(line) = output.stderr.lines().find(|line| is_lock_error(line)) else {
+            return Ok(output);
+        };
+        if host.uptime_ms() >= until_ms {
+            return Err(HostError::Refused(format!(
+                "another program uses the package database: {line:.300}"
+            )));
+        }
+        host.pause(Duration::from_secs(3)).await;
+    }
+}
+
+/// The unit is none of an operation, as one may be under way.
+async fn in_own_unit(host: &dyn Host, Command { program, args, .. }: Command) -> Result<Output> {
     let mut command = Command::new("systemd-run", &["--quiet", "--wait", "--pipe", "--collect"]);
     command.args.push(format!("--property=RuntimeMaxSec={}", LISTS_DEADLINE.as_secs()));
     command.args.extend(proxy::FILES.map(|path| format!("--property=EnvironmentFile=-{path}")));
     command.args.extend(["--setenv=LC_ALL=C.UTF-8".to_owned(), "--".to_owned(), program]);
     command.args.extend(args);
-    let output = host.run(&command.within(LISTS_DEADLINE)).await?;
-    if output.status == 0 {
-        return Ok(());
-    }
-    let mut lines = output.stderr.lines();
-    let why = lines.find(|it| it.starts_with(['E', 'F'])).unwrap_or_else(|| output.stderr.trim());
-    Err(HostError::Refused(format!("the package lists cannot be fetched: {why:.300}")))
+    host.run(&command.within(LISTS_DEADLINE)).await
 }
 
 async fn installed(host: &dyn Host, goal: &OsUpdate) -> Result<Option<Installed>> {
     Ok(Installed::read(host).await?.filter(|it| it.id == goal.id))
 }
 
+/// Returns the old kernels of the last listing. dnf removes one only for a new one.
+async fn planned_removals(host: &dyn Host, goal: &OsUpdate) -> Result<Vec<String>> {
+    let has_kernel = goal.packages.iter().any(|package| package.name.starts_with(KERNEL));
+    let removes = has_kernel || !has_dnf(host).await?;
+    Ok(if removes { updates::old_kernels(host).await } else { Vec::new() })
+}
+
 pub(super) async fn check(host: &dyn Host, goal: &OsUpdate) -> Result<Finding> {
     let drift = match installed(host, goal).await? {
         None => {
             let wanted = "installed, with a reboot if they need one";
-            Drift::new("updates of the operating system", "pending", wanted)
+            let mut drifts = vec![Drift::new("updates of the operating system", "pending", wanted)];
+            let old = planned_removals(host, goal).await?;
+            if !old.is_empty() {
+                drifts.push(Drift::new("old kernels", old.join(", "), "removed"));
+            }
+            return Ok(Finding::from_drifts(drifts.into_iter().map(Drift::in_use)));
         }
         Some(it) if it.needs_reboot(host).await? => {
             Drift::new(format!("boot of {}", goal.on.node), "before the updates", "later")
@@ -105,14 +161,22 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &OsUpdate) -> 
 
 async fn install(host: &dyn Host, work: &Work<'_>, goal: &OsUpdate) -> Result<Installed> {
     let manager = package_manager(host).await?;
+    let old_kernels = planned_removals(host, goal).await?;
     let mut due: Vec<PendingUpdate> = Vec::new();
     for mut update in pending(host).await? {
         let pinned = goal.packages.iter().find(|it| it.name == update.name);
         let Some(Package { version: Some(version), .. }) = pinned else { continue };
-        if *version == update.version || manager.is_later(host, version, &update.installed).await? {
+        // A version on the command line overrides pins, so none above the node's candidate is named.
+        if *version == update.version || manager.is_later(host, version, &update.version).await? {
+            due.push(update);
+        } else if manager.is_later(host, version, &update.installed).await? {
             update.version.clone_from(version);
             due.push(update);
         }
+    }
+    // Before the installation, which may need their space in /boot, and only as the plan has shown.
+    if !old_kernels.is_empty() && old_kernels == updates::old_kernels(host).await {
+        manager.remove_kernels(host, work, &old_kernels).await?;
     }
     if due.iter().any(|it| CORE.iter().any(|core| it.name.starts_with(core))) {
         host.write(REBOOT_REQUIRED, b"*** System restart required ***\n", 0o644).await?;
@@ -134,7 +198,8 @@ async fn install(host: &dyn Host, work: &Work<'_>, goal: &OsUpdate) -> Result<In
     }
     let machine = host.machine().await?;
     let outdated_boot = machine.reboot_required.then_some(machine.boot_id);
-    let installed = Installed { id: goal.id.clone(), outdated_boot };
+    let installed =
+        Installed { id: goal.id.clone(), outdated_boot, kernels: used_kernels(host).await? };
     installed.write(host).await?;
     Ok(installed)
 }

@@ -18,7 +18,13 @@ impl Judge<'_> {
             return self.listing(window, class);
         };
         let turns = &updates.rollout.turns;
-        let first = turns.first()?;
+        let Some(first) = turns.first() else {
+            // It stays due, so that the alert for overdue duties fires.
+            let (node, why) = updates.rollout.unlisted.first_key_value()?;
+            let reason =
+                format!("the updates of {} are unknown", names(updates.rollout.unlisted.keys()));
+            return Some(Need::Due { reason, action: Err(format!("{node} was left out: {why}")) });
+        };
         let reason = format!("updates are pending on {}", names(turns.iter().map(|it| &it.node)));
         let next = || {
             if let Some(node) = &updates.stopped_at {

@@ -45,3 +45,17 @@ async fn node_gets_the_version_of_the_first_one_although_there_is_a_newer() {
     let backlog = crate::node::updates::backlog(&host).await.unwrap();
     assert_eq!((backlog.all, backlog.rollout.as_deref()), (1, Some("rollout")));
 }
+
+#[tokio::test]
+async fn node_gets_no_version_above_its_candidate() {
+    let (host, material) = prepared(&init_goals()[..14], None).await;
+    host.state().apt.offered.insert("libc6".to_owned(), ["2", "1"].map(str::to_owned).into());
+    let packages = vec![Package { version: Some("1".to_owned()), ..Package::any("libc6") }];
+    bring_up(
+        &[Goal::Host(HostGoal::Packages(Packages { packages })), update("3")],
+        &host,
+        &material,
+    )
+    .await;
+    assert_eq!(host.state().apt.installed("libc6").unwrap(), "2");
+}

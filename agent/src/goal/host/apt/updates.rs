@@ -67,15 +67,20 @@ fn parse_simulation(actions: &str) -> BTreeMap<String, PendingUpdate> {
 }
 
 /// Returns the packages in the output of `apt-cache policy` of which a security suite has a version
-/// above the installed one. The newest version may be in another suite, and includes that fix.
+/// above the installed one, up to the candidate. That may be in another suite, and includes the fix.
 fn with_security_fix(policy: &str) -> BTreeSet<&str> {
     let (mut fixed, mut package) = (BTreeSet::new(), None);
+    let (mut candidate, mut is_included) = (None, false);
     for line in policy.lines() {
         if !line.starts_with(' ') {
-            package = line.strip_suffix(':');
+            (package, is_included) = (line.strip_suffix(':'), false);
+        } else if let Some(version) = line.strip_prefix("  Candidate: ") {
+            candidate = Some(version);
         } else if line.starts_with(" *** ") {
             package = None;
-        } else if line.ends_with(" Packages") && line.contains("security") {
+        } else if !line.ends_with(" Packages") {
+            is_included |= line.split_whitespace().next() == candidate;
+        } else if is_included && line.contains("security") {
             fixed.extend(package);
         }
     }
@@ -100,8 +105,9 @@ mod tests {
             |suite| format!("        500 http://mirror/ubuntu {suite}/main amd64 Packages\n");
         let (updates, security) = (from("noble-updates"), from("noble-security"));
         let policy = format!(
-            "a:\n  Version table:\n     3 500\n{updates}     2 500\n{security} *** 1 100\n\
-             b:\n  Version table:\n     3 500\n{updates} *** 2 500\n{security}"
+            "a:\n  Candidate: 3\n     3 500\n{updates}     2 500\n{security} *** 1 100\n\
+             b:\n  Candidate: 3\n     3 500\n{updates} *** 2 500\n{security}\
+             pinned:\n  Candidate: 2\n     3 -1\n{security}     2 500\n{updates} *** 1 100\n"
         );
         assert_eq!(Vec::from_iter(with_security_fix(&policy)), ["a"]);
     }

@@ -8,24 +8,28 @@ use quorate_proto::inquiry::PendingUpdate;
 
 use super::Dnf;
 use crate::goal::Work;
+use crate::goal::host::updated::KERNEL;
 use crate::host::{Command, Host, Profile, Result, Unit};
 
 /// For several kernels, with their initramfs and modules of DKMS.
 const DEADLINE: Duration = Duration::from_hours(1);
 /// The output of the last upgrade. rpm keeps no trace of a script that has failed.
 const LOG: &str = "/var/lib/quorate-executor/dnf-upgrade.log";
+/// The exit code of `dnf check-update`.
+const HAS_UPDATES: i32 = 100;
 
 pub(super) async fn pending(dnf: Dnf, host: &dyn Host) -> Result<Vec<PendingUpdate>> {
+    // Unlike repoquery, it selects as `dnf upgrade` does: by locks, priorities and open advisories.
     let query = async |options: &[&str]| {
-        let query = ["--quiet", "--cacheonly", "repoquery", "--upgrades", "--latest-limit=1"];
-        let args = [&query[..], &["--queryformat=%{name} %{evr}\\n"], options].concat();
-        host.output_of(&dnf.command(host, &args).await?).await.map(|listed| versions(&listed))
+        let args = [&["--quiet", "--cacheonly", "check-update"], options].concat();
+        let command = dnf.command(host, &args).await?;
+        let mut output = host.run(&command).await?;
+        if output.status == HAS_UPDATES {
+            output.status = 0;
+        }
+        output.success(&command).map(|table| available(&table))
     };
-    let (mut newest, fixed) = (query(&[]).await?, query(&["--security"]).await?);
-    // Locks do not apply to queries.
-    for (locked, _) in dnf.locks(host).await? {
-        newest.remove(&locked);
-    }
+    let (newest, fixed) = (query(&[]).await?, query(&["--security"]).await?);
     let mut updates = BTreeMap::new();
     for (name, version) in installed(host, newest.keys().cloned().collect()).await? {
         let Some(newest) = newest.get(&name) else { continue };
@@ -39,6 +43,22 @@ pub(super) async fn pending(dnf: Dnf, host: &dyn Host) -> Result<Vec<PendingUpda
         updates.entry(name).or_insert(same).unfinished = true;
     }
     Ok(updates.into_values().collect())
+}
+
+/// Returns the kernels that dnf removes for new ones, by its `installonly_limit`.
+pub(super) async fn displaced(
+    dnf: Dnf,
+    host: &dyn Host,
+    updates: &[PendingUpdate],
+) -> Result<Vec<String>> {
+    let kernels = updates.iter().map(|update| update.name.as_str());
+    let kernels = Vec::from_iter(kernels.filter(|name| name.starts_with(KERNEL)));
+    if kernels.is_empty() {
+        return Ok(Vec::new());
+    }
+    let args = [&["--cacheonly", "--assumeno", "upgrade", "--"], &kernels[..]].concat();
+    // The answer "no" is a failure.
+    Ok(removed(&host.run(&dnf.command(host, &args).await?).await?.stdout))
 }
 
 pub(super) async fn upgrade(
@@ -80,6 +100,34 @@ async fn installed(host: &dyn Host, packages: Vec<String>) -> Result<BTreeMap<St
     Ok(versions(&host.run(&query).await?.stdout))
 }
 
+/// Parses rows such as `glibc.x86_64  2.34-100.el9  baseos`. dnf 4 wraps a long one.
+fn available(table: &str) -> BTreeMap<String, String> {
+    let table = table.split("Obsoleting ").next().unwrap_or_default().replace("\n ", " ");
+    let row = |line: &str| {
+        let [package, version, _repository] = Vec::from_iter(line.split_whitespace())[..] else {
+            return None;
+        };
+        let (name, _architecture) = package.rsplit_once('.')?;
+        Some((name.to_owned(), version.trim_start_matches("0:").to_owned()))
+    };
+    table.lines().filter_map(row).collect()
+}
+
+/// Returns the packages below the headings `Removing` of a transaction.
+fn removed(transaction: &str) -> Vec<String> {
+    let (mut packages, mut is_removed) = (Vec::new(), false);
+    for line in transaction.replace("\n  ", " ").lines() {
+        if !line.starts_with(' ') {
+            is_removed = line.starts_with("Removing");
+        } else if let ([name, _, version, ..], true) =
+            (&Vec::from_iter(line.split_whitespace())[..], is_removed)
+        {
+            packages.push(format!("{name}-{}", version.trim_start_matches("0:")));
+        }
+    }
+    packages
+}
+
 fn versions(listed: &str) -> BTreeMap<String, String> {
     let pairs = listed.lines().filter_map(|line| line.split_once(' '));
     let pairs = pairs.filter(|(_, version)| !version.contains(' '));
@@ -94,4 +142,26 @@ fn with_failed_script(log: &str) -> Vec<String> {
         name.chars().all(is_plain).then(|| name.to_owned())
     };
     log.lines().filter_map(package).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_rows_of_updates_count() {
+        let table = "\nUpgrades\npython3.11.x86_64\n        2:3.0-1  appstream\nopen.noarch  3-1  l \n\
+            Security: kernel-5.14.x86_64 is an installed security update\n\
+            Obsoleting Packages\nnew.noarch  1-1  l \n    old.noarch  1-1  @l\n";
+        let found =
+            Vec::from_iter(available(table).into_iter().map(|(name, to)| format!("{name} {to}")));
+        assert_eq!(found, ["open 3-1", "python3.11 2:3.0-1"]);
+    }
+
+    #[test]
+    fn removals_are_read_from_a_transaction() {
+        let transaction = "Removing:\n kernel-core noarch 0:1-1 l 0.0 B\nInstalling:\n kernel-core noarch \
+            0:4-1 l 0.0 B\n\nTransaction Summary:\n Removing:  1 package\n";
+        assert_eq!(removed(transaction), ["kernel-core-1-1"]);
+    }
 }
