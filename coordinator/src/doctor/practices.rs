@@ -71,6 +71,7 @@ fn lacks_nodes(practice: Practice, cluster: Cluster<'_>) -> bool {
         Practice::Disks,
         Practice::ContainerdVersion,
         Practice::PlannedRestarts,
+        Practice::PlannedUpdates,
         Practice::PackageKeys,
     ];
     of_machines.contains(&practice) && cluster.examined().count() < cluster.spec.nodes.len()
@@ -102,6 +103,7 @@ fn against(practice: Practice, cluster: Cluster<'_>) -> Option<Vec<String>> {
         Practice::Balancers => balancers(spec).into_iter().collect(),
         Practice::ContainerdVersion => containerd_version(cluster)?,
         Practice::PlannedRestarts => planned_restarts(cluster)?,
+        Practice::PlannedUpdates => planned_updates(cluster)?,
         Practice::PackageKeys => package_keys::ending(cluster, openpgp::WARNING_S)?,
         Practice::EndOfLife => {
             end_of_life(oldest_version(cluster), cluster.now_s).into_iter().collect()
@@ -296,6 +298,22 @@ fn planned_restarts(cluster: Cluster<'_>) -> Option<Vec<String>> {
         (!own.is_empty()).then(|| format!("{}: needrestart restarts {}", node.name, own.join(", ")))
     });
     Some(against.collect())
+}
+
+/// Without a rollout, automatic updates are the only ones, and bypass nothing.
+fn planned_updates(cluster: Cluster<'_>) -> Option<Vec<String>> {
+    let known = cluster.examined().filter_map(|(node, it)| Some((node, it.updaters.as_ref()?)));
+    known.clone().next()?;
+    let is_updated = |facts: &Facts| facts.kubernetes.updates.iter().any(|it| it.rollout.is_some());
+    let has_rollout = cluster.spec.reboot_window.iter().any(|window| window.update.is_some())
+        || !cluster.spec.custom.upkeep.gates.is_empty()
+        || cluster.observed.all_facts().any(is_updated);
+    let against = known.filter(|(_, timers)| has_rollout && !timers.is_empty());
+    Some(
+        against
+            .map(|(node, timers)| format!("{}: {} installs updates", node.name, timers.join(", ")))
+            .collect(),
+    )
 }
 
 /// An edit of cluster.yaml alone upgrades no node.

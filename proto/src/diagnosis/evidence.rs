@@ -61,6 +61,9 @@ pub struct Evidence {
     pub dns: BTreeMap<IpAddr, DnsAnswer>,
     /// The services that needrestart restarts without a question; `None` if that is unknown.
     pub restarted: Option<Vec<String>>,
+    /// The timers that install updates by themselves; `None` if that is unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub updaters: Option<Vec<String>>,
     /// When the key of each package source ends, in seconds since 1970; `None` for never.
     pub package_keys: BTreeMap<String, Option<i64>>,
     /// Why parts of the evidence are missing.

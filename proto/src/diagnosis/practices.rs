@@ -101,4 +101,9 @@ table! {
             "write the next minor version into cluster.yaml, and run `quorate upgrade`; \
              `quorate spec check` says how far to go",
             "https://kubernetes.io/releases/");
+    PlannedUpdates "planned-updates"
+        => row("no automatic update bypasses the drains, the gates and the window of a rollout",
+            "let quorate install the updates with spec.maintenance.update, then run `systemctl \
+             disable --now TIMER` on these nodes",
+            "https://documentation.ubuntu.com/server/how-to/software/automatic-updates/");
 }

@@ -95,6 +95,7 @@ async fn of_machine(host: &dyn Host) -> Evidence {
         disks: or_note(disks(host).await, &mut missing),
         links: or_note(links(host).await, &mut missing),
         restarted: or_note(needrestart::restarted(host).await.map(Some), &mut missing),
+        updaters: or_note(super::updaters::timers(host).await.map(Some), &mut missing),
         package_keys: or_note(package_keys::ends_s(host).await, &mut missing),
         cni: cni.iter().map(|file| plain(file).into_owned()).collect(),
         missing,

@@ -11,6 +11,7 @@ mod package_keys;
 mod servers;
 #[cfg(test)]
 mod tests;
+mod updaters;
 
 pub(crate) use self::evidence::examine;
 pub(crate) use self::logs::log_of;

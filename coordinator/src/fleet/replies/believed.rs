@@ -155,6 +155,7 @@ impl Reply for Evidence {
             ports: self.ports,
             dns: self.dns,
             restarted: self.restarted,
+            updaters: self.updaters,
             package_keys: self.package_keys,
             missing: self.missing,
             components: self.components.into_iter().filter(|it| standing.runs(&it.name)).collect(),
