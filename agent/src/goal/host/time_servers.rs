@@ -14,7 +14,63 @@ const TIMESYNCD: &str = "/etc/systemd/timesyncd.conf.d/quorate.conf";
 const BEGIN: &str = "# BEGIN quorate: spec.ntpServers";
 const END: &str = "# END quorate";
 
-fn edited(text: &str, servers: &[String]) -> String {
+/// Ubuntu has its pools in the first.
+const CHRONY_PARTS: [&str; 3] = ["/etc/chrony/sources.d", "/etc/chrony/conf.d", "/etc/chrony.d"];
+
+/// Returns a client's configuration with the servers.
+async fn with_servers(
+    host: &dyn Host,
+    path: &str,
+    text: &str,
+    servers: &[String],
+) -> Result<String> {
+    let mut others = edited(text, &[], None);
+    let setting = if path.contains("chrony") {
+        for directory in CHRONY_PARTS {
+            for name in host.list(directory).await? {
+                if name.ends_with(".sources") || name.ends_with(".conf") {
+                    others.push('\n');
+                    others.extend(host.text(&format!("{directory}/{name}")).await?);
+                }
+            }
+        }
+        for_chrony(&others)
+    } else {
+        for_ntpd(&others, servers.len())
+    };
+    Ok(edited(text, servers, setting))
+}
+
+fn directives(text: &str) -> impl Iterator<Item = Vec<&str>> {
+    text.lines().map(|line| line.split('#').next().unwrap_or_default().split_whitespace().collect())
+}
+
+/// By default chrony selects no plain server while its authenticated sources are unreachable. A mode
+/// of the administrator stays.
+fn for_chrony(others: &str) -> Option<&'static str> {
+    let is_authenticated = |words: &[&str]| {
+        matches!(words, ["server" | "pool" | "peer", _, options @ ..]
+            if options.contains(&"nts") || options.contains(&"key"))
+    };
+    let has_mode = directives(others).any(|words| words.first() == Some(&"authselectmode"));
+    (!has_mode && directives(others).any(|words| is_authenticated(&words)))
+        .then_some("authselectmode ignore")
+}
+
+/// Debian's ntpsec sets no clock with fewer than three sources.
+fn for_ntpd(others: &str, servers: usize) -> Option<&'static str> {
+    let needed = |words: Vec<&str>| {
+        let mut options = words.strip_prefix(&["tos"])?.iter();
+        options.find(|word| **word == "minsane").and_then(|_| options.next()?.parse::<usize>().ok())
+    };
+    directives(others)
+        .filter_map(needed)
+        .last()
+        .filter(|needed| *needed > servers)
+        .map(|_| "tos minsane 1")
+}
+
+fn edited(text: &str, servers: &[String], setting: Option<&str>) -> String {
     let mut is_own = false;
     let mut edited = String::from_iter(text.split_inclusive('\n').filter(|line| {
         is_own |= line.trim_end() == BEGIN;
@@ -26,6 +82,7 @@ fn edited(text: &str, servers: &[String]) -> String {
         edited.extend((!edited.is_empty() && !edited.ends_with('\n')).then_some('\n'));
         edited.extend([BEGIN, "\n"]);
         edited.extend(servers.iter().flat_map(|server| ["server ", server, " iburst\n"]));
+        edited.extend(setting.into_iter().flat_map(|line| [line, "\n"]));
         edited.extend([END, "\n"]);
     }
     edited
@@ -42,7 +99,9 @@ pub(super) async fn check(host: &dyn Host, goal: &TimeServers) -> Result<Finding
     let (wanted, mut drifts) = (shown(&goal.servers), Vec::new());
     for path in TimeServers::CONFIGS {
         let config = Shared::read(host, path).await?;
-        if !config.text.is_empty() && config.text != edited(&config.text, &goal.servers) {
+        if !config.text.is_empty()
+            && config.text != with_servers(host, path, &config.text, &goal.servers).await?
+        {
             drifts.push(Drift::new(format!("servers of quorate in {path}"), "others", &wanted));
             drifts.extend(config.announcement());
         }
@@ -72,7 +131,9 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &TimeServers) 
     for path in TimeServers::CONFIGS {
         let config = Shared::read(host, path).await?;
         if !config.text.is_empty() {
-            config.write(host, &edited(&config.text, &goal.servers)).await?;
+            config
+                .write(host, &with_servers(host, path, &config.text, &goal.servers).await?)
+                .await?;
         }
     }
     match drop_in(host, &goal.servers).await? {
@@ -92,9 +153,19 @@ mod tests {
     #[test]
     fn the_block_is_replaced_and_removed() {
         let own = "pool 2.debian.pool.ntp.org iburst\n";
-        let first = edited(own, &["a".to_owned(), "b".to_owned()]);
-        let second = edited(&format!("{first}makestep 1 3"), &["c".to_owned()]);
+        let first = edited(own, &["a".to_owned(), "b".to_owned()], Some("tos minsane 1"));
+        let second = edited(&format!("{first}makestep 1 3"), &["c".to_owned()], None);
         assert_eq!(second, format!("{own}makestep 1 3\n{BEGIN}\nserver c iburst\n{END}\n"));
-        assert_eq!(edited(&first, &[]), own);
+        assert_eq!(edited(&first, &[], None), own);
+    }
+
+    #[test]
+    fn other_sources_do_not_outvote_the_servers() {
+        let ubuntu = "pool 1.ntp.ubuntu.com iburst maxsources 1 nts prefer\n";
+        assert_eq!(for_chrony(ubuntu), Some("authselectmode ignore"));
+        assert_eq!(for_chrony(&format!("{ubuntu}authselectmode require")), None);
+        assert_eq!(for_chrony("pool a iburst # nts\n"), None);
+        let debian = "tos maxclock 11\ntos minclock 4 minsane 3\n";
+        assert_eq!([for_ntpd(debian, 2), for_ntpd(debian, 3)], [Some("tos minsane 1"), None]);
     }
 }
