@@ -190,9 +190,37 @@ pub(super) async fn forget_secrets(host: &dyn Host, work: &Work<'_>, kept: &[&st
     Ok(())
 }
 
+/// In systemd's error for a unit with `RefuseManualStop`, such as auditd of RHEL.
+const REFUSED: &str = "may be requested by dependency only";
+
+/// Ends such a service by a signal, as `service auditd restart` does.
+async fn terminate(host: &dyn Host, unit: &str) -> Result<()> {
+    let before = ServiceState::of(host, unit).await?;
+    if !before.active() {
+        return Ok(());
+    }
+    systemctl(host, "kill", unit).await?;
+    for _ in 0..30 {
+        let now = ServiceState::of(host, unit).await?;
+        if !now.active() || now.invocation != before.invocation {
+            return Ok(());
+        }
+        host.pause(Duration::from_secs(1)).await;
+    }
+    Err(HostError::Refused("it refuses a restart, and has not ended after SIGTERM".to_owned()))
+}
+
 /// A service of the type simple counts as started also if it rejects its file a moment later.
 async fn restart(host: &dyn Host, unit: &str) -> Result<()> {
-    systemctl(host, "restart", unit).await?;
+    match systemctl(host, "restart", unit).await {
+        Err(HostError::Failed { output, .. })
+            if output.iter().any(|line| line.contains(REFUSED)) =>
+        {
+            terminate(host, unit).await?;
+            systemctl(host, "start", unit).await?;
+        }
+        restarted => restarted?,
+    }
     host.pause(Duration::from_secs(2)).await;
     let service = ServiceState::of(host, unit).await?;
     if service.failed() || (service.active_or_starting() && !service.active()) {
