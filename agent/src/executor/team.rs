@@ -10,6 +10,7 @@ use crate::kubernetes::team;
 const RECEIPT: &str = "/var/lib/quorate-executor/receipt.json";
 /// A repair must not wait long for an API that hangs.
 const PATIENCE: Duration = Duration::from_secs(4);
+const LIST_PATIENCE: Duration = Duration::from_secs(2);
 
 /// Returns the result of requests to the API, or why there is none.
 async fn from_api<T>(
@@ -37,19 +38,23 @@ pub(super) async fn read(host: &dyn Host, reading: Reading) -> Result<TeamState>
 pub(super) async fn change(host: &dyn Host, operator: &str, change: Change) -> Answer {
     let add = async |mut runs: Vec<SharedRun>| {
         runs.iter_mut().for_each(|run| operator.clone_into(&mut run.operator));
-        team::add_runs(host, &runs).await
+        // The list only informs, so a webhook for ConfigMaps must not affect the Lease.
+        let added = within(host, LIST_PATIENCE, Box::pin(team::add_runs(host, &runs))).await;
+        if !matches!(added, Some(Ok(()))) {
+            tracing::warn!("cannot add to the shared list of runs");
+        }
     };
     let changed = async {
         match change {
             Change::Hold { mut holder, takes_over, runs } => {
                 operator.clone_into(&mut holder.operator);
                 let answer = team::hold(host, &holder, takes_over).await?;
-                add(runs).await?;
+                add(runs).await;
                 return Ok(answer);
             }
             Change::Release { id, runs } => {
                 // The next holder finds the end of these runs.
-                add(runs).await?;
+                add(runs).await;
                 team::release(host, &id).await?;
             }
             Change::Record(record) => team::put_record(host, &record).await?,

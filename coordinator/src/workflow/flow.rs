@@ -284,6 +284,11 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
             }
             Some(first) => first?,
         };
+        // A cluster that does not exist yet has no Lease.
+        let exists = spec.nodes.iter().any(|node| first.observed.has_joined(&node.name));
+        if let Some(note) = self.lease.as_mut().and_then(Lease::take_absence).filter(|_| exists) {
+            self.notify(Notice::Note(&note));
+        }
         self.require_attention(&first.plan)?;
         self.caller.observer.approve(&first.plan)?;
         self.notify(Notice::Planned(spec, &first.plan));

@@ -14,7 +14,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{Instrument as _, Span};
 
-use super::planes::Planes;
+use super::planes::{Planes, Silence};
 use super::{machine, who};
 use crate::procedure::Title;
 use crate::run::driver::now_ms;
@@ -51,6 +51,8 @@ pub(in crate::workflow) struct Lease {
     answer: watch::Receiver<Option<Answer>>,
     renewals: JoinHandle<()>,
     pub(in crate::workflow) has_waited: bool,
+    /// Why the command has started without it, until that is reported.
+    absence: Option<String>,
 }
 
 impl Drop for Lease {
@@ -92,7 +94,7 @@ impl Lease {
                     // The holder could not renew meanwhile.
                     sleep(2 * RENEWAL).await;
                 }
-                (answer, _) => return Self::keep(claim, answer.ok(), held_at.is_some()),
+                (answer, _) => return Self::keep(claim, answer, held_at.is_some()),
             }
         }
     }
@@ -102,13 +104,23 @@ impl Lease {
         let claim = claim_of(session, true);
         match claim.planes.change(&claim.hold(false, false)).await {
             Ok(Answer::HeldBy(_)) => None,
-            answer => Some(Self::keep(claim, answer.ok(), false)),
+            answer => Some(Self::keep(claim, answer, false)),
         }
     }
 
-    fn keep(claim: Claim, first: Option<Answer>, has_waited: bool) -> Self {
-        let ((claim, claims), (answers, answer)) = (watch::channel(claim), watch::channel(first));
-        Self { claim, answer, renewals: tokio::spawn(renew(claims, answers)), has_waited }
+    fn keep(claim: Claim, first: Result<Answer, Silence>, has_waited: bool) -> Self {
+        let absence = first.clone().err().flatten();
+        let ((claim, claims), (answers, answer)) =
+            (watch::channel(claim), watch::channel(first.ok()));
+        Self { claim, answer, renewals: tokio::spawn(renew(claims, answers)), has_waited, absence }
+    }
+
+    /// Returns a note if the command still runs without the lease, once.
+    pub(in crate::workflow) fn take_absence(&mut self) -> Option<String> {
+        let why = self.absence.take().filter(|_| self.answer.borrow().is_none())?;
+        Some(format!(
+            "continuing without the Lease, so another operator may be at work: {why:.200}"
+        ))
     }
 
     /// Requires that no other command has taken the lease from this one.
