@@ -9,6 +9,7 @@ mod download;
 mod etcd;
 mod hopeless;
 mod host;
+mod immutable;
 mod inquiry;
 mod kubeadm;
 mod merge;

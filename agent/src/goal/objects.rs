@@ -7,7 +7,7 @@ use kube::api::{DynamicObject, Patch};
 use quorate_proto::goal::ObjectId;
 use quorate_proto::{ActivityKind, Drift, Finding};
 
-use super::{Work, wait};
+use super::{Work, immutable, wait};
 use crate::host::{Host, HostError, Result};
 use crate::kubernetes::by_quorate;
 use crate::kubernetes::kinds::{Kinds, Located};
@@ -75,7 +75,11 @@ impl Source<'_> {
                 if status.code < 500 || status.message.contains("patch") =>
             {
                 // The message may quote a value.
-                let why = if id.kind == "Secret" { SECRET_INVALID } else { &status.message };
+                let why = if id.kind == "Secret" {
+                    SECRET_INVALID
+                } else {
+                    &immutable::rejection(&status)
+                };
                 Err(HostError::Refused(format!(
                     "the API server rejected {id} of {}: {why}. Correct its manifest, then run the \
                      same command again",

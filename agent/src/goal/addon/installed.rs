@@ -31,7 +31,10 @@ pub(in crate::goal) async fn check(host: &dyn Host, addon: &Addon) -> Result<Fin
     let changes = installed.map(|record| record.differences(addon)).unwrap_or_default();
     drifts.extend(match &addon.source {
         AddonSource::Manifests(objects) => {
-            manifests::differences(host, addon, objects, record, changes).await?
+            match manifests::differences(host, addon, objects, record, changes).await {
+                Err(HostError::Refused(why)) => return Ok(Finding::Refused { why }),
+                drifts => drifts?,
+            }
         }
         AddonSource::Chart(_) => {
             [changes, Box::pin(chart::differences(host, addon, record)).await?].concat()
@@ -62,7 +65,9 @@ pub(in crate::goal) async fn apply(host: &dyn Host, work: &Work<'_>, addon: &Add
     let first = || Record { is_of_others: is_running, ..empty(addon) };
     let mut record = Record::read(host, &addon.name).await?.unwrap_or_else(first);
     record.is_changing = true;
+    let mut outdated = Vec::new();
     if let AddonSource::Manifests(objects) = &addon.source {
+        outdated = Box::pin(manifests::rehearse(host, addon, objects, content)).await?;
         // If the change stops halfway, a later one has to know all that it may have created.
         let added = objects.iter().map(|it| &it.id).filter(|id| !record.objects.contains(id));
         record.objects.extend(Vec::from_iter(added.cloned()));
@@ -70,6 +75,9 @@ pub(in crate::goal) async fn apply(host: &dyn Host, work: &Work<'_>, addon: &Add
     record.write(host, &addon.name).await?;
     let (objects, revision) = match &addon.source {
         AddonSource::Manifests(objects) => {
+            for job in &outdated {
+                Box::pin(job.delete(host, work)).await?;
+            }
             Box::pin(manifests::apply(host, work, addon, objects, content)).await?;
             let kept = Vec::from_iter(objects.iter().map(|it| it.id.clone()));
             Box::pin(manifests::prune(host, work, &addon.name, &record, &kept)).await?;

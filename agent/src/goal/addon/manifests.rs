@@ -4,18 +4,19 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use kube::ResourceExt as _;
-use kube::api::{DeleteParams, DynamicObject, Patch};
+use kube::api::{DeleteParams, DynamicObject, Preconditions};
 use quorate_proto::goal::{Addon, AddonContent, AddonObject, ObjectId};
-use quorate_proto::{ActivityKind, Drift};
+use quorate_proto::{ActivityKind, Drift, Finding};
 use serde_json::json;
 
 use super::record::Record;
-use crate::goal::Work;
+use crate::goal::immutable::{self, Trial};
 use crate::goal::merge::{self, Owner};
 use crate::goal::objects::Source;
-use crate::host::{Host, Result};
+use crate::goal::{Work, wait};
+use crate::host::{Host, HostError, Result};
 use crate::kubernetes::kinds::{Kinds, Located};
-use crate::kubernetes::{by_quorate, unless_gone};
+use crate::kubernetes::unless_gone;
 
 /// The annotation with the name of the add-on that has applied an object last.
 const OWNER: &str = "quorate.dev/addon";
@@ -28,6 +29,9 @@ pub(super) const KEPT: [&str; 4] =
 const COMPARED_BYTES: usize = 400 << 10;
 
 /// Returns what `apply` and `prune` would do. `changes` are the differences of the inputs.
+///
+/// # Errors
+/// `Refused` for a change of an immutable field.
 pub(super) async fn differences(
     host: &dyn Host,
     addon: &Addon,
@@ -92,13 +96,15 @@ async fn changed_fields(at: &Located, addon: &Addon, object: &AddonObject) -> Re
         return Ok(whole());
     };
     let wanted = source(addon, "").placed(at, &object.id, json)?;
-    let dry_run = by_quorate().force().dry_run();
     let found = at.api.get(&object.id.name).await?;
-    let wanted = match at.api.patch(&object.id.name, &dry_run, &Patch::Apply(wanted)).await {
-        Ok(wanted) => wanted,
-        // It may need another object of the same change.
-        Err(kube::Error::Api(_)) => return Ok(whole()),
-        Err(unknown) => return Err(unknown.into()),
+    let wanted = match immutable::trial(at, &object.id, &found, wanted).await? {
+        Trial::Accepted(wanted) => *wanted,
+        Trial::Replaced(fields) => {
+            let wanted = "deleted and created again, so it runs again";
+            return Ok(vec![Drift::new(&title, format!("another {fields}"), wanted)]);
+        }
+        Trial::Immutable(why) => return Err(HostError::Refused(why)),
+        Trial::Rejected => return Ok(whole()),
     };
     let fields = |it: DynamicObject| {
         let metadata = json!({"labels": it.labels(), "annotations": it.annotations()});
@@ -110,6 +116,71 @@ async fn changed_fields(at: &Located, addon: &Addon, object: &AddonObject) -> Re
     let owner = |path: &[String]| if path == ["status"] { Owner::Other } else { Owner::Quorate };
     let merged = merge::three_way(&found, &found, &wanted, &owner);
     Ok(merged.drifts(&title).map(|it| Drift::new(it.what, "different", AS_WRITTEN)).collect())
+}
+
+/// Tries all objects before the first change, also those that a check cannot or does not compare.
+/// Returns the Jobs that have to be created again.
+pub(super) async fn rehearse(
+    host: &dyn Host,
+    addon: &Addon,
+    objects: &[AddonObject],
+    content: &AddonContent,
+) -> Result<Vec<Outdated>> {
+    let (mut kinds, mut outdated) = (Kinds::new(host, &addon.namespace).await?, Vec::new());
+    for (id, json) in with_secrets(objects, content) {
+        // An aggregated API may be down until this change.
+        let Ok(Some(at)) = kinds.locate(id).await else { continue };
+        let Some(found) = at.api.get_opt(&id.name).await? else { continue };
+        let wanted = source(addon, "").placed(&at, id, json)?;
+        match immutable::trial(&at, id, &found, wanted).await? {
+            Trial::Replaced(_) if found.annotations().get(OWNER) == Some(&addon.name) => {
+                outdated.push(Outdated { id: id.clone(), at, uid: found.uid() });
+            }
+            Trial::Replaced(fields) => {
+                return Err(HostError::Refused(format!(
+                    "{fields} of {id} cannot change, and others have created it: delete the Job with kubectl"
+                )));
+            }
+            Trial::Immutable(why) => return Err(HostError::Refused(why)),
+            Trial::Accepted(_) | Trial::Rejected => {}
+        }
+    }
+    Ok(outdated)
+}
+
+/// A Job whose next version needs a new object.
+pub(super) struct Outdated {
+    id: ObjectId,
+    at: Located,
+    uid: Option<String>,
+}
+
+impl Outdated {
+    pub(super) async fn delete(&self, host: &dyn Host, work: &Work<'_>) -> Result<()> {
+        let Self { id, at, uid } = self;
+        work.progress.doing(ActivityKind::Own, format!("deleting {id}, to create it again"));
+        let same = Preconditions { uid: uid.clone(), resource_version: None };
+        unless_gone(
+            at.api.delete(&id.name, &DeleteParams::background().preconditions(same)).await,
+        )?;
+        // A finalizer may keep it.
+        let is_gone = async || {
+            let found = at.api.get_metadata_opt(&id.name).await?;
+            Ok(Finding::from_drifts(found.map(|_| deletion(id))))
+        };
+        wait::until(is_gone, host, work, &format!("{id} is deleted"), Duration::from_secs(60)).await
+    }
+}
+
+fn with_secrets<'a>(
+    objects: &'a [AddonObject],
+    content: &'a AddonContent,
+) -> Vec<(&'a ObjectId, &'a str)> {
+    let objects = objects.iter().map(|AddonObject { id, content: json }| {
+        let secret = content.secrets.get(&id.to_string()).map(|secret| secret.expose());
+        (id, json.as_deref().or(secret).unwrap_or_default())
+    });
+    objects.collect()
 }
 
 /// Applies the objects in order, with the mark of their add-on.
@@ -124,12 +195,8 @@ pub(super) async fn apply(
     if !objects.iter().any(in_default) {
         Kinds::new(host, &addon.namespace).await?.create_namespace().await?;
     }
-    let objects = objects.iter().map(|AddonObject { id, content: json }| {
-        let secret = content.secrets.get(&id.to_string()).map(|secret| secret.expose());
-        (id, json.as_deref().or(secret).unwrap_or_default())
-    });
-    let (objects, name) = (Vec::from_iter(objects), format!("add-on {}", addon.name));
-    source(addon, &name).apply(host, work, &objects).await
+    let name = format!("add-on {}", addon.name);
+    source(addon, &name).apply(host, work, &with_secrets(objects, content)).await
 }
 
 fn source<'a>(addon: &'a Addon, name: &'a str) -> Source<'a> {
