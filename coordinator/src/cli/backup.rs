@@ -121,7 +121,7 @@ async fn request(
     request: fn(&Observed) -> BackUp,
 ) -> Result<Exit, CliError> {
     let began = Instant::now();
-    let session = cluster.open()?;
+    let session = cluster.open_tolerantly()?;
     let observed = survey(&session.fleet, &session.loaded.spec, None).await.observed;
     let procedure = Procedure::BackUp(request(&observed));
     show_or_carry_out(cluster, session, procedure, Detail::Full, dry_run, began).await
@@ -138,7 +138,7 @@ impl ListArgs {
 impl DrillArgs {
     async fn run(&self) -> Result<Exit, CliError> {
         let began = Instant::now();
-        let session = self.cluster.open()?;
+        let session = self.cluster.open_tolerantly()?;
         let spec = &session.loaded.spec;
         let observed = survey(&session.fleet, spec, None).await.observed;
         let drill = BackupDrill::of(spec, &observed).map_err(WorkflowError::from)?;
@@ -154,7 +154,7 @@ impl DrillArgs {
 }
 
 async fn status(cluster: &ClusterArgs) -> Result<BackupStatus, CliError> {
-    let session = cluster.open()?;
+    let session = cluster.open_tolerantly()?;
     let survey = survey(&session.fleet, &session.loaded.spec, None).await;
     Ok(BackupStatus::of(&session.loaded.spec, &survey.observed, now_ms()))
 }

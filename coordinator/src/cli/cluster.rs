@@ -71,7 +71,18 @@ impl<const CREDENTIALS: bool> Target<CREDENTIALS> {
 
     /// Reads the specification and opens a session. Calls no node yet.
     pub(super) fn open(&self) -> Result<Session, CliError> {
-        let session = Session::open(self.load()?, self.paths());
+        self.open_with(self.load()?)
+    }
+
+    /// Does so for a diagnosis or a recovery, which no correction of cluster.yaml holds up.
+    pub(super) fn open_tolerantly(&self) -> Result<Session, CliError> {
+        let loaded = super::load_as(&self.file, spec::Variant::Tolerant)?;
+        self.check_cluster(&loaded.spec)?;
+        self.open_with(loaded)
+    }
+
+    fn open_with(&self, loaded: Loaded) -> Result<Session, CliError> {
+        let session = Session::open(loaded, self.paths());
         let mut session = session.map_err(|error| self.explained(&error))?;
         session.takes_over = self.takes_over;
         if self.skips_gates {

@@ -31,7 +31,7 @@ pub(super) struct DoctorArgs {
 
 impl DoctorArgs {
     pub(super) async fn run(&self) -> Result<Exit, CliError> {
-        let session = self.cluster.open()?;
+        let session = self.cluster.open_tolerantly()?;
         session.require_role(Role::Operator)?;
         let spec = &session.loaded.spec;
         if !self.cluster.output.is_structured() {

@@ -74,7 +74,7 @@ impl EtcdCommand {
 }
 
 async fn show(cluster: &ClusterArgs) -> Result<Exit, CliError> {
-    let session = cluster.open()?;
+    let session = cluster.open_tolerantly()?;
     require_managed(&session.loaded.spec)?;
     let status = DatabasesStatus::of(&session.loaded.spec, &session.observe().await);
     cluster.output.print_result(&status, || etcd_text::text(&status));
@@ -88,7 +88,7 @@ fn require_managed(spec: &ClusterSpec) -> Result<(), WorkflowError> {
 impl DefragArgs {
     async fn run(&self) -> Result<Exit, CliError> {
         let Self { dry_run, consent, cluster } = self;
-        let (began, session) = (Instant::now(), cluster.open()?);
+        let (began, session) = (Instant::now(), cluster.open_tolerantly()?);
         require_managed(&session.loaded.spec)?;
         if !dry_run {
             consent.confirm(
@@ -106,7 +106,7 @@ impl DefragArgs {
 impl AcceptArgs {
     async fn run(&self) -> Result<Exit, CliError> {
         let Self { dry_run, consent, cluster } = self;
-        let session = cluster.open()?;
+        let session = cluster.open_tolerantly()?;
         let spec = &session.loaded.spec;
         require_managed(spec)?;
         // The plan rejects members that disagree, and a cluster that replaces this one meanwhile.

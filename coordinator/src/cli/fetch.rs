@@ -47,7 +47,7 @@ pub(super) fn size(text: &str) -> Result<u64, String> {
 impl FetchArgs {
     /// Continues with the other nodes if one fails.
     pub(super) async fn run(&self) -> Result<Exit, CliError> {
-        let session = self.cluster.open()?;
+        let session = self.cluster.open_tolerantly()?;
         session.require_role(Role::Admin)?;
         let spec = &session.loaded.spec;
         let none = if spec.manages_etcd() { Blocked::NoBackups } else { Blocked::UnmanagedEtcd };

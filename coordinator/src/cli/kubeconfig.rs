@@ -64,7 +64,7 @@ fn lifetime(text: &str) -> Result<Duration, String> {
 
 impl KubeconfigArgs {
     pub(super) async fn run(&self) -> Result<Exit, CliError> {
-        let (session, output) = (self.cluster.open()?, &self.cluster.output);
+        let (session, output) = (self.cluster.open_tolerantly()?, &self.cluster.output);
         let (admin, cluster) = (fetch(&session).await?, &session.loaded.spec.name);
         let access = match &self.user {
             Some(name) => {

@@ -46,7 +46,7 @@ pub(super) struct LogsArgs {
 impl LogsArgs {
     pub(super) async fn run(&self) -> Result<Exit, CliError> {
         let Self { node, component, follow, .. } = self;
-        let session = self.cluster.open()?;
+        let session = self.cluster.open_tolerantly()?;
         session.require_role(Right::Logs.least())?;
         if session.loaded.spec.node(node).is_none() {
             let message = format!("the specification has no node {node}");

@@ -84,7 +84,7 @@ pub(super) struct RejoinArgs {
 impl RepairArgs {
     pub(super) async fn run(&self) -> Result<Exit, CliError> {
         let Self { cluster, consent, .. } = self;
-        let session = cluster.open()?;
+        let session = cluster.open_tolerantly()?;
         session.require_role(Role::Operator)?;
         if let Some(node) = &self.powered_off {
             return self.release(session, node).await;
@@ -171,7 +171,7 @@ impl Attendant for Person {
 impl RejoinArgs {
     pub(super) async fn run(&self) -> Result<Exit, CliError> {
         let Self { cluster, names, .. } = self;
-        let session = cluster.open()?;
+        let session = cluster.open_tolerantly()?;
         let request = RejoinRequest {
             nodes: names.clone(),
             evictions: self.evictions.evictions(),

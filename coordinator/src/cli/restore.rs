@@ -47,7 +47,7 @@ pub(super) struct RestoreArgs {
 
 impl RestoreArgs {
     pub(super) async fn run(&self) -> Result<Exit, CliError> {
-        let (session, request) = (self.cluster.open()?, self.request());
+        let (session, request) = (self.cluster.open_tolerantly()?, self.request());
         if !self.dry_run {
             let name = &session.loaded.spec.name;
             if self.abort {

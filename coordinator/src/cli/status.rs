@@ -42,7 +42,7 @@ pub(super) struct StatusArgs {
 impl StatusArgs {
     /// Shows unreachable nodes without an error.
     pub(super) async fn run(&self) -> Result<Exit, CliError> {
-        let session = self.cluster.open()?;
+        let session = self.cluster.open_tolerantly()?;
         if self.watch {
             return self.watch(session).await;
         }

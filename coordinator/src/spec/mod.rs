@@ -83,6 +83,8 @@ pub(crate) enum Variant {
     WithoutBundle,
     /// For work that installs no add-on and no file of a node, and so needs none of their contents.
     WithoutAddons,
+    /// For a diagnosis or a recovery: what an earlier release has accepted is only a warning.
+    Tolerant,
 }
 
 /// Reads a variant of a specification.
@@ -113,6 +115,7 @@ pub(crate) fn parse_as(
     variant: Variant,
 ) -> Result<Loaded, Problems> {
     let mut report = Report::new(source_name, text);
+    report.is_tolerant = matches!(variant, Variant::WithoutAddons | Variant::Tolerant);
     if let Some(other) = (!text.contains("quorate.dev/")).then(|| Foreign::of_text(text)).flatten()
     {
         report.error("", format!("this is {}, not a cluster.yaml", other.title()), other.hint());
@@ -140,7 +143,7 @@ pub(crate) fn parse_as(
             addons::remove(spec);
             spec.is_without_files = true;
         }
-        (Variant::AsWritten | Variant::AsOf(_), _) | (_, None) => {}
+        (Variant::AsWritten | Variant::AsOf(_) | Variant::Tolerant, _) | (_, None) => {}
     }
     let spec = file.and_then(|mut file| {
         if let Some(spec) = &mut file.spec {
@@ -182,7 +185,6 @@ fn cluster(
 ) -> Option<ClusterSpec> {
     let name = version::name(file, report);
     let file = file.spec.as_ref()?;
-    report.is_applied = file.is_without_files;
     let version = version::version(file.kubernetes.as_ref(), report);
     let ssh = ssh::ssh(&file.ssh, &SshSpec::default(), "spec.ssh", folder, report);
     let nodes = file.nodes.as_ref().map(|nodes| nodes::nodes(nodes, &ssh, folder, report));

@@ -9,8 +9,7 @@ use quorate_proto::Secret;
 use crate::spec::parser::companion::{LARGEST, read};
 use crate::spec::parser::report::Report;
 
-pub(super) const CREDENTIALS_HINT: &str =
-    "write one line USER:PASSWORD into it, and run `chmod 600` for it";
+const LOGIN_HINT: &str = "write one line USER:PASSWORD into it, and run `chmod 600` for it";
 const EXPANSION: &str = "has a variable or a command of the shell";
 const OF_BACKUP: &str = "spec.backup.credentialsFile";
 
@@ -24,8 +23,23 @@ fn private(file: &Path) -> Result<(Secret, u64), String> {
     Ok((text, metadata.mtime().unsigned_abs()))
 }
 
-/// Returns `USER:PASSWORD` from such a file.
-pub(super) fn credentials(file: &Path) -> Result<(Secret, u64), String> {
+/// Returns `USER:PASSWORD` from such a file, and when it was modified.
+pub(super) fn credentials(file: &Path, path: &str, report: &mut Report) -> Option<(Secret, u64)> {
+    let (login, modified_s) = report.parsed(path, login(file), LOGIN_HINT)?;
+    let (_, end) = login.expose().rsplit_once('@').unwrap_or_default();
+    let has_port = end
+        .rsplit_once(':')
+        .is_some_and(|(host, port)| host.contains('.') && port.parse::<u16>().is_ok());
+    let has_domain = !end.contains(':') && end.matches('.').count() > 1;
+    if has_port || has_domain || login.expose().contains("%40") {
+        let message =
+            format!("{} looks like a part of a URL, and is used literally", file.display());
+        report.warn(path, message, "write USER:PASSWORD without a host, and @ instead of %40");
+    }
+    Some((login, modified_s))
+}
+
+fn login(file: &Path) -> Result<(Secret, u64), String> {
     let (text, modified_s) = private(file)?;
     let line = text.expose().trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
     let parts = line.split_once(':').filter(|_| !line.contains(char::is_control));
@@ -74,7 +88,10 @@ pub(super) fn restic_variables(
             report.warn(OF_BACKUP, message, LITERAL);
         }
         if let Some(hint) = why_ignored(name, text, repository) {
-            report.error(OF_BACKUP, format!("{name} in {place} has no effect"), hint);
+            report.correct(OF_BACKUP, format!("{name} in {place} has no effect"), hint);
+        } else if name == "RESTIC_CACHE_DIR" {
+            let hint = "remove the line: nodes use a cache of their own";
+            report.warn(OF_BACKUP, format!("{name} in {place} has no effect"), hint);
         }
         lines.extend([name, "=", text, "\n"]);
     }
@@ -85,9 +102,7 @@ pub(super) fn restic_variables(
 
 /// Returns the name and what follows `=`.
 fn assignment(line: &str) -> Option<(&str, &str)> {
-    let (name, value) = line.split_once('=')?;
-    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "._-@".contains(letter);
-    (!name.is_empty() && name.chars().all(is_plain)).then_some((name, value))
+    line.split_once('=').filter(|(name, _)| super::node_files::is_name(name))
 }
 
 /// Returns a hint for a variable that the nodes set to another value.

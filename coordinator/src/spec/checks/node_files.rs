@@ -11,7 +11,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::credentials::{CREDENTIALS_HINT, credentials, restic_variables};
+use super::credentials::{credentials, restic_variables};
 use super::registries::Registry;
 use crate::spec::model::cluster::{NodeSpec, Role};
 use crate::spec::parser::report::Report;
@@ -209,11 +209,8 @@ pub(in crate::spec) fn files(
         all.lists.push((names(&backs_up), own.into_iter().collect()));
     }
     if let Some(file) = spec.proxy.as_ref().and_then(|it| it.credentials_file.as_ref())
-        && let Some((login, _)) = report.parsed(
-            "spec.proxy.credentialsFile",
-            credentials(&companion::locate(folder, file)),
-            CREDENTIALS_HINT,
-        )
+        && let Some((login, _)) =
+            credentials(&companion::locate(folder, file), "spec.proxy.credentialsFile", report)
     {
         let mut own = all.add_secret(NodeFile::PROXY_CREDENTIALS, &with_login(proxy, &login));
         all.lists.push((None, vec![own.clone()]));
@@ -256,7 +253,7 @@ fn check_script(content: &[u8], path: &str, report: &mut Report) {
     }
 }
 
-fn is_name(text: &str) -> bool {
+pub(super) fn is_name(text: &str) -> bool {
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "._-@".contains(letter);
     !text.is_empty() && !text.starts_with('-') && text.chars().all(is_plain)
 }

@@ -7,7 +7,7 @@ use quorate_proto::goal;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::credentials::{CREDENTIALS_HINT, credentials};
+use super::credentials::credentials;
 use super::{images, packages};
 use crate::spec::model::cluster::Registries;
 use crate::spec::parser::companion::{LARGEST, locate, read};
@@ -57,7 +57,7 @@ pub(in crate::spec) fn registries(
             if url.starts_with("http://") {
                 report.warn(&path, "the password is sent without TLS", "use https and caFile");
             }
-            report.parsed(&path, credentials(&locate(folder, file)), CREDENTIALS_HINT)
+            credentials(&locate(folder, file), &path, report)
         });
         let (secret, credentials_of_s) = credentials.unzip();
         all.credentials.extend(secret.map(|secret| (name.clone(), secret)));

@@ -21,15 +21,15 @@ pub(in crate::spec) struct Report {
     pub(in crate::spec) problems: Vec<Problem>,
     /// Fields that are not set, with their defaults.
     pub(in crate::spec) defaults: Vec<(String, String)>,
-    /// Whether the text is that of an earlier apply, which nobody can correct.
-    pub(in crate::spec) is_applied: bool,
+    /// Whether the text is that of an earlier apply, or is needed for a recovery.
+    pub(in crate::spec) is_tolerant: bool,
 }
 
 impl Report {
     pub(in crate::spec) fn new(name: &str, text: &str) -> Self {
         let source = Arc::new(Source::new(name, text));
         let tree = Tree { kind: Kind::Null, span: 0..0 };
-        Self { source, tree, problems: Vec::new(), defaults: Vec::new(), is_applied: false }
+        Self { source, tree, problems: Vec::new(), defaults: Vec::new(), is_tolerant: false }
     }
 
     /// Reads the file, whose structure is `schema`. `hint` is for invalid YAML.
@@ -61,15 +61,15 @@ impl Report {
         self.add(Severity::Error, path, &message.into(), hint.into());
     }
 
-    /// Reports a value that cannot work, but that an earlier release has accepted. In an applied
-    /// text it is a warning, so that repairs and the service carry on.
+    /// Reports a value that cannot work, but that an earlier release has accepted. In a tolerant
+    /// report it is a warning, so that repairs and the service carry on.
     pub(in crate::spec) fn correct(
         &mut self,
         path: &str,
         message: impl Into<String>,
         hint: impl Into<String>,
     ) {
-        let severity = if self.is_applied { Severity::Warning } else { Severity::Error };
+        let severity = if self.is_tolerant { Severity::Warning } else { Severity::Error };
         self.add(severity, path, &message.into(), hint.into());
     }
 

@@ -100,7 +100,17 @@ fn value_without_effect_is_rejected_unless_applied() {
     assert_snapshot!(messages(Severity::Error, &cases));
     for (text, _) in &cases {
         parse_as(text, "applied", Path::new("/absent"), Variant::WithoutAddons).unwrap();
+        parse_as(text, "cluster.yaml", folder().path(), Variant::Tolerant).unwrap();
     }
+}
+
+#[test]
+fn part_of_a_url_as_a_login_gets_a_warning() {
+    for login in ["me:secret@proxy.example.org:3128", "me%40example.org:secret"] {
+        assert_eq!(problem(PROXY, login).0, Severity::Warning, "{login}");
+    }
+    assert_eq!(beside(PROXY, "me@mail.example.org:p@ss").unwrap().warnings, []);
+    assert_eq!(problem(BACKUP, "RESTIC_CACHE_DIR=/tmp").0, Severity::Warning);
 }
 
 #[test]

@@ -13,7 +13,7 @@ use quorate_proto::Secret;
 use quorate_proto::goal::{Addon, AddonContent, AddonSource, Chart, ChartOrigin, Helm};
 
 use super::{Around, Entry, Read, digest, plugin_values, printable, values};
-use crate::spec::checks::credentials::{CREDENTIALS_HINT, credentials};
+use crate::spec::checks::credentials::credentials;
 use crate::spec::checks::packages;
 use crate::spec::parser::companion::{self, LARGEST_MANIFEST, ReadError, locate};
 use crate::spec::parser::report::Report;
@@ -52,8 +52,7 @@ pub(super) fn read(
                 "write repo, or a chart with oci://",
             );
         }
-        let login =
-            report.parsed(&path, credentials(&locate(around.folder, file)), CREDENTIALS_HINT);
+        let login = credentials(&locate(around.folder, file), &path, report);
         content
             .secrets
             .extend(login.map(|(login, _)| (AddonContent::CREDENTIALS.to_owned(), login)));
