@@ -1,26 +1,34 @@
 //! Patches, gates, files of nodes and the rehearsal of an upgrade, on deb and rpm nodes with
 //! tenants. All downloads pass a proxy with a password, and backups go to S3.
 
+mod evidence;
 mod files;
 mod gates;
+mod objects;
 mod patches;
 mod rehearsal;
+mod selection;
 
 use std::fs;
 
 use quorate_tests::lab::text;
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, lab};
 use crate::parts::{Part, selected};
 use crate::rpm::{ADD_REPOSITORIES, RPM_REPOSITORY};
 
 const NODES: [&str; 7] = ["lb-1", "lb-2", "cp-1", "cp-2", "rpm-1", "worker-1", "worker-2"];
-const PARTS: [Part; 7] = [
+const WITH_DNF_5: &str = "worker-2";
+const PARTS: [Part; 11] = [
     ("bring-up", bring_up),
     ("files", files::are_verified_and_undone),
     ("gates", gates::hold_and_open),
+    ("evidence", evidence::opens_and_closes_gates),
+    ("immutable", objects::immutable_fields_are_found_before_a_change),
+    ("lease", objects::lease_does_not_fail_silently),
     ("failing", patches::failing_script_stops_at_the_first_node),
     ("window", patches::service_patches_all_nodes),
+    ("selection", selection::follows_apt_and_dnf),
     ("rehearsal", rehearsal::finds_what_the_next_version_cannot_read),
     ("replace", files::new_node_has_them_and_backs_up),
 ];
@@ -71,11 +79,16 @@ fn cluster_with_storage_is_kept_up_unattended() {
 }
 
 fn machines() -> Cluster {
-    let cluster = Cluster::bare(&NODES, &[]);
+    let cluster = Cluster { lab: lab() };
+    cluster.lab.start_unenrolled(&NODES, &[WITH_DNF_5]);
+    cluster.lab.must("enrol", &NODES);
+    fs::copy(cluster.lab.specify(&NODES), cluster.spec()).unwrap();
     cluster.lab.must("supplies", &["start"]);
     cluster.lab.must("supplies", &["publish", "1"]);
     // The story `rpm` tests firewalld, which would slow down each of these many runs.
     cluster.in_node("rpm-1", &format!("{ADD_REPOSITORIES} && systemctl disable --now firewalld"));
+    let add = ADD_REPOSITORIES.replace("--add-repo ", "addrepo --from-repofile=");
+    cluster.in_node(WITH_DNF_5, &format!("{add} && systemctl disable --now firewalld"));
     FILES.into_iter().for_each(|(name, content)| write(&cluster, name, content));
     let settings = format!("  helm: {}{SETTINGS}  nodes:\n", cluster.lab.lab(&["helm"]));
     cluster.edit(&[
@@ -102,6 +115,16 @@ fn bring_up(cluster: &Cluster) {
 
 fn write(cluster: &Cluster, name: &str, content: &str) {
     fs::write(cluster.lab.site.join(name), content).unwrap();
+}
+
+fn apply_objects(cluster: &Cluster, manifest: &str) {
+    // kubectl takes a file that starts with a brace for JSON.
+    write(cluster, "object.yaml", &format!("---\n{manifest}"));
+    cluster.kubectl(&["apply", "-f", cluster.lab.site.join("object.yaml").to_str().unwrap()]);
+}
+
+fn has_dnf(node: &str) -> bool {
+    node.starts_with("rpm") || node == WITH_DNF_5
 }
 
 /// Runs a command whose words have no spaces, and returns its output.

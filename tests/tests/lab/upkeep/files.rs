@@ -3,8 +3,8 @@
 use super::{Edit, PASSWORD, has_all, run, write};
 use crate::cluster::Cluster;
 
-const UNIT: &str =
-    "[Service]\nExecStart=/bin/sh -c 'grep valid /etc/paths.conf && exec sleep 1d'\n";
+/// It refuses a restart, as auditd does on RHEL.
+const UNIT: &str = "[Unit]\nRefuseManualStop=yes\n[Service]\nExecStart=/bin/sh -c 'grep valid /etc/paths.conf && exec sleep 1d'\n";
 const OF_WORKER: &str = "files: [{path: /etc/paths.conf, from: paths.conf, mode: '0640', restart: paths}, \
                          {path: /etc/systemd/system/paths.service, from: paths.service}], ";
 const TOKEN: &str = "stat --format='%a %U:%G' /usr/local/share/lab/token";
@@ -33,7 +33,7 @@ pub(super) fn are_verified_and_undone(cluster: &Cluster) {
     has_all(&run(cluster, "apply", 1), &["The previous ones are back, with which it runs"]);
     assert_eq!(on_worker("cat /etc/paths.conf"), "valid 1\n");
 
-    on_worker("systemctl stop paths");
+    on_worker("systemctl kill paths");
     drop(edit);
     run(cluster, "apply", 0);
     assert_eq!(on_worker("cat /etc/paths.conf"), "valid by hand\n");

@@ -1,6 +1,6 @@
 //! Each kind of gate, and the warning before a drain.
 
-use super::{Edit, cordoned, has_all, run, write};
+use super::{Edit, apply_objects, cordoned, has_all, run, write};
 use crate::cluster::Cluster;
 
 const CEPH: &str = "{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition,
@@ -21,11 +21,7 @@ const JOB: &str = "---
 const DRAIN: &str = "node drain worker-1 --pod-selector=app=none";
 
 pub(super) fn hold_and_open(cluster: &Cluster) {
-    let apply = |manifest: &str| {
-        // kubectl takes a file that starts with a brace for JSON.
-        write(cluster, "object.yaml", &format!("---\n{manifest}"));
-        cluster.kubectl(&["apply", "-f", cluster.lab.site.join("object.yaml").to_str().unwrap()]);
-    };
+    let apply = |manifest: &str| apply_objects(cluster, manifest);
     let ceph = |health: &str| {
         let now = cluster.in_node("cp-2", "date --utc +%FT%TZ");
         let status = format!("{{ceph: {{health: {health}, lastChecked: '{}'}}}}", now.trim());
@@ -73,7 +69,7 @@ pub(super) fn hold_and_open(cluster: &Cluster) {
     write(cluster, "job.yaml", &JOB.replace("CODE", "0"));
     let _edit = gates(
         "{use: rook, for: 5s}, {name: probe, job: job.yaml}, {name: nodes, resource: nodes, condition: Ready, for: 0s}, \
-         {name: sum, prometheus: 'default/prometheus:web', query: 'vector(1) + 1', is: 2, for: 0s, timeout: 30s}",
+         {name: sum, prometheus: 'default/prometheus:web', query: 'count(up) + 1', is: 2, for: 0s, timeout: 3m}",
     );
     has_all(&run(cluster, DRAIN, 0), &["the gates are open for worker-1"]);
     cluster.typed("delete pod/prometheus service/prometheus");

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::time::{Duration, Instant};
 
-use super::{Edit, NODES, cordoned, has_all, run};
+use super::{Edit, NODES, cordoned, has_all, has_dnf, run};
 use crate::cluster::{Cluster, until};
 use crate::observer::replica_processes;
 use crate::server::Server;
@@ -20,7 +20,7 @@ const WINDOW: &str = "  maintenance: {update: all, rebootWindow: {start: '00:00'
 pub(super) fn install(cluster: &Cluster) {
     for node in NODES {
         let all = "lab-core lab-held lab-tool";
-        let install = if node.starts_with("rpm") {
+        let install = if has_dnf(node) {
             format!("dnf install -y {all} && dnf versionlock add lab-held")
         } else {
             format!("apt-get update && apt-get install -y {all} && apt-mark hold lab-held")
@@ -33,8 +33,8 @@ pub(super) fn install(cluster: &Cluster) {
 }
 
 /// Returns the major versions of lab-core, lab-held and lab-tool.
-fn versions(cluster: &Cluster, node: &str) -> String {
-    let query = if node.starts_with("rpm") {
+pub(super) fn versions(cluster: &Cluster, node: &str) -> String {
+    let query = if has_dnf(node) {
         r"rpm -q --qf '%{VERSION}\n'"
     } else {
         r"dpkg-query -W -f '${Version}\n'"
