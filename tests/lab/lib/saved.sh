@@ -39,6 +39,9 @@ lab_save() {
             rm -rf --one-file-system "$old"
         fi
     done
+    # Each takes up to 10 GB, so only the last one stays beside the new one.
+    find "$SAVED" -mindepth 1 -maxdepth 1 -printf '%T@ %p\n' 2>/dev/null | sort -rn | tail -n +2 | cut -d ' ' -f 2- |
+        xargs --no-run-if-empty --delimiter='\n' rm -rf --one-file-system || true
     copy_disks "$QUORATE_LAB" "$directory"
     copy_surroundings "$QUORATE_LAB" "$directory"
     touch "$directory/complete"
