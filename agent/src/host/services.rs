@@ -237,7 +237,7 @@ pub enum ApiServer {
     /// signature of the handshake.
     Anonymous(String),
     /// The controller manager or the scheduler of this node, without credentials. Their
-    /// certificates are self-signed, and are not verified.
+    /// certificates are self-signed, and are not verified. Also an API server, for a node without a CA.
     Controller(SocketAddr),
 }
 

@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 
 use super::{by_quorate, namespaced};
 use crate::host::{ApiMethod, ApiRequest, ApiServer, Host, Result, within};
+use crate::kubeadm::paths::CA;
 
 const PUBLIC: &str = "kube-public";
 /// The name of the ConfigMap, and of its Role and RoleBinding. Its keys are the names of nodes, and
@@ -77,9 +78,12 @@ pub(crate) async fn publish(host: &dyn Host) -> Result<()> {
 /// Asks all these servers, `HOST:PORT`, with the credentials that this node has. The latest removal
 /// counts: control planes that were removed together may still serve their old data.
 pub(crate) async fn ask(host: &dyn Host, servers: &[String], node: &NodeName) -> Answer {
+    // A dedicated load balancer has no CA, so it trusts its backends as its health checks do.
+    let has_ca = !matches!(host.read(CA).await, Ok(None));
     let ask_one = async |server: &String| {
         let path = format!("/api/v1/namespaces/{PUBLIC}/configmaps/{NAME}");
-        let at = ApiServer::Endpoint(server.clone());
+        let unverified = server.parse().ok().filter(|_| !has_ca).map(ApiServer::Controller);
+        let at = unverified.unwrap_or_else(|| ApiServer::Endpoint(server.clone()));
         let request = ApiRequest { method: ApiMethod::Get, path, at };
         let answer = within(host, PATIENCE, host.api(&request)).await?.ok()?;
         let entry = answer.body.get("data").and_then(|data| data.get(node.as_str()));

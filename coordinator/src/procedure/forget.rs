@@ -77,9 +77,8 @@ impl Steps for Forget {
         // First, so that a machine that is running gives the address up before the adverts end.
         let mut after = Vec::new();
         if observed.supports(primary, Capability::REMOVAL_RECORD) {
-            let lacks_credentials = |it: &NodeSpec| !it.roles.contains(&Role::ControlPlane);
-            let public = spec.virtual_ip().is_some()
-                && spec.with_role(Role::LoadBalancer).any(lacks_credentials);
+            // The roles of the removed node are unknown: it may be the last one without credentials.
+            let public = spec.virtual_ip().is_some();
             let record = RemovalRecord::new(self.node.clone(), self.at_ms, public);
             after.push(builder.add(
                 primary,

@@ -23,7 +23,7 @@ pub(super) use self::objects::merge;
 use super::{State, failed, printed};
 use crate::host::{ApiAnswer, ApiMethod, ApiRequest, ApiServer, Command, HostError, Output};
 use crate::kubeadm::manifest;
-use crate::kubeadm::paths::{ADMIN_CONF, KUBELET_PEM};
+use crate::kubeadm::paths::{ADMIN_CONF, CA, KUBELET_PEM};
 
 /// The cluster of a machine. Clones are the same cluster, so that several machines can share one.
 #[derive(Debug, Clone, Default)]
@@ -119,6 +119,20 @@ pub(super) fn sign_kubelet(state: &mut State) {
 }
 
 pub(super) fn api(state: &mut State, request: &ApiRequest) -> Result<ApiAnswer, HostError> {
+    if !request.path.contains("/kube-public/") {
+        return verified(state, request);
+    }
+    if let ApiServer::Controller(unverified) = request.at {
+        let at = ApiServer::Endpoint(unverified.to_string());
+        return verified(state, &ApiRequest { at, ..request.clone() });
+    }
+    if !state.files.contains_key(CA) && !state.files.contains_key(ADMIN_CONF) {
+        return Err(HostError::Refused("the node has no CA to verify the server".to_owned()));
+    }
+    verified(state, request)
+}
+
+fn verified(state: &mut State, request: &ApiRequest) -> Result<ApiAnswer, HostError> {
     if let ApiServer::At(address) | ApiServer::Endpoint(address) = &request.at
         && state.cluster.shared().strangers.contains(address)
     {
