@@ -19,6 +19,22 @@ const PHRASES: [&str; 6] = [
     "can not be less than",
 ];
 
+/// Kinds of Kubernetes that hold nothing but their manifest.
+const STATELESS: [&str; 12] = [
+    "CSIDriver",
+    "ClusterRoleBinding",
+    "ConfigMap",
+    "DaemonSet",
+    "Deployment",
+    "IngressClass",
+    "PriorityClass",
+    "RoleBinding",
+    "RuntimeClass",
+    "Secret",
+    "Service",
+    "StorageClass",
+];
+
 /// The result of a dry run.
 pub(super) enum Trial {
     /// With the object as it would be.
@@ -38,6 +54,7 @@ pub(super) async fn trial(
     found: &DynamicObject,
     wanted: Box<DynamicObject>,
 ) -> Result<Trial> {
+    let stays_suspended = wanted.data.pointer("/spec/suspend") == Some(&Value::Bool(true));
     let dry_run = by_quorate().force().dry_run();
     let fields = match at.api.patch(&id.name, &dry_run, &Patch::Apply(wanted)).await {
         Ok(changed) => return Ok(Trial::Accepted(Box::new(changed))),
@@ -46,7 +63,7 @@ pub(super) async fn trial(
     };
     let Some(fields) = fields else { return Ok(Trial::Rejected) };
     let is_job = id.kind == "Job" && id.api_version.starts_with("batch/");
-    if is_job && !is_running(found) {
+    if is_job && is_at_rest(found, stays_suspended) {
         return Ok(Trial::Replaced(fields));
     }
     let namespace = at.namespace.as_ref().map(|name| format!(" --namespace {name}"));
@@ -56,26 +73,31 @@ pub(super) async fn trial(
         id.name,
         namespace.unwrap_or_default()
     );
+    let group = id.api_version.split_once('/').map_or("", |(group, _)| group);
+    let is_built_in = !group.contains('.') || group.ends_with(".k8s.io");
     let remedy = match id.kind.as_str() {
-        "Job" => format!("wait until it has ended, or run `{delete}`"),
-        "StatefulSet" => {
+        "Job" if is_job => format!("wait until it has ended, or run `{delete}`"),
+        "StatefulSet" if is_built_in => {
             format!("set that back, or run `{delete} --cascade=orphan`, which keeps its pods")
         }
-        "CustomResourceDefinition" | "PersistentVolume" | "PersistentVolumeClaim" => {
-            "set that back, since deleting it would lose data".to_owned()
+        kind if is_built_in && STATELESS.contains(&kind) => {
+            format!("set that back, or run `{delete}`, which interrupts what uses it")
         }
-        _ => format!("set that back, or run `{delete}`, which interrupts what uses it"),
+        _ => "set that back, since deleting it may lose data".to_owned(),
     };
     Ok(Trial::Immutable(format!("{fields} of {id} cannot change: {remedy}")))
 }
 
-fn is_running(job: &DynamicObject) -> bool {
+/// A Job that a person has suspended is not: its successor would start.
+fn is_at_rest(job: &DynamicObject, stays_suspended: bool) -> bool {
     let conditions = job.data.pointer("/status/conditions").and_then(Value::as_array);
-    let is_at_rest = |condition: &Value| {
-        condition["status"] == "True"
-            && ["Complete", "Failed", "Suspended"].iter().any(|end| condition["type"] == *end)
-    };
-    !conditions.into_iter().flatten().any(is_at_rest)
+    let mut current =
+        conditions.into_iter().flatten().filter(|condition| condition["status"] == "True");
+    current.any(|condition| match condition["type"].as_str() {
+        Some("Complete" | "Failed") => true,
+        Some("Suspended") => stays_suspended,
+        _ => false,
+    })
 }
 
 /// Returns the fields of a rejection, if their change is its only reason.

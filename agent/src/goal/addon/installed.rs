@@ -67,7 +67,8 @@ pub(in crate::goal) async fn apply(host: &dyn Host, work: &Work<'_>, addon: &Add
     record.is_changing = true;
     let mut outdated = Vec::new();
     if let AddonSource::Manifests(objects) = &addon.source {
-        outdated = Box::pin(manifests::rehearse(host, addon, objects, content)).await?;
+        let changes = record.differences(addon);
+        outdated = Box::pin(manifests::rehearse(host, addon, objects, content, &changes)).await?;
         // If the change stops halfway, a later one has to know all that it may have created.
         let added = objects.iter().map(|it| &it.id).filter(|id| !record.objects.contains(id));
         record.objects.extend(Vec::from_iter(added.cloned()));

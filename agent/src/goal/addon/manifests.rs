@@ -59,7 +59,8 @@ pub(super) async fn differences(
             Some((located, _)) if is_changed => {
                 compared +=
                     object.content.as_ref().map_or(0, String::len).max(COMPARED_BYTES / 100);
-                if compared > COMPARED_BYTES {
+                // No Job is created again unless the plan says so.
+                if compared > COMPARED_BYTES && object.id.kind != "Job" {
                     drifts.push(Drift::new(what, "different", AS_WRITTEN));
                 } else {
                     drifts.extend(Box::pin(changed_fields(&located, addon, object)).await?);
@@ -125,6 +126,7 @@ pub(super) async fn rehearse(
     addon: &Addon,
     objects: &[AddonObject],
     content: &AddonContent,
+    changes: &[Drift],
 ) -> Result<Vec<Outdated>> {
     let (mut kinds, mut outdated) = (Kinds::new(host, &addon.namespace).await?, Vec::new());
     for (id, json) in with_secrets(objects, content) {
@@ -132,13 +134,16 @@ pub(super) async fn rehearse(
         let Ok(Some(at)) = kinds.locate(id).await else { continue };
         let Some(found) = at.api.get_opt(&id.name).await? else { continue };
         let wanted = source(addon, "").placed(&at, id, json)?;
+        let is_planned = found.annotations().get(OWNER) == Some(&addon.name)
+            && changes.iter().any(|change| change.what == id.to_string());
         match immutable::trial(&at, id, &found, wanted).await? {
-            Trial::Replaced(_) if found.annotations().get(OWNER) == Some(&addon.name) => {
+            Trial::Replaced(_) if is_planned => {
                 outdated.push(Outdated { id: id.clone(), at, uid: found.uid() });
             }
             Trial::Replaced(fields) => {
                 return Err(HostError::Refused(format!(
-                    "{fields} of {id} cannot change, and others have created it: delete the Job with kubectl"
+                    "{fields} of {id} cannot change, and quorate has not created this Job as it is: \
+                     delete it with kubectl"
                 )));
             }
             Trial::Immutable(why) => return Err(HostError::Refused(why)),
