@@ -93,6 +93,7 @@ impl Rollout {
                 .because(why)
                 .hint("fix that, then run the same command again"));
         }
+        Box::pin(require_finished(session, observed, &listing)).await?;
         let (mut listed, mut unlisted) = (Vec::new(), BTreeMap::new());
         for (node, updates) in listing {
             let mut updates = match updates {
@@ -181,6 +182,30 @@ impl Rollout {
         let packages = turns.iter().map(packages).collect();
         Procedure::Update(Update { id: self.id.clone(), packages, evictions, command })
     }
+}
+
+/// Stops for a package whose script has failed on a node that is left out: the others would get it.
+async fn require_finished(
+    session: &Session,
+    observed: &Observed,
+    listing: &Listing,
+) -> Result<(), Problem> {
+    let unlisted = listing.iter().filter(|(_, updates)| updates.is_err());
+    let cached =
+        session.list_updates(observed, unlisted.map(|(node, _)| node.clone()).collect(), false);
+    for (node, updates) in cached.await {
+        let failed = updates.into_iter().flatten().find(|update| update.unfinished);
+        if let (Some(PendingUpdate { name, .. }), Some(Err(why))) = (failed, listing.get(&node)) {
+            let problem = Problem::failed(format!(
+                "{name} has failed on {node}, which cannot list its updates"
+            ));
+            return Err(problem
+                .unchanged()
+                .because(why)
+                .hint("fix that, then run the same command again"));
+        }
+    }
+    Ok(())
 }
 
 /// Returns what nodes with the same packages have in common. A point release is one of the updates,

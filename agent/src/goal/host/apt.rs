@@ -181,8 +181,20 @@ impl PackageManager for Apt {
         kernels::remove(host, work, old).await
     }
 
-    fn locking(&self) -> Option<Command> {
-        Some(Command::new("apt-get", &["--quiet", "-o", "DPkg::Lock::Timeout=0", "check"]))
+    async fn lock_holder(&self, host: &dyn Host) -> Result<Option<String>> {
+        let check = Command::new("apt-get", &["--quiet", "-o", "DPkg::Lock::Timeout=0", "check"]);
+        let errors = super::updated::in_own_unit(host, check).await?.stderr;
+        Ok(errors.lines().find(|line| is_lock_error(line)).map(str::to_owned))
+    }
+
+    async fn permits(&self, host: &dyn Host, name: &str, version: &str) -> Result<bool> {
+        let policy = with_sources(host, Command::new("apt-cache", &["policy", "--", name])).await?;
+        let forbidden = format!("{version} -");
+        Ok(!host
+            .output_of(&policy)
+            .await?
+            .lines()
+            .any(|line| line.trim_start().starts_with(&forbidden)))
     }
 
     async fn fetch(

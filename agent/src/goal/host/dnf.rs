@@ -172,6 +172,10 @@ impl PackageManager for Dnf {
         updates::displaced(*self, host, updates).await
     }
 
+    async fn lock_holder(&self, host: &dyn Host) -> Result<Option<String>> {
+        updates::lock_holder(host).await
+    }
+
     async fn fetch(
         &self,
         host: &dyn Host,

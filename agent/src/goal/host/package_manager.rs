@@ -150,9 +150,12 @@ pub(in crate::goal) trait PackageManager: Sync {
         Ok(())
     }
 
-    /// Returns a command that fails while another program installs, if a refresh does not.
-    fn locking(&self) -> Option<Command> {
-        None
+    /// Returns the program that is installing packages now.
+    async fn lock_holder(&self, host: &dyn Host) -> Result<Option<String>>;
+
+    /// Returns whether no pin forbids a version, which its installation by name would ignore.
+    async fn permits(&self, _host: &dyn Host, _name: &str, _version: &str) -> Result<bool> {
+        Ok(true)
     }
 
     /// Installs or upgrades packages without removing others, or only downloads what that needs.

@@ -6,7 +6,6 @@ use quorate_proto::goal::{OsUpdate, Package};
 use quorate_proto::inquiry::PendingUpdate;
 use quorate_proto::{ActivityKind, Drift, Finding};
 
-use super::apt::is_lock_error;
 use super::package_manager::{has_dnf, package_manager};
 use super::{proxy, rebooted};
 use crate::goal::{Work, download, wait};
@@ -70,33 +69,33 @@ pub(crate) async fn list_if_due(host: &dyn Host) -> Result<()> {
     Ok(())
 }
 
-/// Fetches the package lists, and requires that no other program keeps installing.
+/// Fetches the package lists, and requires that no other program keeps installing: the node would
+/// wait for that one after its drain, and hold up all others.
 pub(in crate::goal) async fn refresh(host: &dyn Host) -> Result<()> {
     let (manager, until_ms) = (package_manager(host).await?, host.uptime_ms() + LOCK_PATIENCE_MS);
-    let output = unlocked(host, &manager.refreshing(host).await?, until_ms).await?;
-    if output.status != 0 {
-        let mut lines = output.stderr.lines();
-        let why =
-            lines.find(|it| it.starts_with(['E', 'F'])).unwrap_or_else(|| output.stderr.trim());
-        return Err(HostError::Refused(format!("the package lists cannot be fetched: {why:.300}")));
-    }
-    // Otherwise the node would wait for the lock after its drain, and hold up all others.
-    if let Some(command) = manager.locking() {
-        unlocked(host, &command, until_ms).await?;
-    }
-    Ok(())
-}
-
-/// Repeats a command while another program has a lock that it needs.
-async fn unlocked(host: &dyn Host, command: &Command, until_ms: u64) -> Result<Output> {
     loop {
-        let output = in_own_unit(host, command.clone()).await?;
-        let Some(line) = output.stderr.lines().find(|line| is_lock_error(line)) else {
-            return Ok(output);
+        let holder = match manager.lock_holder(host).await? {
+            Some(holder) => holder,
+            None => {
+                let output = in_own_unit(host, manager.refreshing(host).await?).await?;
+                if output.status == 0 {
+                    return Ok(());
+                }
+                let mut lines = output.stderr.lines();
+                let why = lines
+                    .find(|it| it.starts_with(['E', 'F']))
+                    .unwrap_or_else(|| output.stderr.trim());
+                if !super::apt::is_lock_error(why) {
+                    return Err(HostError::Refused(format!(
+                        "the package lists cannot be fetched: {why:.300}"
+                    )));
+                }
+                why.to_owned()
+            }
         };
         if host.uptime_ms() >= until_ms {
             return Err(HostError::Refused(format!(
-                "another program uses the package database: {line:.300}"
+                "another program uses the package database: {holder:.300}"
             )));
         }
         host.pause(Duration::from_secs(3)).await;
@@ -104,7 +103,10 @@ async fn unlocked(host: &dyn Host, command: &Command, until_ms: u64) -> Result<O
 }
 
 /// The unit is none of an operation, as one may be under way.
-async fn in_own_unit(host: &dyn Host, Command { program, args, .. }: Command) -> Result<Output> {
+pub(super) async fn in_own_unit(
+    host: &dyn Host,
+    Command { program, args, .. }: Command,
+) -> Result<Output> {
     let mut command = Command::new("systemd-run", &["--quiet", "--wait", "--pipe", "--collect"]);
     command.args.push(format!("--property=RuntimeMaxSec={}", LISTS_DEADLINE.as_secs()));
     command.args.extend(proxy::FILES.map(|path| format!("--property=EnvironmentFile=-{path}")));
@@ -169,15 +171,18 @@ async fn install(host: &dyn Host, work: &Work<'_>, goal: &OsUpdate) -> Result<In
         // A version on the command line overrides pins, so none above the node's candidate is named.
         if *version == update.version || manager.is_later(host, version, &update.version).await? {
             due.push(update);
-        } else if manager.is_later(host, version, &update.installed).await? {
+        } else if manager.is_later(host, version, &update.installed).await?
+            && manager.permits(host, &update.name, version).await?
+        {
             update.version.clone_from(version);
             due.push(update);
         }
     }
     // Before the installation, which may need their space in /boot, and only as the plan has shown.
-    if !old_kernels.is_empty() && old_kernels == updates::old_kernels(host).await {
-        manager.remove_kernels(host, work, &old_kernels).await?;
-    }
+    let is_as_planned = !old_kernels.is_empty() && old_kernels == updates::old_kernels(host).await;
+    let remove = || manager.remove_kernels(host, work, &old_kernels);
+    // It fails beside an interrupted dpkg or a broken package, which the upgrade may repair.
+    let is_postponed = is_as_planned && remove().await.is_err();
     if due.iter().any(|it| CORE.iter().any(|core| it.name.starts_with(core))) {
         host.write(REBOOT_REQUIRED, b"*** System restart required ***\n", 0o644).await?;
     }
@@ -185,6 +190,9 @@ async fn install(host: &dyn Host, work: &Work<'_>, goal: &OsUpdate) -> Result<In
     if !due.is_empty() {
         let upgrade = || manager.upgrade(host, work, &due);
         upgraded = download::patiently(host, work, ActivityKind::Packages, upgrade).await;
+    }
+    if is_postponed && upgraded.is_ok() {
+        upgraded = remove().await;
     }
     let left = pending(host).await;
     upgraded?;

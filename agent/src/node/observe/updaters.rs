@@ -6,7 +6,7 @@ use crate::host::{Command, Host, Result};
 /// It has the program's library. Its settings in /etc remain after a removal.
 const UNATTENDED: &str = "/usr/share/unattended-upgrades";
 const OF_APT: &str = "apt-daily-upgrade.timer";
-const DNF_CONFIG: &str = "/etc/dnf/automatic.conf";
+const DNF_CONFIGS: [&str; 2] = ["/etc/dnf/dnf5-plugins/automatic.conf", "/etc/dnf/automatic.conf"];
 /// Unlike the others, it installs whatever the configuration says.
 const OF_DNF_ALWAYS: &str = "dnf-automatic-install.timer";
 const OF_DNF: [&str; 2] = ["dnf-automatic.timer", "dnf5-automatic.timer"];
@@ -18,7 +18,11 @@ pub(super) async fn timers(host: &dyn Host) -> Result<Vec<String>> {
             host.output_of(&Command::new("apt-config", &["dump", "APT::Periodic"])).await?;
         installing.extend(apt_installs(&settings).then_some(OF_APT));
     }
-    if let Some(config) = host.text(DNF_CONFIG).await? {
+    let mut config = String::new();
+    for path in DNF_CONFIGS {
+        config.extend(host.text(path).await?.map(|text| text + "\n"));
+    }
+    if !config.is_empty() {
         installing.push(OF_DNF_ALWAYS);
         installing.extend(OF_DNF.into_iter().filter(|_| dnf_installs(&config)));
     }

@@ -9,6 +9,9 @@ use crate::spec::{RebootWindow, UpdateClass};
 use crate::workflow::rollout::Turn;
 use crate::workflow::{Selection, UpdateRequest};
 
+/// A lock is usually free again by then.
+const LIST_AGAIN_S: i64 = 900;
+
 impl Judge<'_> {
     /// Returns `None` if there is nothing to install, and reboots have their turn.
     pub(super) fn updates(&self, window: &RebootWindow, class: UpdateClass) -> Option<Need> {
@@ -18,13 +21,7 @@ impl Judge<'_> {
             return self.listing(window, class);
         };
         let turns = &updates.rollout.turns;
-        let Some(first) = turns.first() else {
-            // It stays due, so that the alert for overdue duties fires.
-            let (node, why) = updates.rollout.unlisted.first_key_value()?;
-            let reason =
-                format!("the updates of {} are unknown", names(updates.rollout.unlisted.keys()));
-            return Some(Need::Due { reason, action: Err(format!("{node} was left out: {why}")) });
-        };
+        let Some(first) = turns.first() else { return self.unlisted(window, updates) };
         let reason = format!("updates are pending on {}", names(turns.iter().map(|it| &it.node)));
         let next = || {
             if let Some(node) = &updates.stopped_at {
@@ -45,6 +42,26 @@ impl Judge<'_> {
             Ok(Action::Update { node: turn.node.clone(), procedure })
         };
         Some(Need::Due { reason, action: next() })
+    }
+
+    /// Lists the updates again if nodes were left out. Meanwhile reboots have their turn, and
+    /// otherwise the duty stays due, so that its alert fires.
+    fn unlisted(&self, window: &RebootWindow, updates: &Updates) -> Option<Need> {
+        let unlisted = &updates.rollout.unlisted;
+        let (node, why) = unlisted.first_key_value()?;
+        let action = if !self.is_within(updates.listed_s, LIST_AGAIN_S)
+            && self.may_interrupt(window).is_ok()
+        {
+            Ok(Action::ListUpdates(updates.class))
+        } else if self.observed.all_facts().any(|facts| facts.machine.reboot_required) {
+            return None;
+        } else {
+            Err(format!("{node} was left out: {why}"))
+        };
+        Some(Need::Due {
+            reason: format!("the updates of {} are unknown", names(unlisted.keys())),
+            action,
+        })
     }
 
     fn may_update(&self, Turn { node, .. }: &Turn) -> Result<(), String> {

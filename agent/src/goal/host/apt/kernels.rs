@@ -16,21 +16,18 @@ pub(super) async fn old(host: &dyn Host, used: &[String]) -> Result<Vec<String>>
     let images = parse_states(&listed, |name| release(name).is_some());
     let releases = BTreeSet::from_iter(images.keys().filter_map(|name| release(name)));
     let Some(running) = used.first().filter(|_| releases.len() > 2) else { return Ok(Vec::new()) };
-    let mut older: Vec<&str> = Vec::new();
-    for release in releases {
+    let mut unused = oldest_first(host, releases).await?;
+    let mut previous = None;
+    for release in &unused {
         if Apt.is_newer(host, abi(running), abi(release)).await? {
-            // The last one is the previous kernel.
-            let is_newest = match older.last() {
-                Some(newest) => Apt.is_newer(host, release, newest).await?,
-                None => true,
-            };
-            older.insert(if is_newest { older.len() } else { 0 }, release);
+            previous = Some(*release);
         }
     }
-    older.pop();
-    older.retain(|release| !used.iter().any(|used| used == release));
+    // The next boot starts the newest one.
+    unused.pop();
+    unused.retain(|release| Some(*release) != previous && !used.iter().any(|used| used == release));
     let removable = removals(host, &["autoremove"]).await?;
-    let chosen = choose(&Vec::from_iter(images.keys().map(String::as_str)), &older, &removable);
+    let chosen = choose(&Vec::from_iter(images.keys().map(String::as_str)), &unused, &removable);
     if chosen.is_empty() {
         return Ok(chosen);
     }
@@ -38,6 +35,18 @@ pub(super) async fn old(host: &dyn Host, used: &[String]) -> Result<Vec<String>>
     let args = ["remove", "--"].into_iter().chain(chosen.iter().map(String::as_str));
     let removed = removals(host, &Vec::from_iter(args)).await?;
     Ok(if removed.iter().all(|name| chosen.contains(name)) { chosen } else { Vec::new() })
+}
+
+async fn oldest_first<'a>(host: &dyn Host, releases: BTreeSet<&'a str>) -> Result<Vec<&'a str>> {
+    let mut sorted: Vec<&str> = Vec::new();
+    for release in releases {
+        let mut position = 0;
+        for other in &sorted {
+            position += usize::from(Apt.is_newer(host, release, other).await?);
+        }
+        sorted.insert(position, release);
+    }
+    Ok(sorted)
 }
 
 pub(super) async fn remove(host: &dyn Host, work: &Work<'_>, names: &[String]) -> Result<()> {
@@ -63,11 +72,11 @@ async fn removals(host: &dyn Host, args: &[&str]) -> Result<Vec<String>> {
     Ok(actions.lines().filter_map(name).collect())
 }
 
-/// Returns the removable images of older releases, with their modules, headers and tools.
-fn choose(images: &[&str], older: &[&str], removable: &[String]) -> Vec<String> {
+/// Returns the removable images of unused releases, with their modules, headers and tools.
+fn choose(images: &[&str], unused: &[&str], removable: &[String]) -> Vec<String> {
     let goes = |image: &str| {
         removable.iter().any(|name| name == image)
-            && release(image).is_some_and(|release| older.contains(&release))
+            && release(image).is_some_and(|release| unused.contains(&release))
     };
     let abis = |going: bool| {
         let images = images.iter().filter(|image| goes(image) == going);

@@ -19,7 +19,7 @@ const LOG: &str = "/var/lib/quorate-executor/dnf-upgrade.log";
 const HAS_UPDATES: i32 = 100;
 
 pub(super) async fn pending(dnf: Dnf, host: &dyn Host) -> Result<Vec<PendingUpdate>> {
-    // Unlike repoquery, it selects as `dnf upgrade` does: by locks, priorities and open advisories.
+    // Unlike repoquery, it selects by locks, priorities and open advisories.
     let query = async |options: &[&str]| {
         let args = [&["--quiet", "--cacheonly", "check-update"], options].concat();
         let command = dnf.command(host, &args).await?;
@@ -29,7 +29,13 @@ pub(super) async fn pending(dnf: Dnf, host: &dyn Host) -> Result<Vec<PendingUpda
         }
         output.success(&command).map(|table| available(&table))
     };
-    let (newest, fixed) = (query(&[]).await?, query(&["--security"]).await?);
+    let (mut newest, fixed) = (query(&[]).await?, query(&["--security"]).await?);
+    // It resolves no dependencies, and one such update would fail the whole transaction.
+    if !newest.is_empty() {
+        for (name, _) in rows_below("Skipping", &trial(dnf, host, &[]).await?) {
+            newest.remove(&name);
+        }
+    }
     let mut updates = BTreeMap::new();
     for (name, version) in installed(host, newest.keys().cloned().collect()).await? {
         let Some(newest) = newest.get(&name) else { continue };
@@ -56,9 +62,29 @@ pub(super) async fn displaced(
     if kernels.is_empty() {
         return Ok(Vec::new());
     }
-    let args = [&["--cacheonly", "--assumeno", "upgrade", "--"], &kernels[..]].concat();
+    let removed = rows_below("Removing", &trial(dnf, host, &kernels).await?);
+    Ok(removed.into_iter().map(|(name, version)| format!("{name}-{version}")).collect())
+}
+
+/// Returns the transaction that would upgrade these packages, or all.
+async fn trial(dnf: Dnf, host: &dyn Host, names: &[&str]) -> Result<String> {
+    let args = [&["--cacheonly", "--assumeno", "--setopt=best=False", "upgrade"], names].concat();
     // The answer "no" is a failure.
-    Ok(removed(&host.run(&dnf.command(host, &args).await?).await?.stdout))
+    Ok(host.run(&dnf.command(host, &args).await?).await?.stdout)
+}
+
+/// A refresh does not wait for a transaction, which writes its process ID into one of these.
+pub(super) async fn lock_holder(host: &dyn Host) -> Result<Option<String>> {
+    for path in ["/var/lib/dnf/rpmdb_lock.pid", "/run/dnf/rpmtransaction.lock"] {
+        let Some(pid) = host.text(path).await?.and_then(|text| text.trim().parse::<u32>().ok())
+        else {
+            continue;
+        };
+        if host.text(&format!("/proc/{pid}/comm")).await?.is_some() {
+            return Ok(Some(format!("process {pid} holds {path}")));
+        }
+    }
+    Ok(None)
 }
 
 pub(super) async fn upgrade(
@@ -113,16 +139,17 @@ fn available(table: &str) -> BTreeMap<String, String> {
     table.lines().filter_map(row).collect()
 }
 
-/// Returns the packages below the headings `Removing` of a transaction.
-fn removed(transaction: &str) -> Vec<String> {
-    let (mut packages, mut is_removed) = (Vec::new(), false);
+/// Returns the names and versions below the headings of a transaction that start so.
+fn rows_below(heading: &str, transaction: &str) -> Vec<(String, String)> {
+    let (mut packages, mut is_below) = (Vec::new(), false);
     for line in transaction.replace("\n  ", " ").lines() {
-        if !line.starts_with(' ') {
-            is_removed = line.starts_with("Removing");
+        // dnf 4 adds a line in parentheses to the heading of conflicts.
+        if !line.starts_with([' ', '(']) {
+            is_below = line.starts_with(heading);
         } else if let ([name, _, version, ..], true) =
-            (&Vec::from_iter(line.split_whitespace())[..], is_removed)
+            (&Vec::from_iter(line.split_whitespace())[..], is_below)
         {
-            packages.push(format!("{name}-{}", version.trim_start_matches("0:")));
+            packages.push(((*name).to_owned(), version.trim_start_matches("0:").to_owned()));
         }
     }
     packages
@@ -162,6 +189,9 @@ mod tests {
     fn removals_are_read_from_a_transaction() {
         let transaction = "Removing:\n kernel-core noarch 0:1-1 l 0.0 B\nInstalling:\n kernel-core noarch \
             0:4-1 l 0.0 B\n\nTransaction Summary:\n Removing:  1 package\n";
-        assert_eq!(removed(transaction), ["kernel-core-1-1"]);
+        assert_eq!(
+            rows_below("Removing", transaction),
+            [("kernel-core".to_owned(), "1-1".to_owned())]
+        );
     }
 }
