@@ -11,6 +11,8 @@ use crate::host::{Host, Result};
 use crate::kubeadm::additions;
 
 const TIMESYNCD: &str = "/etc/systemd/timesyncd.conf.d/quorate.conf";
+const IGNORE: &str = "authselectmode ignore";
+const MINSANE: &str = "tos minsane 1";
 const BEGIN: &str = "# BEGIN quorate: spec.ntpServers";
 const END: &str = "# END quorate";
 
@@ -36,7 +38,7 @@ async fn with_servers(
         }
         for_chrony(&others)
     } else {
-        for_ntpd(&others, servers.len())
+        for_ntpd(&others)
     };
     Ok(edited(text, servers, setting))
 }
@@ -45,29 +47,24 @@ fn directives(text: &str) -> impl Iterator<Item = Vec<&str>> {
     text.lines().map(|line| line.split('#').next().unwrap_or_default().split_whitespace().collect())
 }
 
-/// By default chrony selects no plain server while its authenticated sources are unreachable. A mode
+/// By default chrony selects no plain server while its NTS sources are unreachable. A mode
 /// of the administrator stays.
 fn for_chrony(others: &str) -> Option<&'static str> {
     let is_authenticated = |words: &[&str]| {
         matches!(words, ["server" | "pool" | "peer", _, options @ ..]
-            if options.contains(&"nts") || options.contains(&"key"))
+            if options.contains(&"nts"))
     };
     let has_mode = directives(others).any(|words| words.first() == Some(&"authselectmode"));
-    (!has_mode && directives(others).any(|words| is_authenticated(&words)))
-        .then_some("authselectmode ignore")
+    (!has_mode && directives(others).any(|words| is_authenticated(&words))).then_some(IGNORE)
 }
 
-/// Debian's ntpsec sets no clock with fewer than three sources.
-fn for_ntpd(others: &str, servers: usize) -> Option<&'static str> {
+/// Debian's ntpsec sets no clock with fewer than three working sources.
+fn for_ntpd(others: &str) -> Option<&'static str> {
     let needed = |words: Vec<&str>| {
         let mut options = words.strip_prefix(&["tos"])?.iter();
         options.find(|word| **word == "minsane").and_then(|_| options.next()?.parse::<usize>().ok())
     };
-    directives(others)
-        .filter_map(needed)
-        .last()
-        .filter(|needed| *needed > servers)
-        .map(|_| "tos minsane 1")
+    directives(others).filter_map(needed).last().filter(|needed| *needed > 1).map(|_| MINSANE)
 }
 
 fn edited(text: &str, servers: &[String], setting: Option<&str>) -> String {
@@ -99,10 +96,15 @@ pub(super) async fn check(host: &dyn Host, goal: &TimeServers) -> Result<Finding
     let (wanted, mut drifts) = (shown(&goal.servers), Vec::new());
     for path in TimeServers::CONFIGS {
         let config = Shared::read(host, path).await?;
-        if !config.text.is_empty()
-            && config.text != with_servers(host, path, &config.text, &goal.servers).await?
-        {
+        let edited = with_servers(host, path, &config.text, &goal.servers).await?;
+        if !config.text.is_empty() && config.text != edited {
             drifts.push(Drift::new(format!("servers of quorate in {path}"), "others", &wanted));
+            let added = [IGNORE, MINSANE]
+                .into_iter()
+                .find(|it| edited.contains(it) && !config.text.contains(it));
+            drifts.extend(
+                added.map(|line| Drift::new(format!("`{line}` in {path}"), "missing", "added")),
+            );
             drifts.extend(config.announcement());
         }
     }
@@ -166,6 +168,6 @@ mod tests {
         assert_eq!(for_chrony(&format!("{ubuntu}authselectmode require")), None);
         assert_eq!(for_chrony("pool a iburst # nts\n"), None);
         let debian = "tos maxclock 11\ntos minclock 4 minsane 3\n";
-        assert_eq!([for_ntpd(debian, 2), for_ntpd(debian, 3)], [Some("tos minsane 1"), None]);
+        assert_eq!([for_ntpd(debian), for_ntpd("tos maxclock 11")], [Some("tos minsane 1"), None]);
     }
 }
