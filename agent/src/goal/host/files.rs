@@ -199,6 +199,14 @@ async fn terminate(host: &dyn Host, unit: &str) -> Result<()> {
     if !before.active() {
         return Ok(());
     }
+    // `RefuseManualStart` gives the same error, and such a service would stay down.
+    let show = ["show", "--property=CanStart,MainPID", "--", &format!("{unit}.service")];
+    let shown = host.output_of(&Command::new("systemctl", &show)).await?;
+    if shown.lines().any(|line| ["CanStart=no", "MainPID=0"].contains(&line)) {
+        return Err(HostError::Refused(
+            "its unit refuses a restart: remove `restart`, and reboot instead".to_owned(),
+        ));
+    }
     systemctl(host, "kill", unit).await?;
     for _ in 0..30 {
         let now = ServiceState::of(host, unit).await?;
