@@ -19,20 +19,28 @@ pub(crate) fn why_closed(budget: &PodDisruptionBudget) -> Option<String> {
         .then(|| format!("it needs {needed} healthy pods, and has {healthy}"))
 }
 
-/// Returns whether all pods of a budget are healthy, and an operator manages it. Such an operator
-/// usually moves its primary, or deletes the budget, once the node is cordoned.
+/// Returns whether all pods of a budget are healthy, and an operator manages it, which may make room.
 pub(crate) fn is_operated(budget: &PodDisruptionBudget) -> bool {
-    let is_healthy = budget.status.as_ref().is_some_and(|status| {
-        status.current_healthy >= status.expected_pods.max(status.desired_healthy)
-    });
     // The kinds of Kubernetes' own workloads have no dot in their group.
     let has_operator =
         budget.owner_references().iter().any(|owner| owner.api_version.contains('.'));
-    // Longhorn's and Zalando's have no owner.
+    yields(budget) || (has_operator && is_healthy(budget))
+}
+
+/// Returns whether that operator is known to move its primary, or to delete the budget, once the node
+/// is cordoned: those of Longhorn, Zalando and CloudNativePG.
+pub(crate) fn yields(budget: &PodDisruptionBudget) -> bool {
     let is_known = budget.name_any().starts_with("instance-manager-")
         || selected_by(budget, "spilo-role").is_some()
         || selected_by(budget, POSTGRES).is_some();
-    is_healthy && (has_operator || is_known)
+    is_known && is_healthy(budget)
+}
+
+fn is_healthy(budget: &PodDisruptionBudget) -> bool {
+    let status = budget.status.as_ref();
+    status.is_some_and(|status| {
+        status.current_healthy >= status.expected_pods.max(status.desired_healthy)
+    })
 }
 
 /// Returns whether a budget is that of a CloudNativePG primary without an instance on another node

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::Namespace;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::APIResource;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{APIGroup, APIResource};
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ObjectMeta, PostParams};
 use kube::{Api, Client};
 use quorate_proto::goal::ObjectId;
@@ -101,7 +101,14 @@ pub(crate) async fn named(client: &Client, name: &str) -> Result<Option<(ApiReso
         return Ok(Some(found));
     }
     let groups = client.list_api_groups().await?.groups;
-    for it in groups.iter().filter(|it| group.is_none_or(|group| it.name == group)) {
+    // kubectl also takes a version before the group, as in deployments.v1.apps.
+    let is_named = |found: &&APIGroup| {
+        let with_version = |name: &str| {
+            found.versions.iter().any(|it| name == format!("{}.{}", it.version, found.name))
+        };
+        group.is_none_or(|name| found.name == name || with_version(name))
+    };
+    for it in groups.iter().filter(is_named) {
         for version in it.preferred_version.iter().chain(&it.versions) {
             let listed = match client.list_api_group_resources(&version.group_version).await {
                 // An aggregated API that is down must not hide the resources after it.

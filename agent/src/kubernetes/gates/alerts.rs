@@ -62,13 +62,23 @@ pub(super) async fn read(prometheus: &Prometheus<'_>, pattern: &str) -> Result<R
         };
         return Ok(Reading::of(&Vec::from_iter(active.iter().map(why)), String::new));
     }
-    let rules = Rules::deserialize(prometheus.get("rules?type=alert&exclude_alerts=true").await?);
-    let rules = rules.map_err(|error| prometheus.refused(&format!("with no rules: {error}")))?;
-    let reading = judge(&rules, pattern, prometheus.now_s().await?)?;
+    let reading = judge(&rules(prometheus).await?, pattern, prometheus.now_s().await?)?;
     if matches!(reading, Reading::Closed(_)) {
         return Ok(reading);
     }
     Ok(prometheus.history().await?.objection().map_or(reading, Reading::Closed))
+}
+
+async fn rules(prometheus: &Prometheus<'_>) -> Result<Rules> {
+    let rules = Rules::deserialize(prometheus.get("rules?type=alert&exclude_alerts=true").await?);
+    rules.map_err(|error| prometheus.refused(&format!("with no rules: {error}")))
+}
+
+/// Returns whether any alerting rule is evaluated, without which the series ALERTS is always absent.
+pub(super) async fn are_possible(prometheus: &Prometheus<'_>) -> Result<bool> {
+    let groups = rules(prometheus).await?.groups.into_iter().flatten();
+    let mut rules = groups.flat_map(|group| group.rules.unwrap_or_default());
+    Ok(rules.any(|rule| rule.r#type == "alerting" && rule.health == "ok"))
 }
 
 fn judge(rules: &Rules, pattern: &str, now_s: f64) -> Result<Reading> {
@@ -100,8 +110,8 @@ fn whole(pattern: &str) -> Result<Regex> {
 }
 
 /// Splits a pattern at each `|` outside brackets, so that the rules of etcd cannot stand in for
-/// those of Ceph in `Ceph.*|etcd.*`.
-fn alternatives(pattern: &str) -> Vec<&str> {
+/// those of Ceph in `Ceph.*|etcd.*`. A group at its start counts too, as in `^(Ceph|etcd).*$`.
+fn alternatives(pattern: &str) -> Vec<String> {
     let (mut depth, mut is_escaped, mut is_class) = (0_usize, false, false);
     let separates = |letter: char| {
         match letter {
@@ -115,12 +125,22 @@ fn alternatives(pattern: &str) -> Vec<&str> {
         }
         false
     };
-    let parts = Vec::from_iter(pattern.split(separates).filter(|part| !part.is_empty()));
-    let group = pattern.strip_prefix('(').and_then(|rest| rest.strip_suffix(')'));
-    match group.filter(|inner| !inner.contains(['(', '?'])) {
-        Some(inner) => alternatives(inner),
-        None if parts.is_empty() => vec![pattern],
-        None => parts,
+    let parts = pattern.split(separates).filter(|part| !part.is_empty());
+    let parts = Vec::from_iter(parts.flat_map(without_first_group));
+    if parts.is_empty() { vec![pattern.to_owned()] } else { parts }
+}
+
+fn without_first_group(pattern: &str) -> Vec<String> {
+    let group =
+        pattern.trim_start_matches('^').strip_prefix('(').and_then(|rest| rest.split_once(')'));
+    match group.map(|(inner, rest)| (inner.trim_start_matches("?:"), rest)) {
+        Some((inner, rest))
+            if !inner.contains(['(', '?', '[', '\\'])
+                && !rest.starts_with(['?', '*', '+', '{']) =>
+        {
+            inner.split('|').map(|start| format!("{start}{rest}")).collect()
+        }
+        _ => vec![pattern.to_owned()],
     }
 }
 
@@ -143,7 +163,7 @@ mod tests {
         for pattern in ["etcd.*", "etcd(Up|Down)", "(?i)ETCD.*|.*DOWN", "etcd[|D]own|"] {
             assert_eq!(why_closed(pattern, &json!({}), 110.0), None, "{pattern}");
         }
-        for pattern in ["Ceph.*", "Ceph.*|etcd.*", "(Ceph.*|etcd.*)", "etcd"] {
+        for pattern in ["Ceph.*", "Ceph.*|etcd.*", "^(?:Ceph.*|etcd.*)$", "(Ceph|etcd).*", "etcd"] {
             assert!(why_closed(pattern, &json!({}), 110.0).is_some(), "{pattern}");
         }
     }

@@ -109,7 +109,8 @@ fn objection(test: &ObjectTest, object: &Value, now_s: i64) -> Option<String> {
     let condition = || {
         let name = test.condition.as_ref()?;
         let all = field(object, "status.conditions").and_then(Value::as_array);
-        let found = all.into_iter().flatten().find(|it| it["type"] == name.as_str());
+        let found =
+            all.into_iter().flatten().find(|it| text(&it["type"]).eq_ignore_ascii_case(name));
         let status = found.and_then(|it| it["status"].as_str()).unwrap_or("missing");
         (status != "True").then(|| format!("the condition {name} {status}"))
     };

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{Reading, sample};
+use super::{Reading, alerts, sample};
 use crate::host::{ApiServer, Command, Host, HostError, Result};
 
 /// Two scrapes at the default interval, which a rate needs.
@@ -66,9 +66,12 @@ impl Prometheus<'_> {
         if matches!(reading, Reading::Closed(_)) {
             return Ok(reading);
         }
+        let mut words = query.split(|letter: char| !letter.is_alphanumeric() && letter != '_');
+        if words.clone().any(|word| word == "ALERTS") && !alerts::are_possible(self).await? {
+            return Ok(Reading::Closed("Prometheus evaluates no alerting rule".to_owned()));
+        }
         let history = self.history().await?;
         // The series of a server that only receives samples are evidence by themselves.
-        let mut words = query.split(|letter: char| !letter.is_alphanumeric() && letter != '_');
         if history == History::None && !words.any(|word| OF_ABSENCE.contains(&word)) {
             return Ok(reading);
         }
@@ -130,7 +133,11 @@ fn data(answer: &str) -> Result<Value, String> {
     // Thanos and remote reads warn of a partial result. The other warnings are about the query.
     let warnings = answer.get("warnings").and_then(Value::as_array).into_iter().flatten();
     let partial = warnings.filter_map(Value::as_str).find(|text| !text.starts_with("PromQL"));
-    if let Some(problem) = error.or(partial) {
+    // VictoriaMetrics has a field for that.
+    let is_partial = answer.get("isPartial") == Some(&Value::Bool(true));
+    if let Some(problem) =
+        error.or(partial).or_else(|| is_partial.then_some("with a partial result"))
+    {
         return Err(format!("{problem:.200}"));
     }
     answer.get_mut("data").map(Value::take).ok_or_else(|| "unlike Prometheus".to_owned())
@@ -189,6 +196,7 @@ mod tests {
     fn partial_result_is_unknown() {
         let with = |warning| data(&format!(r#"{{"data":{{}},"warnings":["{warning}"]}}"#));
         assert!(with("No StoreAPIs matched for this query").is_err());
+        assert!(data(r#"{"data":{},"isPartial":true}"#).is_err());
         assert!(with("PromQL info: metric might not be a counter").is_ok());
     }
 }

@@ -15,7 +15,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::host::{Host, Result};
-use crate::kubernetes::{Pages, SYSTEM, all, full_name, namespaced, nodes, pods};
+use crate::kubernetes::{Pages, SYSTEM, all, budgets, full_name, namespaced, nodes, pods};
 
 /// No further page is requested after this time.
 const READING_MS: u64 = 24_000;
@@ -38,7 +38,16 @@ pub(crate) async fn objects(host: &dyn Host) -> Result<Objects> {
     let nodes = Pages::of(all(host).await?, ListParams::default());
     let (nodes, has_nodes) = reader.read(nodes, |one| Some(node(one))).await?;
     let budgets = Pages::of(all(host).await?, ListParams::default());
-    let (budgets, has_budgets) = reader.read(budgets, budget).await?;
+    let keep =
+        |one: &PodDisruptionBudget| Some((budget(one), budgets::yields(one).then(|| one.clone())));
+    let (all_budgets, has_budgets) = reader.read(budgets, keep).await?;
+    let mut budgets = Vec::new();
+    for (budget, yielding) in all_budgets {
+        match yielding {
+            Some(yielding) if !budgets::lacks_standby(host, &yielding).await? => {}
+            _ => budgets.push(budget),
+        }
+    }
     let others = Pages::of(all(host).await?, ListParams::default());
     let (others, has_pods) = reader.read(others, |one| pod(one).filter(|it| !it.is_dns)).await?;
     pods.extend(others);
@@ -145,15 +154,11 @@ fn problem(container: &ContainerStatus) -> Option<String> {
     (!is_usual).then(|| message(texts))
 }
 
-fn budget(budget: &PodDisruptionBudget) -> Option<Budget> {
+fn budget(budget: &PodDisruptionBudget) -> Budget {
     let status = budget.status.clone().unwrap_or_default();
     let [pods, allowed] =
         [status.expected_pods, status.disruptions_allowed].map(|it| it.unsigned_abs().into());
-    (!crate::kubernetes::budgets::is_operated(budget)).then(|| Budget {
-        name: full_name(budget),
-        pods,
-        allowed,
-    })
+    Budget { name: full_name(budget), pods, allowed }
 }
 
 fn resources(quantities: Option<&BTreeMap<String, Quantity>>) -> Resources {

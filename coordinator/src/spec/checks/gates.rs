@@ -234,14 +234,10 @@ impl Entry {
 
     /// Reports the syntax of other tools, with which a gate would never close, or never open.
     fn check_syntax(&self, path: &str, report: &mut Report) {
-        let is_glob = |it: &str| {
-            let mut stars = it.match_indices('*');
-            stars.any(|(at, _)| !it.get(..at).is_some_and(|it| it.ends_with(['.', ']', ')'])))
-        };
         let mistakes = [
             (
                 "alert",
-                self.alert.as_deref().filter(|it| is_glob(it)),
+                self.alert.as_deref().filter(|it| query::is_glob(it)),
                 "write a regular expression for the whole name, such as Ceph.*",
             ),
             (

@@ -132,7 +132,9 @@ impl Files {
             if let Some(writer) = writers.get(target.as_str()) {
                 let message =
                     format!("{writer} also writes {target}, so each would undo the other");
-                report.error(&field("path"), message, "remove one of them");
+                report.correct(&field("path"), message, "remove one of them");
+                // A repair must not write it.
+                continue;
             }
             let is_hook = is_hook(target, &field("path"), report);
             let is_secret = entry.secret == Some(true);
@@ -248,7 +250,7 @@ fn check_script(content: &[u8], path: &str, report: &mut Report) {
     } else if unmarked.is_some() {
         let message = "the hook starts with a byte order mark, which hides its first line";
         // /bin/sh then runs it, and may end with 0 where its own interpreter would not.
-        let report_it = if first == b"#!/bin/sh" { Report::warn } else { Report::error };
+        let report_it = if first == b"#!/bin/sh" { Report::warn } else { Report::correct };
         report_it(report, path, message, "save it as UTF-8 without that mark");
     }
 }

@@ -18,6 +18,8 @@ fn mistakes_are_explained() {
         (gate("name: a, resource: sts, field: '{.status}', is: 1"), "spec.updates.gates[0].field"),
         (gate("name: a, alert: Ceph*, prometheus: a/b:1"), "spec.updates.gates[0].alert"),
         (gate("name: a, resource: sts, field: a, is: '>1'"), "spec.updates.gates[0].is"),
+        (gate("name: a, resource: sts, condition: ready"), "spec.updates.gates[0].condition"),
+        (gate("use: rook, selector: 'app: db'"), "spec.updates.gates[0].selector"),
         (gate("use: rook, query: up"), "spec.updates.gates[0].query"),
         (gate("use: rook, for: soon"), "spec.updates.gates[0].for"),
         (gate("name: a, alert: Ceph.*"), "spec.updates.gates[0]"),
@@ -86,6 +88,11 @@ fn query_that_cannot_open_or_close_is_rejected() {
         ("count(up == 0) == 0", ""),
         ("count(up == 0)", "is: 0"),
         ("health == 0", "is: 1"),
+        ("count(up == 0) or vector(0) == 0", ""),
+        ("sum(up == bool 0)", ""),
+        ("sum(ALERTS) == 0", ""),
+        (r#"absent(ALERTS{alertname="Ceph.*"})"#, ""),
+        (r#"absent(ALERTS{alertstate="Firing"})"#, ""),
     ];
     let cases = cases.map(|(text, more)| (query(text, more), "spec.updates.gates[0].query"));
     assert_snapshot!(messages(Severity::Error, &cases));
@@ -94,7 +101,12 @@ fn query_that_cannot_open_or_close_is_rejected() {
 #[test]
 fn query_that_can_do_both_is_accepted() {
     for (text, more, warnings) in [
-        ("health == 0", "", 0),
+        ("max(health) == 0", "", 0),
+        ("(count(up == 0) or vector(0)) == 0", "", 0),
+        ("up == 1", "", 1),
+        ("ALERTS", "", 1),
+        (r"min(up{a=~`b\.c`}) == 1", "", 1),
+        ("sum(up) < 1_000", "", 1),
         ("health == bool 0", "is: 1", 0),
         ("count(up == 0) or vector(0)", "is: 0", 0),
         ("count(up) >= 3", "is: [3, 4]", 0),

@@ -22,15 +22,21 @@ impl Check<'_> {
             let remark = "; a drain waits until its operator makes room";
             questions.push((Inquiry::OperatedBudgets, Grade::Warning, remark));
         }
+        let mut has_longhorn = false;
         for (inquiry, grade, remark) in questions {
             for item in self.ask("budgets", None, inquiry).await {
-                // Longhorn deletes these itself once their node is cordoned.
-                if let Item::Closed { name, why } = item
-                    && !name.contains("/instance-manager-")
-                {
+                let Item::Closed { name, why } = item else { continue };
+                if name.contains("/instance-manager-") {
+                    has_longhorn = true;
+                } else {
                     self.add("budgets", grade, format!("{name} allows no eviction: {why}{remark}"));
                 }
             }
+        }
+        if has_longhorn {
+            let message = "Longhorn deletes its budget for a cordoned node, unless that has the last \
+                           replica of a volume";
+            self.add("budgets", Grade::Warning, message.to_owned());
         }
         self.otherwise("budgets", "each PodDisruptionBudget allows an eviction".to_owned());
     }

@@ -29,9 +29,55 @@ impl Entry {
         if matches!(resource.as_deref(), Some("secret" | "secrets" | "secrets.v1")) {
             report.correct(&field("resource"), "a gate reads no Secrets", "test another object");
         }
+        self.check_selection(path, report);
         if self.prometheus.as_deref().is_some_and(names_service) {
             let message = "nodes usually cannot resolve the names of Services";
             report.warn(&field("prometheus"), message, "write NAMESPACE/NAME:PORT");
+        }
+    }
+
+    /// Reports spellings of other tools that select no object, or a condition that none has.
+    fn check_selection(&self, path: &str, report: &mut Report) {
+        const WITHOUT_READY: [&str; 9] = [
+            "sts",
+            "statefulset",
+            "statefulsets",
+            "ds",
+            "daemonset",
+            "daemonsets",
+            "deploy",
+            "deployment",
+            "deployments",
+        ];
+        let resource = self.resource.as_deref().unwrap_or_default().to_lowercase();
+        let is_workload = WITHOUT_READY.contains(&resource.trim_end_matches(".apps"));
+        let given = |text: &'_ Option<String>, marks: &[char]| {
+            text.clone().filter(|text| text.contains(marks))
+        };
+        let mistakes = [
+            ("resource", given(&self.resource, &[',', ' ']), "write one gate for each resource"),
+            ("object", given(&self.object, &['*', ',']), "write one name, or use selector"),
+            (
+                "selector",
+                given(&self.selector, &['*', ':', '{']),
+                "write it as for kubectl, such as app=db",
+            ),
+            (
+                "condition",
+                self.condition
+                    .clone()
+                    .filter(|name| is_workload && name.eq_ignore_ascii_case("Ready")),
+                "only pods have it: write `field: status.readyReplicas` with `is`, or status.numberUnavailable for a DaemonSet",
+            ),
+        ];
+        for (field, text, hint) in mistakes {
+            if let Some(text) = text {
+                report.correct(
+                    &format!("{path}.{field}"),
+                    format!("with {text:?} the gate never opens"),
+                    hint,
+                );
+            }
         }
     }
 
@@ -114,6 +160,7 @@ fn check_alert(alert: &str, path: &str, report: &mut Report) {
     // Braces repeat a character, as in a{1,3}, and list no alternatives.
     let has_braces = pattern.split('{').skip(1).any(|rest| rest.starts_with(char::is_alphabetic))
         && !pattern.contains("\\p{");
+    let matches_watchdog = query::matches(&pattern, "Watchdog");
     let is_of_other_tools = pattern.starts_with(['/', '!', '+'])
         || pattern.contains(['=', '"'])
         || pattern.contains("(?!");
@@ -121,9 +168,12 @@ fn check_alert(alert: &str, path: &str, report: &mut Report) {
         || is_list
         || has_braces
         || is_of_other_tools
-        || !query::is_regex(&pattern)
+        || matches_watchdog.is_none()
     {
         report.correct(path, format!("{pattern:?} matches the name of no alert"), HINT);
+    } else if matches_watchdog == Some(true) {
+        let message = "the pattern matches Watchdog, which kube-prometheus always fires";
+        report.warn(path, message, "name the alerts to wait for, not those to ignore");
     } else if pattern.contains(' ') && !pattern.contains(['(', '[']) {
         report.warn(path, format!("{pattern:?} matches only names with a space"), HINT);
     }
