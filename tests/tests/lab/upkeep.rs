@@ -80,6 +80,8 @@ fn cluster_with_storage_is_kept_up_unattended() {
 
 fn machines() -> Cluster {
     let cluster = Cluster { lab: lab() };
+    // `lab up` serves only an archive that has been built.
+    let helm = cluster.lab.lab(&["helm"]);
     cluster.lab.start_unenrolled(&NODES, &[WITH_DNF_5]);
     cluster.lab.must("enrol", &NODES);
     fs::copy(cluster.lab.specify(&NODES), cluster.spec()).unwrap();
@@ -90,7 +92,7 @@ fn machines() -> Cluster {
     let add = ADD_REPOSITORIES.replace("--add-repo ", "addrepo --from-repofile=");
     cluster.in_node(WITH_DNF_5, &format!("{add} && systemctl disable --now firewalld"));
     FILES.into_iter().for_each(|(name, content)| write(&cluster, name, content));
-    let settings = format!("  helm: {}{SETTINGS}  nodes:\n", cluster.lab.lab(&["helm"]));
+    let settings = format!("  helm: {helm}{SETTINGS}  nodes:\n");
     cluster.edit(&[
         RPM_REPOSITORY,
         ("endpoint: {host: 10.77.0.10,", "endpoint: {host: 10.77.0.100,"),
