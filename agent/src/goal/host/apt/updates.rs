@@ -17,7 +17,9 @@ const DEADLINE: Duration = Duration::from_hours(1);
 
 pub(super) async fn pending(host: &dyn Host) -> Result<Vec<PendingUpdate>> {
     // It leaves out held packages, and those whose update would remove others.
-    let trial = Command::new("apt-get", &["--simulate", "--with-new-pkgs", "upgrade"]);
+    // apt takes the executor's mount namespace for a chroot, where it includes all phased updates.
+    let no_chroot = "--option=Dir::Bin::ischroot=/bin/false";
+    let trial = Command::new("apt-get", &[no_chroot, "--simulate", "--with-new-pkgs", "upgrade"]);
     let trial = with_sources(host, trial.within(Duration::from_secs(120))).await?;
     let mut updates = parse_simulation(&host.output_of(&trial).await?);
     let listed = all_packages(host).await?;

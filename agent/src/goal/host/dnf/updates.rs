@@ -57,12 +57,16 @@ pub(super) async fn displaced(
     host: &dyn Host,
     updates: &[PendingUpdate],
 ) -> Result<Vec<String>> {
-    let kernels = updates.iter().map(|update| update.name.as_str());
-    let kernels = Vec::from_iter(kernels.filter(|name| name.starts_with(KERNEL)));
+    let kernels = updates.iter().filter(|update| update.name.starts_with(KERNEL));
+    let kernels =
+        Vec::from_iter(kernels.map(|kernel| format!("{}-{}", kernel.name, kernel.version)));
     if kernels.is_empty() {
         return Ok(Vec::new());
     }
-    let removed = rows_below("Removing", &trial(dnf, host, &kernels).await?);
+    let removed = rows_below(
+        "Removing",
+        &trial(dnf, host, &Vec::from_iter(kernels.iter().map(String::as_str))).await?,
+    );
     Ok(removed.into_iter().map(|(name, version)| format!("{name}-{version}")).collect())
 }
 
