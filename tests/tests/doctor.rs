@@ -1,5 +1,6 @@
 //! Diagnoses of a simulated cluster, whose evidence the tests change.
 
+mod outcomes;
 mod survey;
 
 use std::collections::BTreeMap;

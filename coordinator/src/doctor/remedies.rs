@@ -110,7 +110,7 @@ fn subject_of(cause: Cause, of_symptom: &str) -> String {
         (DNS, &[Cause::DnsWithoutPods, Cause::DnsDown]),
         ("the certificate authority", &[Cause::ForeignAuthority]),
         ("the pod network", &[Cause::CniForeign]),
-        ("", &[Cause::SettingsDiffer, Cause::EndpointUnreachable]),
+        ("", &[Cause::SettingsDiffer, Cause::EndpointUnreachable, Cause::ObjectMissing]),
     ];
     let fixed = FIXED.iter().find(|(_, causes)| causes.contains(&cause));
     fixed.map_or(of_symptom, |(subject, _)| subject).to_owned()

@@ -46,6 +46,7 @@ const HARDWARE: &str = "quorate cannot change power, cables or hardware";
 const NETWORK: &str = "the network, and firewall rules of others, are not quorate's to change";
 const SYSTEM: &str = "this part of the operating system is not quorate's to change";
 const CHOICE: &str = "a choice between copies of the data can lose writes";
+const OF_OTHERS: &str = "quorate changes no object of others";
 const INTENDED: &str = "only a person knows whether that is intended";
 
 impl Signature {
@@ -600,4 +601,48 @@ table! {
             "run `quorate plan`, which prints the whole reason and what to do")
             .severity(Warning)
             .manual(NOT_HELPED);
+    PodsDoNotStart "pods-do-not-start"
+        => row("the node starts no sandbox for a pod",
+            "read the message above, and `quorate logs NODE containerd`")
+            .repaired(&[RestartNetwork]);
+    PluginMissing "plugin-missing"
+        => row("the CNI plugin {} is missing, so the node starts no pod",
+            "delete the pod of the network plugin on this node, whose successor copies its own \
+             program; for the standard ones, reinstall the package kubernetes-cni")
+            .repaired(&[RestartNetwork]);
+    RuntimeProgramMissing "runtime-program-missing"
+        => row("the program {} is missing, so the node starts no pod",
+            "reinstall the package of containerd or runc on the node, with `apt-get install \
+             --reinstall` or `dnf reinstall`")
+            .manual(SYSTEM);
+    RuntimeHangs "runtime-hangs"
+        => row("{} is running, but does not answer",
+            "run `systemctl restart containerd` on the node, which keeps its pods")
+            .repaired(&[Restart]);
+    RuntimeDatabaseDamaged "runtime-database-damaged"
+        => row("the database meta.db of containerd is damaged",
+            "if the node can fetch its images again, run `systemctl stop kubelet containerd && mv \
+             /var/lib/containerd /var/lib/containerd.damaged && reboot` there, then `quorate apply`")
+            .manual("only a person knows whether the images of the node can be fetched again");
+    WebhookDown "webhook-down"
+        => row("a webhook of {} does not answer, so the API rejects what it checks",
+            "start its server; if that is gone, run `kubectl delete {}`")
+            .manual(OF_OTHERS);
+    ApiServiceDown "api-service-down"
+        => row("the APIService {} is unavailable, so API discovery fails and no namespace can be deleted",
+            "start its server; if that is gone, run `kubectl delete apiservice {}`")
+            .manual(OF_OTHERS);
+    ControllerIdle "controller-idle"
+        => row("no {} is leading",
+            "read its log on the control planes with `quorate logs`")
+            .manual(NOT_HELPED);
+    ObjectMissing "object-missing"
+        => row("the object {} of kubeadm is missing",
+            "run `quorate apply`, which creates it again")
+            .repaired(&[Settings]);
+    SysctlOverridden "sysctl-overridden"
+        => row("a file sets a kernel parameter to a value with which Kubernetes does not work",
+            "remove that line on the node, then run `quorate apply`")
+            .severity(Warning)
+            .manual(SYSTEM);
 }

@@ -66,6 +66,7 @@ pub struct Evidence {
     pub updaters: Option<Vec<String>>,
     /// When the key of each package source ends, in seconds since 1970; `None` for never.
     pub package_keys: BTreeMap<String, Option<i64>>,
+    pub outcomes: super::Outcomes,
     /// Why parts of the evidence are missing.
     pub missing: Vec<String>,
 }

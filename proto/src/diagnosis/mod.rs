@@ -5,6 +5,7 @@ mod causes;
 mod evidence;
 mod folders;
 mod objects;
+mod outcomes;
 mod practices;
 mod remedies;
 mod survey;
@@ -16,6 +17,7 @@ pub use evidence::{
 };
 pub use folders::RestrictedFolder;
 pub use objects::{Budget, NodeObject, Objects, PodObject, Resources};
+pub use outcomes::{Malfunction, Outcomes};
 pub use practices::{Practice, Recommendation};
 pub use remedies::{Remedy, Treatment};
 use serde::Serialize;
@@ -38,6 +40,9 @@ impl Cause {
     pub fn in_output<'a>(lines: impl IntoIterator<Item = &'a str>) -> Option<Self> {
         let lines: Vec<&str> = lines.into_iter().collect();
         let contains = |fragment: &&str| lines.iter().any(|line| line.contains(fragment));
+        if lines.iter().any(|line| lacks_watches(line)) {
+            return Some(Self::InotifyLimits);
+        }
         Self::ALL.iter().copied().find(|cause| {
             let Signature { output, any_output, .. } = cause.row();
             (!output.is_empty() && output.iter().all(contains)) || any_output.iter().any(contains)
@@ -47,12 +52,28 @@ impl Cause {
     /// Returns the cause that a line in the log of a failing component shows.
     pub fn in_log(line: &str) -> Option<Self> {
         let matches = |cause: &Self| cause.row().log.iter().any(|text| line.contains(text));
+        if lacks_watches(line) {
+            return Some(Self::InotifyLimits);
+        }
         Self::ALL.iter().copied().find(matches)
+    }
+
+    /// Does the same for a known component. A signature counts only for the components that it is
+    /// about: containerd has the same database library as etcd.
+    pub fn in_log_of(component: &str, line: &str) -> Option<Self> {
+        const OF_ETCD: [Cause; 3] =
+            [Cause::EtcdDamaged, Cause::MemberRemoved, Cause::LearnerMarkLeft];
+        let cause = Self::in_log(line)?;
+        if cause == Self::EtcdDamaged && component == "containerd" {
+            return Some(Self::RuntimeDatabaseDamaged);
+        }
+        (component == "etcd" || !OF_ETCD.contains(&cause)).then_some(cause)
     }
 
     /// Returns whether it ends a component at its start. The lines of others may be old, or effects.
     pub fn is_fatal(self) -> bool {
-        const FATAL: [Cause; 11] = [
+        const FATAL: [Cause; 12] = [
+            Cause::RuntimeDatabaseDamaged,
             Cause::UnknownFlag,
             Cause::UnknownFeatureGate,
             Cause::ConfigInvalid,
@@ -73,6 +94,11 @@ impl Cause {
         let Signature { text, remedy, .. } = self.row();
         format!("{text}: {remedy}")
     }
+}
+
+/// The kernel reports a lack of inotify watches as a lack of space.
+fn lacks_watches(line: &str) -> bool {
+    line.contains("inotify") && line.contains("o space left on device")
 }
 
 #[cfg(test)]
@@ -153,6 +179,22 @@ mod tests {
             let is_ordered = cause.row().remedies.is_sorted_by_key(strong);
             assert!(is_ordered || *cause == Cause::NodeNotJoined, "{cause}");
         }
+    }
+
+    #[test]
+    fn signature_counts_only_for_its_component() {
+        let of = |component| Cause::in_log_of(component, "go.etcd.io/bbolt.(*freelist).read");
+        let expected = [Some(Cause::EtcdDamaged), Some(Cause::RuntimeDatabaseDamaged), None];
+        assert_eq!(["etcd", "containerd", "kube-system/cache"].map(of), expected);
+    }
+
+    #[test]
+    fn lack_of_watches_is_no_full_disk() {
+        let line = "inotify_add_watch /sys/fs/cgroup: no space left on device";
+        assert_eq!(
+            [Cause::in_log(line), Cause::in_output([line])],
+            [Some(Cause::InotifyLimits); 2]
+        );
     }
 
     #[test]

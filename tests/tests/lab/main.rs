@@ -41,6 +41,7 @@ mod monitoring;
 mod node_local;
 mod observer;
 mod offline;
+mod outcomes;
 mod pairs;
 mod parts;
 mod production;

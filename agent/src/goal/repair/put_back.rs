@@ -71,7 +71,9 @@ pub(super) async fn failure(
 ) -> Option<(Cause, String)> {
     let log = observe::log_of(host, component.id(), components::is_pod(component, node)).await;
     // Without a log, the change is a trial.
-    let fatal = |line: String| Some((Cause::in_log(&line).filter(|cause| cause.is_fatal())?, line));
+    let fatal = |line: String| {
+        Some((Cause::in_log_of(component.id(), &line).filter(|cause| cause.is_fatal())?, line))
+    };
     log.unwrap_or_default().into_iter().rev().find_map(fatal)
 }
 

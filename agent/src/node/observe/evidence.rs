@@ -8,8 +8,8 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use quorate_proto::diagnosis::{
-    Component, Disk, DnsAnswer, DnsProbes, EtcdEvidence, Evidence, Link, ManifestFile, Probes,
-    RunState,
+    Component, Disk, DnsAnswer, DnsProbes, EtcdEvidence, Evidence, Link, Malfunction, ManifestFile,
+    Outcomes, Probes, Readiness, RunState,
 };
 use quorate_proto::metrics::Histogram;
 use quorate_proto::{Divergence, plain};
@@ -17,7 +17,7 @@ use serde_json::Value;
 
 use super::etcd::{self, EtcdMetrics, whole};
 use super::servers::{Servers, readiness};
-use super::{logs, needrestart, package_keys};
+use super::{logs, needrestart, outcomes, package_keys, runtime, updaters};
 use crate::host::redacted;
 use crate::host::{Command, Comparison, Host, HostError, Result, within};
 use crate::kubeadm::MANIFESTS;
@@ -41,14 +41,26 @@ const QUERIES: usize = 4;
 const DEADLINE: Duration = Duration::from_secs(3);
 /// Enough for some gigabytes. Backups compare larger databases.
 const HASH_DEADLINE: Duration = Duration::from_secs(5);
+const OUTCOMES_DEADLINE: Duration = Duration::from_secs(5);
 
 /// Examines the node. It takes a few seconds, and some twenty short programs.
 pub(crate) async fn examine(host: &dyn Host, probes: &Probes) -> Evidence {
     let (mut evidence, probed) =
         tokio::join!(of_machine(host).boxed(), probe(host, probes).boxed());
-    let Evidence { api_server, endpoint, etcd, diverged, served, ports, dns, missing, .. } = probed;
+    let Evidence {
+        api_server,
+        endpoint,
+        etcd,
+        diverged,
+        served,
+        ports,
+        dns,
+        outcomes,
+        missing,
+        ..
+    } = probed;
     evidence.missing.extend(missing);
-    Evidence { api_server, endpoint, etcd, diverged, served, ports, dns, ..evidence }
+    Evidence { api_server, endpoint, etcd, diverged, served, ports, dns, outcomes, ..evidence }
 }
 
 /// Returns a part of the evidence, or notes why it is missing.
@@ -95,7 +107,7 @@ async fn of_machine(host: &dyn Host) -> Evidence {
         disks: or_note(disks(host).await, &mut missing),
         links: or_note(links(host).await, &mut missing),
         restarted: or_note(needrestart::restarted(host).await.map(Some), &mut missing),
-        updaters: or_note(super::updaters::timers(host).await.map(Some), &mut missing),
+        updaters: or_note(updaters::timers(host).await.map(Some), &mut missing),
         package_keys: or_note(package_keys::ends_s(host).await, &mut missing),
         cni: cni.iter().map(|file| plain(file).into_owned()).collect(),
         missing,
@@ -111,8 +123,9 @@ async fn probe(host: &dyn Host, probes: &Probes) -> Evidence {
     for &port in probes.ports.iter().take(Probes::MOST) {
         ports.push(host.port_state(port).map(move |state| (port, state)));
     }
-    let (api_server, endpoint, etcd, diverged, served, ports, dns) = tokio::join!(
-        readiness(host, servers.api_server.as_deref()),
+    let ((api_server, of_cluster), of_runtime, endpoint, etcd, diverged, served, ports, dns) = tokio::join!(
+        of_api(host, servers.api_server.as_deref()).boxed(),
+        runtime::malfunctions(host).boxed(),
         readiness(host, servers.endpoint.as_deref()),
         of_etcd(host, servers.etcd),
         diverged(host).boxed(),
@@ -122,6 +135,9 @@ async fn probe(host: &dyn Host, probes: &Probes) -> Evidence {
     );
     let (served, ports) = (or_note(served, &mut missing), ports.into_iter().collect());
     let diverged = or_note(diverged, &mut missing);
+    let mut outcomes = Outcomes::default();
+    outcomes.machine = or_note(of_runtime, &mut missing);
+    outcomes.cluster = or_note(of_cluster, &mut missing);
     Evidence {
         api_server,
         endpoint,
@@ -130,9 +146,27 @@ async fn probe(host: &dyn Host, probes: &Probes) -> Evidence {
         served,
         ports,
         dns,
+        outcomes,
         missing,
         ..Evidence::default()
     }
+}
+
+/// Returns the readiness of the node's API server and, if it is ready, what the cluster fails to do.
+async fn of_api(
+    host: &dyn Host,
+    server: Option<&str>,
+) -> (Option<Readiness>, Result<Option<Vec<Malfunction>>>) {
+    let readiness = readiness(host, server).await;
+    if readiness.as_ref().is_none_or(|readiness| readiness.problem.is_some()) {
+        return (readiness, Ok(None));
+    }
+    let late = || {
+        let why = "the API has not shown in time whether pods are admitted and started; a webhook may hang";
+        Err(HostError::WaitTimeout(why.to_owned()))
+    };
+    let found = within(host, OUTCOMES_DEADLINE, outcomes::malfunctions(host)).await;
+    (readiness, found.unwrap_or_else(late).map(Some))
 }
 
 /// Compares the hashes of all members if the node's own one leads, so that each is read once.

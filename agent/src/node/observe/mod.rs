@@ -7,7 +7,9 @@ mod measure;
 mod metrics;
 mod needrestart;
 mod objects;
+mod outcomes;
 mod package_keys;
+mod runtime;
 mod servers;
 #[cfg(test)]
 mod tests;

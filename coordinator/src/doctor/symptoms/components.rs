@@ -78,10 +78,10 @@ fn is_unwell(cluster: Cluster<'_>, node: &NodeSpec, evidence: &Evidence, part: P
 fn state(component: &Component, part: Part, is_unwell: bool) -> Option<Symptom> {
     let Component { name, state, log } = component;
     let symptom = match state {
-        RunState::Running if is_unwell => in_log(log.iter().rev().take(RECENT), part)?,
+        RunState::Running if is_unwell => in_log(name, log.iter().rev().take(RECENT), part)?,
         RunState::Running => return None,
         RunState::Stopped => Symptom::new(Cause::ServiceStopped, part, High, "it is inactive"),
-        RunState::Exited => in_log(log.iter().rev(), part).unwrap_or_else(|| {
+        RunState::Exited => in_log(name, log.iter().rev(), part).unwrap_or_else(|| {
             let own = log.iter().rev().find(|line| !line.contains(" systemd["));
             // A unit can fail before its program starts.
             let own = own.or_else(|| log.iter().rev().find(|line| line.contains("status=")));
@@ -96,11 +96,12 @@ fn state(component: &Component, part: Part, is_unwell: bool) -> Option<Symptom> 
 
 /// Returns the symptom of the first line that has the signature of a cause.
 pub(super) fn in_log<'a>(
+    component: &str,
     mut lines: impl Iterator<Item = &'a String>,
     part: Part,
 ) -> Option<Symptom> {
     lines.find_map(|line| {
-        let cause = Cause::in_log(line).filter(|cause| !OF_PODS.contains(cause))?;
+        let cause = Cause::in_log_of(component, line).filter(|cause| !OF_PODS.contains(cause))?;
         let confidence = if cause.is_fatal() { High } else { Medium };
         Some(Symptom::new(cause, part, confidence, quoted(line)))
     })

@@ -5,6 +5,7 @@ mod endpoint;
 mod etcd;
 mod machines;
 mod network;
+mod outcomes;
 mod pods;
 mod settings;
 mod survey;
@@ -27,6 +28,7 @@ pub(super) fn of(cluster: Cluster<'_>) -> Vec<Symptom> {
         for topic in [components::add, etcd::add, wrong_data::add, endpoint::add, pods::add] {
             topic(cluster, &mut symptoms);
         }
+        outcomes::add(cluster, &mut symptoms);
     }
     settings::add(cluster, &mut symptoms);
     survey::add(cluster, &mut symptoms);

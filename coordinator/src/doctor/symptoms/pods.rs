@@ -60,7 +60,7 @@ fn nodes(cluster: Cluster<'_>, objects: &Objects, found: &mut Vec<Symptom>) {
             continue;
         };
         if let Some(why) = &object.not_ready {
-            let known = Cause::in_log(why).map(|cause| symptom(cause, Medium, why));
+            let known = Cause::in_log_of("kubelet", why).map(|cause| symptom(cause, Medium, why));
             found.push(known.unwrap_or_else(|| symptom(Cause::NodeNotReady, Low, why)));
         }
         let is_back = object.not_ready.is_none() && cluster.observed.facts(&node.name).is_some();
@@ -102,9 +102,9 @@ fn failing_pod(cluster: Cluster<'_>, pod: &PodObject) -> Option<Symptom> {
     };
     let evidence = format!("{}: {problem}", pod.name);
     let lines = logs.filter(|log| log.pod == pod.name).flat_map(|log| log.log.iter().rev());
-    let of_status =
-        Cause::in_log(problem).map(|cause| Symptom::new(cause, part, Medium, &evidence));
-    let known = of_status.or_else(|| in_log(lines, part));
+    let of_status = Cause::in_log_of(&pod.name, problem)
+        .map(|cause| Symptom::new(cause, part, Medium, &evidence));
+    let known = of_status.or_else(|| in_log(&pod.name, lines, part));
     let symptom =
         known.unwrap_or_else(|| Symptom::new(Cause::SystemPodFails, part, Medium, evidence));
     let symptom = Symptom { is_of_workload: part == Part::Addons, ..symptom };

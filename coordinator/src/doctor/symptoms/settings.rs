@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_proto::diagnosis::{Cause, RunState, Severity};
-use quorate_proto::goal::{EtcdGoal, Interruption, Material};
+use quorate_proto::goal::{EtcdGoal, Interruption, Kind, Material};
 use quorate_proto::{Drift, Finding, Goal};
 
 use crate::doctor::Cluster;
@@ -31,6 +31,14 @@ pub(super) fn add(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
     };
     for (step, finding) in &cluster.gathered.differences {
         match &finding.without_secrets() {
+            Finding::Drifted(drifts) if missing(step, drifts).next().is_some() => {
+                found.extend(missing(step, drifts));
+            }
+            Finding::Refused { .. } if step.goal.kind() == Kind::Sysctls => {
+                let overridden =
+                    |why: &str| Symptom::new(Cause::SysctlOverridden, Part::PodNetwork, High, why);
+                found.extend(finding.refusals().map(|why| overridden(why).on(&step.id.node)));
+            }
             Finding::Drifted(drifts) => {
                 found.extend(difference(cluster, step, drifts).filter(is_news));
             }
@@ -40,6 +48,18 @@ pub(super) fn add(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
             Finding::Satisfied | Finding::Unknown { .. } => {}
         }
     }
+}
+
+/// Returns the objects that kube-proxy and CoreDNS lack. Each is a cause, and no effect of the network.
+fn missing<'a>(step: &'a Step, drifts: &'a [Drift]) -> impl Iterator<Item = Symptom> + 'a {
+    // Without its Deployment, CoreDNS has a symptom of its own.
+    let is_object =
+        |drift: &&Drift| drift.found == "missing" && !drift.what.starts_with("Deployment ");
+    let objects = drifts.iter().filter(|_| step.goal.kind() == Kind::Addons).filter(is_object);
+    let evidence = "the API server does not have it";
+    objects.map(move |drift| {
+        Symptom::new(Cause::ObjectMissing, Part::PodNetwork, High, evidence).about(&drift.what)
+    })
 }
 
 fn difference(cluster: Cluster<'_>, step: &Step, drifts: &[Drift]) -> Option<Symptom> {

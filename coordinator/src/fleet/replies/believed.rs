@@ -145,7 +145,10 @@ fn etcd_pki(said: EtcdPki, standing: Standing) -> EtcdPki {
 
 impl Reply for Evidence {
     fn believed(self, standing: Standing) -> Self {
+        let mut outcomes = self.outcomes;
+        outcomes.cluster = standing.of_cluster(outcomes.cluster);
         Self {
+            outcomes,
             manifests: self.manifests,
             pod_logs: self.pod_logs,
             endpoint: self.endpoint,
