@@ -90,7 +90,10 @@ pub(crate) struct Pages<K> {
 
 impl<K: Clone + Debug + DeserializeOwned> Pages<K> {
     pub(crate) fn of(api: Api<K>, mut selection: ListParams) -> Self {
-        selection.limit.get_or_insert(PAGE);
+        // With any limit, kube omits the version 0, which asks for the API server's cache.
+        if selection.resource_version.as_deref() != Some("0") {
+            selection.limit.get_or_insert(PAGE);
+        }
         Self { api, next: Some(selection) }
     }
 

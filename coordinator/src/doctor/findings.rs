@@ -45,14 +45,19 @@ pub(super) fn cases(spec: &ClusterSpec, symptoms: &[Symptom]) -> Vec<Case> {
         let chain = std::iter::successors(Some(at), |at| causes.get(*at).copied().flatten());
         let Some(root) = chain.last().and_then(|root| symptoms.get(root)) else { continue };
         let new = || Group { first: root, roots: Vec::new(), effects: Vec::new() };
-        let group = groups.entry((root.text(), root.is_of_workload)).or_insert_with(new);
+        let group = groups.entry((root.text(), root.explains_nothing)).or_insert_with(new);
         if std::ptr::eq(root, symptom) { &mut group.roots } else { &mut group.effects }
             .push(symptom);
     }
     let mut cases =
         Vec::from_iter(groups.into_values().map(|group| (group.case(), group.first.part)));
     cases.sort_by_key(|(Case { finding, .. }, part)| {
-        (Reverse(finding.severity), Reverse(finding.confidence), *part)
+        (
+            Reverse(finding.severity),
+            finding.cause.is_of_others(),
+            Reverse(finding.confidence),
+            *part,
+        )
     });
     cases.into_iter().map(|(case, _)| case).collect()
 }

@@ -20,9 +20,9 @@ pub(super) struct Symptom {
     pub(super) evidence: String,
     /// Replaces the remedy of the cause.
     pub(super) remedy: Option<String>,
-    /// Whether it is about a pod on which no node depends. Such a pod may be broken for months, and
-    /// must not hide a later fault.
-    pub(super) is_of_workload: bool,
+    /// Whether it must not hide another fault, such as a pod on which no node depends: that may be
+    /// broken for months.
+    pub(super) explains_nothing: bool,
 }
 
 /// How certain it is that a symptom is a cause, and not an effect.
@@ -109,7 +109,7 @@ impl Symptom {
     ) -> Self {
         let (subject, evidence) = (String::new(), evidence.into());
         let (node, remedy) = (None, None);
-        Self { cause, subject, node, part, confidence, evidence, remedy, is_of_workload: false }
+        Self { cause, subject, node, part, confidence, evidence, remedy, explains_nothing: false }
     }
 
     pub(super) fn on(self, node: &NodeName) -> Self {
@@ -129,7 +129,7 @@ impl Symptom {
     pub(super) fn explains(&self, other: &Self, spec: &ClusterSpec) -> bool {
         let is_before = self.part.affects(other.part)
             || (self.part == other.part && self.confidence > other.confidence);
-        if !is_before || other.confidence == Confidence::High || self.is_of_workload {
+        if !is_before || other.confidence == Confidence::High || self.explains_nothing {
             return false;
         }
         // An outage of the whole cluster has effects on each node.

@@ -14,7 +14,7 @@ use crate::doctor::{
 /// Most lines of one kind below a finding or a practice. JSON has all.
 const LINES: usize = 4;
 /// Most characters of such a line.
-const WIDTH: usize = 240;
+const WIDTH: usize = 360;
 /// Most findings with one cause.
 const FINDINGS: usize = 8;
 
@@ -132,11 +132,13 @@ fn practice(result: &PracticeResult, hints: &Hints) -> String {
     )
 }
 
-/// Returns a line of evidence without control characters, and marks it if it is truncated.
+/// Returns a line of evidence without control characters. A long one loses its middle, since
+/// Kubernetes puts the cause at the end.
 pub(super) fn cut(line: &str) -> String {
     let line = plain(line);
-    let end = if line.chars().count() > WIDTH { "..." } else { "" };
-    line.chars().take(WIDTH).chain(end.chars()).collect()
+    let omitted = line.chars().count().saturating_sub(WIDTH);
+    let (start, end) = (line.chars().take(WIDTH / 3), line.chars().skip(WIDTH / 3 + omitted));
+    start.chain(if omitted > 0 { "..." } else { "" }.chars()).chain(end).collect()
 }
 
 /// Returns the first few lines, below each other after a label.

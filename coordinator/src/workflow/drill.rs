@@ -258,7 +258,7 @@ async fn healthy(session: &Session, observer: &dyn Observer) -> Result<Gathered,
             format!("an operation is running on {operation}"),
             "wait until `quorate status` shows none",
         )
-    } else if !report.findings.is_empty() {
+    } else if report.findings.iter().any(|finding| !finding.cause.is_of_others()) {
         observer.notify(Notice::Unhealthy(&report.findings));
         (
             "the cluster is not healthy".to_owned(),
@@ -279,7 +279,11 @@ async fn settled(session: &Session, caller: &Caller<'_>) -> (Gathered, Vec<Strin
     loop {
         let gathered = gather(&session.fleet, spec).await;
         let Report { findings, operations, .. } = Report::of(spec, &gathered, now_ms());
-        let problems = findings.into_iter().map(|finding| finding.text).chain(operations);
+        let problems = findings
+            .into_iter()
+            .filter(|finding| !finding.cause.is_of_others())
+            .map(|finding| finding.text)
+            .chain(operations);
         let problems: Vec<String> = problems.chain(gathered.failed_calls.clone()).collect();
         if problems.is_empty() || started.elapsed() > SETTLING || caller.has_interrupted() {
             return (gathered, problems);

@@ -603,8 +603,9 @@ table! {
             .manual(NOT_HELPED);
     PodsDoNotStart "pods-do-not-start"
         => row("the node starts no sandbox for a pod",
-            "read the message above, and `quorate logs NODE containerd`")
-            .repaired(&[RestartNetwork]);
+            "the message says why; if it is about the network, delete the pod of the network plugin \
+             on this node, and otherwise read `quorate logs NODE containerd`")
+            .manual("a restarted network plugin might not start again on this node");
     PluginMissing "plugin-missing"
         => row("the CNI plugin {} is missing, so the node starts no pod",
             "delete the pod of the network plugin on this node, whose successor copies its own \
@@ -621,16 +622,20 @@ table! {
             .repaired(&[Restart]);
     RuntimeDatabaseDamaged "runtime-database-damaged"
         => row("the database meta.db of containerd is damaged",
-            "if the node can fetch its images again, run `systemctl stop kubelet containerd && mv \
-             /var/lib/containerd /var/lib/containerd.damaged && reboot` there, then `quorate apply`")
+            "if the node can fetch its images again, run `systemctl stop kubelet containerd && cd \
+             /var/lib/containerd && mkdir damaged && mv io.containerd.* damaged && reboot` there, \
+             which restarts its pods, then `quorate apply`")
+            .repaired(&[Restart])
             .manual("only a person knows whether the images of the node can be fetched again");
     WebhookDown "webhook-down"
         => row("a webhook of {} does not answer, so the API rejects what it checks",
-            "start its server; if that is gone, run `kubectl delete {}`")
+            "repair its server or, after an x509 error, its caBundle; if it was uninstalled, run \
+             `kubectl delete {}`")
             .manual(OF_OTHERS);
     ApiServiceDown "api-service-down"
         => row("the APIService {} is unavailable, so API discovery fails and no namespace can be deleted",
-            "start its server; if that is gone, run `kubectl delete apiservice {}`")
+            "repair its server, or the path to it from the control planes; if it was uninstalled, run \
+             `kubectl delete apiservice {}`")
             .manual(OF_OTHERS);
     ControllerIdle "controller-idle"
         => row("no {} is leading",
@@ -643,6 +648,5 @@ table! {
     SysctlOverridden "sysctl-overridden"
         => row("a file sets a kernel parameter to a value with which Kubernetes does not work",
             "remove that line on the node, then run `quorate apply`")
-            .severity(Warning)
             .manual(SYSTEM);
 }

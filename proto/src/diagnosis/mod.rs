@@ -70,6 +70,11 @@ impl Cause {
         (component == "etcd" || !OF_ETCD.contains(&cause)).then_some(cause)
     }
 
+    /// Returns whether it is about an object of others, which by itself fails no run.
+    pub fn is_of_others(self) -> bool {
+        matches!(self, Self::WebhookDown | Self::ApiServiceDown)
+    }
+
     /// Returns whether it ends a component at its start. The lines of others may be old, or effects.
     pub fn is_fatal(self) -> bool {
         const FATAL: [Cause; 12] = [

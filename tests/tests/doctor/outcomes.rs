@@ -56,3 +56,15 @@ fn database_of_containerd_is_no_etcd_member() {
     );
     assert_eq!(examined.findings(), ["runtime-database-damaged worker-1"]);
 }
+
+#[test]
+fn outcome_hides_no_node_that_is_not_ready() {
+    let mut examined = Examined::healthy();
+    facts_mut(&mut examined.gathered.survey.observed, "cp-1").kubernetes.api_server_up_ms =
+        Some(600_000);
+    examined.node("cp-1").outcomes.cluster =
+        Some(reported(Cause::ControllerIdle, "kube-scheduler"));
+    examined.set_not_ready("worker-1");
+    let causes = Vec::from_iter(examined.report().findings.iter().map(|finding| finding.cause));
+    assert_eq!(causes, [Cause::ControllerIdle, Cause::NodeNotReady]);
+}

@@ -87,7 +87,14 @@ fn objects_of_others_are_named_and_stay(cluster: &Cluster) {
     ];
     named(cluster, &commands);
     cluster.must(&["apply"]);
-    assert!(text(&cluster.quorate(&["repair", "--yes"])).contains("changes no object of others"));
+    assert!(cluster.must(&["repair", "--yes"]).contains("changes no object of others"));
+    // A server that accepts the connection, and never answers.
+    let silent = std::net::TcpListener::bind("10.77.0.1:0").unwrap();
+    let client = format!(r#"{{"service":null,"url":"https://{}"}}"#, silent.local_addr().unwrap());
+    let patch =
+        format!(r#"{{"webhooks":[{{"name":"gone.example.org","clientConfig":{client}}}]}}"#);
+    cluster.typed(&format!("patch validatingwebhookconfiguration gone --patch={patch}"));
+    named(cluster, &[&commands[..], &["hangs"]].concat());
     for command in commands {
         cluster.typed(command.trim_start_matches("kubectl "));
     }
@@ -128,8 +135,7 @@ fn damaged_database_has_working_advice(cluster: &Cluster) {
         dd if=/dev/zero of=meta.db bs=4096 seek=2 count=$(($(stat -c %s meta.db) / 4096 - 2)) conv=notrunc
         systemctl start --no-block containerd";
     cluster.in_node(NODE, damage);
-    let advice =
-        "systemctl stop kubelet containerd && mv /var/lib/containerd /var/lib/containerd.damaged";
+    let advice = "systemctl stop kubelet containerd && cd /var/lib/containerd && mkdir damaged && mv io.containerd.* damaged";
     assert!(!named(cluster, &["worker-2: the database meta.db", advice]).contains("etcd member"));
     cluster.in_node(NODE, advice);
     for verb in ["kill", "boot"] {

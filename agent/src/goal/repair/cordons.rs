@@ -27,7 +27,7 @@ struct Cordon {
 
 pub(super) async fn record(host: &dyn Host) -> Result<()> {
     // From the cache of the API server, which saves etcd a read of all nodes.
-    let cordoned = ListParams::default().fields("spec.unschedulable=true").match_any().limit(0);
+    let cordoned = ListParams::default().fields("spec.unschedulable=true").match_any();
     let cordon = |node: Node| {
         Some(Cordon { name: node.name_any(), drained: node.annotations().get(DRAINED).cloned() })
     };

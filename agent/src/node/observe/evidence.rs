@@ -41,7 +41,6 @@ const QUERIES: usize = 4;
 const DEADLINE: Duration = Duration::from_secs(3);
 /// Enough for some gigabytes. Backups compare larger databases.
 const HASH_DEADLINE: Duration = Duration::from_secs(5);
-const OUTCOMES_DEADLINE: Duration = Duration::from_secs(5);
 
 /// Examines the node. It takes a few seconds, and some twenty short programs.
 pub(crate) async fn examine(host: &dyn Host, probes: &Probes) -> Evidence {
@@ -137,7 +136,8 @@ async fn probe(host: &dyn Host, probes: &Probes) -> Evidence {
     let diverged = or_note(diverged, &mut missing);
     let mut outcomes = Outcomes::default();
     outcomes.machine = or_note(of_runtime, &mut missing);
-    outcomes.cluster = or_note(of_cluster, &mut missing);
+    outcomes.cluster = of_cluster
+        .map(|checks| checks.into_iter().flat_map(|found| or_note(found, &mut missing)).collect());
     Evidence {
         api_server,
         endpoint,
@@ -156,17 +156,12 @@ async fn probe(host: &dyn Host, probes: &Probes) -> Evidence {
 async fn of_api(
     host: &dyn Host,
     server: Option<&str>,
-) -> (Option<Readiness>, Result<Option<Vec<Malfunction>>>) {
+) -> (Option<Readiness>, Option<Vec<Result<Vec<Malfunction>>>>) {
     let readiness = readiness(host, server).await;
     if readiness.as_ref().is_none_or(|readiness| readiness.problem.is_some()) {
-        return (readiness, Ok(None));
+        return (readiness, None);
     }
-    let late = || {
-        let why = "the API has not shown in time whether pods are admitted and started; a webhook may hang";
-        Err(HostError::WaitTimeout(why.to_owned()))
-    };
-    let found = within(host, OUTCOMES_DEADLINE, outcomes::malfunctions(host)).await;
-    (readiness, found.unwrap_or_else(late).map(Some))
+    (readiness, Some(outcomes::malfunctions(host).await))
 }
 
 /// Compares the hashes of all members if the node's own one leads, so that each is read once.

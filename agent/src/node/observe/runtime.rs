@@ -5,13 +5,15 @@ use std::time::Duration;
 
 use quorate_proto::diagnosis::{Cause, Malfunction};
 use serde_json::Value;
+use toml_edit::{DocumentMut, Item};
 
 use crate::host::systemd::ServiceState;
 use crate::host::{Host, Result, within};
 use crate::kubeadm::paths::KUBELET_CONF;
 use crate::node::cni;
 
-const CONFIG: &str = "/etc/containerd/config.toml";
+/// The second one repeats what the imports of an administrator set in quorate's tables.
+const CONFIGS: [&str; 2] = ["/etc/containerd/config.toml", "/etc/containerd/quorate.import"];
 const PLUGINS: &str = "/opt/cni/bin";
 /// systemd's `PATH`.
 const PROGRAMS: [&str; 4] = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin"];
@@ -24,10 +26,15 @@ pub(super) async fn malfunctions(host: &dyn Host) -> Result<Vec<Malfunction>> {
     {
         return Ok(Vec::new());
     }
-    let config = host.text(CONFIG).await?.unwrap_or_default();
-    let mut found = missing_plugins(host, &config).await?;
+    let mut settings = Settings::default();
+    for path in CONFIGS {
+        let document: DocumentMut =
+            host.text(path).await?.unwrap_or_default().parse().unwrap_or_default();
+        settings.read("", document.as_item());
+    }
+    let mut found = missing_plugins(host, &settings).await?;
     // An administrator's own runtime may be anywhere.
-    if paths(&config, &["BinaryName", "runtime_path"]).is_empty() {
+    if !settings.has_own_runtime {
         let installed = names_in(host, PROGRAMS).await?;
         for name in ["runc", "containerd-shim-runc-v2"]
             .into_iter()
@@ -44,20 +51,21 @@ pub(super) async fn malfunctions(host: &dyn Host) -> Result<Vec<Malfunction>> {
     Ok(found)
 }
 
-async fn missing_plugins(host: &dyn Host, config: &str) -> Result<Vec<Malfunction>> {
+async fn missing_plugins(host: &dyn Host, settings: &Settings) -> Result<Vec<Malfunction>> {
     let Some(file) = cni::configurations(host).await?.into_iter().next() else {
         return Ok(Vec::new());
     };
     let network = host.text(&format!("{}/{file}", cni::FOLDER)).await?.unwrap_or_default();
-    let directories = paths(config, &["bin_dir"]);
-    let installed = names_in(host, directories.into_iter().chain([PLUGINS])).await?;
-    let missing = plugins(&serde_json::from_str(&network).unwrap_or_default());
-    let missing = missing.into_iter().filter(|name| !installed.contains(name));
+    let directories = settings.plugin_directories.iter().map(String::as_str);
+    let installed = names_in(host, directories.chain([PLUGINS])).await?;
+    let mut needed = plugins(&serde_json::from_str(&network).unwrap_or_default());
+    needed.extend((!settings.has_internal_loopback).then(|| "loopback".to_owned()));
+    let missing = needed.into_iter().filter(|name| !installed.contains(name));
     let malfunction = |name: String| {
         Malfunction::new(
             Cause::PluginMissing,
             &name,
-            format!("{file} needs it, and {PLUGINS} lacks it"),
+            format!("the network of {file} needs it, and {PLUGINS} lacks it"),
         )
     };
     Ok(missing.map(malfunction).collect())
@@ -69,7 +77,7 @@ fn plugins(network: &Value) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     for plugin in chain.map_or_else(|| std::slice::from_ref(network), Vec::as_slice) {
         let text = |pointer| plugin.pointer(pointer).and_then(Value::as_str);
-        names.extend(text("/type"));
+        names.extend(text("/type").into_iter().chain(text("/ipam/type")));
         // flannel only prepares the configuration of these.
         if text("/type") == Some("flannel") {
             names.extend([
@@ -84,12 +92,32 @@ fn plugins(network: &Value) -> BTreeSet<String> {
     names.into_iter().filter(is_name).map(str::to_owned).collect()
 }
 
-/// Returns the texts in the settings of containerd whose keys start so.
-fn paths<'a>(config: &'a str, keys: &[&str]) -> Vec<&'a str> {
-    let settings =
-        config.lines().map(str::trim).filter(|line| keys.iter().any(|key| line.starts_with(key)));
-    let texts = settings.flat_map(|line| line.split(['"', '\'']).skip(1).step_by(2));
-    texts.filter(|text| !text.is_empty()).collect()
+/// Where containerd looks for programs.
+#[derive(Default)]
+struct Settings {
+    plugin_directories: Vec<String>,
+    has_own_runtime: bool,
+    has_internal_loopback: bool,
+}
+
+impl Settings {
+    /// The tables that have these keys differ between the versions of containerd.
+    fn read(&mut self, path: &str, item: &Item) {
+        if let Some(table) = item.as_table_like() {
+            table.iter().for_each(|(key, child)| self.read(&format!("{path}.{key}"), child));
+        }
+        let list = item.as_array().into_iter().flatten().filter_map(|value| value.as_str());
+        let mut texts = list.chain(item.as_str()).filter(|text| !text.is_empty());
+        match path.rsplit('.').next().unwrap_or_default() {
+            "bin_dir" | "bin_dirs" => self.plugin_directories.extend(texts.map(str::to_owned)),
+            "BinaryName" | "runtime_path" if path.contains(".runtimes.runc.") => {
+                self.has_own_runtime |= texts.next().is_some();
+            }
+            "default_runtime_name" => self.has_own_runtime |= texts.any(|name| name != "runc"),
+            "use_internal_loopback" => self.has_internal_loopback = item.as_bool() == Some(true),
+            _ => {}
+        }
+    }
 }
 
 async fn names_in(
@@ -120,8 +148,12 @@ mod tests {
     }
 
     #[test]
-    fn empty_default_is_no_path() {
-        let config = "  BinaryName = ''\n  bin_dirs = ['/a', \"/b\"]\n";
-        assert_eq!(paths(config, &["BinaryName", "bin_dir"]), ["/a", "/b"]);
+    fn only_the_default_runtime_counts() {
+        let config = "[cni]\nbin_dirs = [\n '/a',\n '/b',\n]\n[cri.runtimes]\n\
+                      runc.options.BinaryName = ''\nnvidia.options.BinaryName = '/c'\n";
+        let mut settings = Settings::default();
+        settings.read("", config.parse::<DocumentMut>().unwrap().as_item());
+        assert_eq!(settings.plugin_directories, ["/a", "/b"]);
+        assert!(!settings.has_own_runtime);
     }
 }

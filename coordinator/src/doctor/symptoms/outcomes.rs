@@ -6,7 +6,7 @@ use crate::doctor::Cluster;
 use crate::doctor::symptom::Confidence::{High, Low, Medium};
 use crate::doctor::symptom::{Part, Symptom};
 
-/// The pods of a node that has just booted wait for its network plugin.
+/// After a start, pods wait for the network plugin, and controllers for their election.
 const BOOT_MS: u64 = 120_000;
 
 /// `found` has to have the symptoms of components and pods already.
@@ -38,19 +38,21 @@ fn of_machines(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
             symptom.cause == Cause::CniForeign && symptom.node.as_ref() == Some(&node.name)
         };
         let has_foreign_network = found.iter().any(is_foreign);
-        // A slow runtime of a node that works is left alone.
-        let suffers =
-            cluster.object(node.name.as_str()).is_some_and(|object| object.not_ready.is_some())
-                || evidence.components.iter().any(|component| {
-                    component.name == "kubelet" && component.state == RunState::Exited
-                });
+        let is_not_ready =
+            cluster.object(node.name.as_str()).is_some_and(|object| object.not_ready.is_some());
+        let kubelet = evidence.components.iter().find(|component| component.name == "kubelet");
+        let ends_kubelet = kubelet.is_some_and(|kubelet| kubelet.state == RunState::Exited);
         for Malfunction { cause, subject, message, .. } in &evidence.outcomes.machine {
             let (cause, part, confidence) = match Cause::of(cause) {
                 Some(cause @ Cause::PluginMissing) if !has_foreign_network => {
                     (cause, Part::PodNetwork, High)
                 }
                 Some(cause @ Cause::RuntimeProgramMissing) => (cause, Part::PodNetwork, High),
-                Some(cause @ Cause::RuntimeHangs) if suffers => (cause, Part::Containerd, Medium),
+                Some(cause @ Cause::RuntimeHangs) if ends_kubelet => {
+                    (cause, Part::Containerd, Medium)
+                }
+                // It may only be busy, so a repair looks twice, and leaves a node alone that works.
+                Some(cause @ Cause::RuntimeHangs) if is_not_ready => (cause, Part::Containerd, Low),
                 _ => continue,
             };
             found
@@ -62,18 +64,26 @@ fn of_machines(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
 fn of_cluster(cluster: Cluster<'_>, malfunction: &Malfunction) -> Option<Symptom> {
     let Malfunction { cause, subject, node, message, .. } = malfunction;
     let cause = Cause::of(cause)?;
-    let symptom = |part, confidence| Symptom::new(cause, part, confidence, message).about(subject);
+    // None of these explains another fault, which would then not be repaired.
+    let symptom = |part, confidence| Symptom {
+        explains_nothing: true,
+        ..Symptom::new(cause, part, confidence, message).about(subject)
+    };
     if cause == Cause::ControllerIdle {
-        return Some(symptom(Part::Controllers, Low));
+        let mut uptimes =
+            cluster.reachable().filter_map(|(_, facts)| facts.kubernetes.api_server_up_ms);
+        return uptimes.any(|up_ms| up_ms >= BOOT_MS).then(|| symptom(Part::Controllers, Low));
     }
     if cause == Cause::PodsDoNotStart {
         let (node, facts) =
             cluster.reachable().find(|(known, _)| Some(known.name.as_str()) == node.as_deref())?;
         let is_booting = (1..BOOT_MS).contains(&facts.machine.up_ms);
-        return (!is_booting).then(|| symptom(Part::Node, Medium).on(&node.name));
+        let is_ready =
+            cluster.object(node.name.as_str()).is_none_or(|object| object.not_ready.is_none());
+        return (is_ready && !is_booting).then(|| symptom(Part::Node, Medium).on(&node.name));
     }
-    // Objects of others fail no run, and hide no other fault. Their servers may be on a lost node.
-    Some(Symptom { is_of_workload: true, ..symptom(Part::Addons, Medium) })
+    // Kubernetes itself says so, and no cordon or pending edit is the reason.
+    Some(symptom(Part::Addons, High))
 }
 
 /// More replicas do not help CoreDNS while no pod of kube-system is admitted.

@@ -107,7 +107,7 @@ fn failing_pod(cluster: Cluster<'_>, pod: &PodObject) -> Option<Symptom> {
     let known = of_status.or_else(|| in_log(&pod.name, lines, part));
     let symptom =
         known.unwrap_or_else(|| Symptom::new(Cause::SystemPodFails, part, Medium, evidence));
-    let symptom = Symptom { is_of_workload: part == Part::Addons, ..symptom };
+    let symptom = Symptom { explains_nothing: part == Part::Addons, ..symptom };
     Some(symptom.about(if pod.is_dns { "coredns" } else { &pod.name }).on(&node))
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use quorate_proto::diagnosis::{Cause, RunState, Severity};
 use quorate_proto::goal::{EtcdGoal, Interruption, Kind, Material};
-use quorate_proto::{Drift, Finding, Goal};
+use quorate_proto::{Drift, Finding, Goal, NodeName};
 
 use crate::doctor::Cluster;
 use crate::doctor::symptom::Confidence::{High, Low, Medium};
@@ -23,7 +23,9 @@ pub(super) fn add(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
         let evidence = "it has no kubelet.conf, and no data of etcd";
         found.push(Symptom::new(Cause::NodeNotJoined, Part::System, High, evidence).on(&node.name));
     }
-    let failing = found.iter().filter(|it| it.cause.row().severity > Severity::Warning);
+    let failing = found
+        .iter()
+        .filter(|it| it.cause.row().severity > Severity::Warning && !it.cause.is_of_others());
     let failing: BTreeSet<_> = failing.map(|it| it.node.clone()).collect();
     // Such a difference would only repeat that a component does not serve.
     let is_news = |it: &Symptom| {
@@ -32,12 +34,17 @@ pub(super) fn add(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
     for (step, finding) in &cluster.gathered.differences {
         match &finding.without_secrets() {
             Finding::Drifted(drifts) if missing(step, drifts).next().is_some() => {
+                // Without its Service or kube-proxy, no node reaches DNS.
+                let routes = |symptom: Symptom| {
+                    ["Service ", "DaemonSet "].iter().any(|kind| symptom.subject.starts_with(kind))
+                };
+                if missing(step, drifts).any(routes) {
+                    found.retain(|symptom| symptom.cause != Cause::ServicesUnreachable);
+                }
                 found.extend(missing(step, drifts));
             }
             Finding::Refused { .. } if step.goal.kind() == Kind::Sysctls => {
-                let overridden =
-                    |why: &str| Symptom::new(Cause::SysctlOverridden, Part::PodNetwork, High, why);
-                found.extend(finding.refusals().map(|why| overridden(why).on(&step.id.node)));
+                finding.refusals().for_each(|why| overridden(&step.id.node, why, found));
             }
             Finding::Drifted(drifts) => {
                 found.extend(difference(cluster, step, drifts).filter(is_news));
@@ -50,6 +57,20 @@ pub(super) fn add(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
     }
 }
 
+/// Adds a line of a sysctl file. It may only take effect at the next boot, so it takes the place of a
+/// blocked pod network, and explains nothing else.
+fn overridden(node: &NodeName, why: &str, found: &mut Vec<Symptom>) {
+    let is_effect = |symptom: &Symptom| {
+        symptom.cause == Cause::PodNetworkBlocked
+            && symptom.node.as_ref() == Some(node)
+            && why.contains("forward")
+    };
+    let blocked = found.extract_if(.., |symptom| is_effect(symptom)).last();
+    let (part, confidence) =
+        blocked.map_or((Part::Plan, High), |blocked| (blocked.part, blocked.confidence));
+    found.push(Symptom::new(Cause::SysctlOverridden, part, confidence, why).on(node));
+}
+
 /// Returns the objects that kube-proxy and CoreDNS lack. Each is a cause, and no effect of the network.
 fn missing<'a>(step: &'a Step, drifts: &'a [Drift]) -> impl Iterator<Item = Symptom> + 'a {
     // Without its Deployment, CoreDNS has a symptom of its own.
@@ -58,7 +79,8 @@ fn missing<'a>(step: &'a Step, drifts: &'a [Drift]) -> impl Iterator<Item = Symp
     let objects = drifts.iter().filter(|_| step.goal.kind() == Kind::Addons).filter(is_object);
     let evidence = "the API server does not have it";
     objects.map(move |drift| {
-        Symptom::new(Cause::ObjectMissing, Part::PodNetwork, High, evidence).about(&drift.what)
+        let symptom = Symptom::new(Cause::ObjectMissing, Part::Dns, High, evidence);
+        Symptom { explains_nothing: true, ..symptom.about(&drift.what) }
     })
 }
 

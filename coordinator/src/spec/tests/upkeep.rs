@@ -13,7 +13,7 @@ fn mistakes_are_explained() {
     let file = |fields: &str| with(&format!("  files: [{{from: binary.asc, {fields}}}]\n"));
     let cases = [
         (gate("name: a"), "spec.updates.gates[0]"),
-        (gate("resource: sts, condition: Ready"), "spec.updates.gates[0]"),
+        (gate("resource: pods, condition: Ready"), "spec.updates.gates[0]"),
         (gate("name: a, resource: sts, field: status.replicas"), "spec.updates.gates[0]"),
         (gate("name: a, resource: sts, field: '{.status}', is: 1"), "spec.updates.gates[0].field"),
         (gate("name: a, alert: Ceph*, prometheus: a/b:1"), "spec.updates.gates[0].alert"),

@@ -91,7 +91,9 @@ impl Examination {
         });
         let mut is_open = false;
         for case in Vec::from_iter(faults) {
-            is_open |= Box::pin(this.consider(case, request, &situation, baseline, patience)).await;
+            let concerns =
+                Box::pin(this.consider(case, request, &situation, baseline, patience)).await;
+            is_open |= concerns && !case.finding.cause.is_of_others();
         }
         this.report.verified = diagnosis.is_complete && !is_open && this.next.is_none();
         Ok(this)
