@@ -11,7 +11,7 @@ use quorate_proto::diagnosis::Fsync;
 use quorate_proto::team::Reading;
 use quorate_proto::wire::Command;
 use quorate_proto::wire::node::{Document, SignedCommand};
-use quorate_proto::{Event, Finding, Refusal};
+use quorate_proto::{Activity, ActivityKind, Event, Finding, Refusal};
 use quorate_trust::BundleError;
 
 use crate::backup;
@@ -175,15 +175,21 @@ impl Dispatcher {
                 one(Reply::Event(Event::Ended { finding, failure: None }))
             }
             Command::Inquire(inquiry) => {
-                let (items, finding) = match answer(&**worker.host(), &inquiry).boxed().await {
-                    Ok(items) => (items, Finding::Satisfied),
-                    Err(error) => (Vec::new(), Finding::Unknown { why: redacted(&error) }),
-                };
-                let lines =
-                    items.into_iter().map(|it| serde_json::to_string(&it).unwrap_or_default());
-                let events = lines.map(|line| Event::Output { line });
-                let events = events.chain([Event::Ended { finding, failure: None }]);
-                stream::iter(events.map(|event| Ok(Reply::Event(event)))).boxed()
+                let host = Arc::clone(worker.host());
+                let answered = stream::once(async move {
+                    let (items, finding) = match answer(&*host, &inquiry).boxed().await {
+                        Ok(items) => (items, Finding::Satisfied),
+                        Err(error) => (Vec::new(), Finding::Unknown { why: redacted(&error) }),
+                    };
+                    let lines =
+                        items.into_iter().map(|it| serde_json::to_string(&it).unwrap_or_default());
+                    let events = lines.map(|line| Event::Output { line });
+                    stream::iter(events.chain([Event::Ended { finding, failure: None }]))
+                });
+                // The front end ends a call whose first reply is late, as with a slow mirror.
+                let started = Activity { kind: ActivityKind::Own, text: String::new() };
+                let events = stream::iter([Event::Activity(started)]).chain(answered.flatten());
+                events.map(|event| Ok(Reply::Event(event))).boxed()
             }
             Command::Kubeconfig => {
                 tracing::info!(%operator, %address, "admin kubeconfig requested");
