@@ -8,7 +8,7 @@ use crate::cluster::Cluster;
 const PIN: &str = r"printf 'Package: lab-tool\nPin: version 5.*\nPin-Priority: -1\n' >/etc/apt/preferences.d/pool";
 const BROKEN: &str = "/etc/apt/sources.list.d/broken.list";
 const LOCK: &str = "systemd-run --unit=holder apt-get -o 'DPkg::Pre-Invoke::=sleep 1d' install --yes --reinstall lab-tool=3.0.0-1";
-/// The first was installed by hand, and the second is held. The last one is the previous kernel.
+/// The first was installed by hand, and the second is held. apt itself keeps the last two.
 const APT_KERNELS: &str = "apt-get update && apt-get install -y 'linux-image-1.0.0-.-lab' && apt-mark auto 'linux-image-1.0.0-[2-5]-lab' \
     lab-tool && apt-mark hold linux-image-1.0.0-2-lab";
 const DNF_KERNELS: &str =
@@ -77,7 +77,7 @@ pub(super) fn follows_apt_and_dnf(cluster: &Cluster) {
         assert_eq!(versions(cluster, node), expected, "{node}");
     }
     let left = "dpkg --list 'linux-image-1*' | grep '^.i' | cut -d- -f4 | paste -sd ' '";
-    assert_eq!(cluster.in_node("worker-1", left), "1 2 5\n");
+    assert_eq!(cluster.in_node("worker-1", left), "1 2 4 5\n");
     assert_eq!(
         cluster.in_node(WITH_DNF_5, r"rpm -q --qf '%{VERSION}\n' kernel-lab | sort"),
         "2.0.0\n3.0.0\n5.0.0\n"
