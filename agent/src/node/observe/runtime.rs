@@ -35,13 +35,12 @@ pub(super) async fn malfunctions(host: &dyn Host) -> Result<Vec<Malfunction>> {
     let mut found = missing_plugins(host, &settings).await?;
     // An administrator's own runtime may be anywhere.
     if !settings.has_own_runtime {
-        let installed = names_in(host, PROGRAMS).await?;
-        for name in ["runc", "containerd-shim-runc-v2"]
-            .into_iter()
-            .filter(|name| !installed.contains(*name))
+        for name in
+            missing(host, &PROGRAMS, ["runc", "containerd-shim-runc-v2"].map(str::to_owned).into())
+                .await
         {
             let message = format!("none of {} has it", PROGRAMS.join(", "));
-            found.push(Malfunction::new(Cause::RuntimeProgramMissing, name, message));
+            found.push(Malfunction::new(Cause::RuntimeProgramMissing, &name, message));
         }
     }
     if within(host, PATIENCE, host.image_names()).await.is_none() {
@@ -57,10 +56,9 @@ async fn missing_plugins(host: &dyn Host, settings: &Settings) -> Result<Vec<Mal
     };
     let network = host.text(&format!("{}/{file}", cni::FOLDER)).await?.unwrap_or_default();
     let directories = settings.plugin_directories.iter().map(String::as_str);
-    let installed = names_in(host, directories.chain([PLUGINS])).await?;
+    let directories = Vec::from_iter(directories.chain([PLUGINS]));
     let mut needed = plugins(&serde_json::from_str(&network).unwrap_or_default());
     needed.extend((!settings.has_internal_loopback).then(|| "loopback".to_owned()));
-    let missing = needed.into_iter().filter(|name| !installed.contains(name));
     let malfunction = |name: String| {
         Malfunction::new(
             Cause::PluginMissing,
@@ -68,7 +66,7 @@ async fn missing_plugins(host: &dyn Host, settings: &Settings) -> Result<Vec<Mal
             format!("the network of {file} needs it, and {PLUGINS} lacks it"),
         )
     };
-    Ok(missing.map(malfunction).collect())
+    Ok(missing(host, &directories, needed).await.into_iter().map(malfunction).collect())
 }
 
 /// Returns the programs that a network configuration runs.
@@ -120,15 +118,24 @@ impl Settings {
     }
 }
 
-async fn names_in(
+/// Returns the programs that no directory has. An empty file or a dangling link is no program.
+async fn missing(
     host: &dyn Host,
-    directories: impl IntoIterator<Item = &str>,
-) -> Result<BTreeSet<String>> {
-    let mut names = BTreeSet::new();
-    for directory in Vec::from_iter(directories) {
-        names.extend(host.list(directory).await?);
+    directories: &[&str],
+    mut names: BTreeSet<String>,
+) -> BTreeSet<String> {
+    for directory in directories {
+        for name in names.clone() {
+            if host
+                .read_part(&format!("{directory}/{name}"), 0, 1)
+                .await
+                .is_ok_and(|start| !start.is_empty())
+            {
+                names.remove(&name);
+            }
+        }
     }
-    Ok(names)
+    names
 }
 
 #[cfg(test)]
