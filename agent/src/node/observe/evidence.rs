@@ -35,6 +35,8 @@ const OF_PODS: [&str; 3] = ["veth", "cali", "lxc"];
 const FSYNC_WINDOW: Duration = Duration::from_secs(2);
 /// A service in a crash loop is active for a moment after each automatic restart.
 const RECOVERED_MS: u64 = 3_000;
+/// With the time for outcomes, this stays below the 9 s that the coordinator waits.
+const PROMPT_MS: u64 = 1_000;
 /// Queries at each DNS server.
 const QUERIES: usize = 4;
 /// systemd, or a mount, may hang.
@@ -160,6 +162,11 @@ async fn of_api(
     let readiness = readiness(host, server).await;
     if readiness.as_ref().is_none_or(|readiness| readiness.problem.is_some()) {
         return (readiness, None);
+    }
+    // After a slow answer, further requests could cost all evidence its deadline.
+    if readiness.as_ref().is_some_and(|readiness| readiness.took_ms > PROMPT_MS) {
+        let why = "the API server is too slow to show whether pods are admitted and started";
+        return (readiness, Some(vec![Err(HostError::WaitTimeout(why.to_owned()))]));
     }
     (readiness, Some(outcomes::malfunctions(host).await))
 }

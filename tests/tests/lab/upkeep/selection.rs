@@ -86,7 +86,7 @@ pub(super) fn follows_apt_and_dnf(cluster: &Cluster) {
 
     cluster.in_node("lb-1", UNATTENDED);
     has_all(
-        &quorate_tests::lab::text(&cluster.quorate(&["doctor"])),
+        &quorate_tests::lab::text(&cluster.quorate(&["doctor", "--output", "json"])),
         &["lb-1: apt-daily-upgrade.timer installs updates"],
     );
     cluster.in_node("lb-1", "systemctl stop apt-daily-upgrade.timer");
