@@ -1,6 +1,6 @@
 //! Drains a node for a person who works on its machine, and takes it back afterwards.
 //!
-//! These are two runs, because a person may work for days: `workflow/hand_over.rs` waits between
+//! These are two runs, because a person may work for days: the workflow `hand_over` waits between
 //! them.
 
 use std::collections::BTreeSet;

@@ -5,38 +5,9 @@
 //! carries out its runs with the specification of one [`Session`]. After an interruption the same
 //! request continues. Nothing here prints or handles signals: a [`Caller`] does.
 
-pub mod agent_upgrade;
-mod applied;
-mod auto_join;
-pub mod destroy;
-mod drains;
-mod drill;
-mod error;
-mod flow;
-mod hand_over;
-pub mod install;
-mod journal;
-mod maintain;
-mod notice;
-mod other_copy;
-mod own_run;
-mod precedence;
-mod preview;
-mod remove;
-pub(crate) mod repair;
-mod replace;
-mod restore;
-mod roles;
-pub(crate) mod rollout;
-mod rotate_roots;
-mod saved_plan;
-mod selection;
-mod session;
-pub(crate) mod team;
-pub mod up;
-mod update;
-mod upgrade;
-pub(crate) mod upgrade_check;
+mod commands;
+mod framework;
+mod storage;
 
 use std::time::Duration;
 
@@ -68,6 +39,16 @@ use tracing::{Instrument as _, info_span};
 pub(crate) use update::UpdateRequest;
 pub use upgrade::UpgradeRequest;
 
+pub use self::commands::{agent_upgrade, destroy, install, up};
+use self::commands::{
+    auto_join, drill, hand_over, maintain, remove, replace, restore, rotate_roots, update, upgrade,
+};
+pub(crate) use self::commands::{repair, rollout, upgrade_check};
+use self::framework::{
+    error, flow, notice, own_run, precedence, preview, roles, selection, session,
+};
+pub(crate) use self::storage::team;
+use self::storage::{applied, journal, other_copy, saved_plan};
 use crate::procedure::Procedure;
 use crate::run::Outcome;
 

@@ -1,0 +1,19 @@
+//! The workflows themselves, each with the decisions that only it makes.
+
+pub mod agent_upgrade;
+pub(super) mod auto_join;
+pub mod destroy;
+pub(super) mod drill;
+pub(super) mod hand_over;
+pub mod install;
+pub(super) mod maintain;
+pub(super) mod remove;
+pub(crate) mod repair;
+pub(super) mod replace;
+pub(super) mod restore;
+pub(crate) mod rollout;
+pub(super) mod rotate_roots;
+pub mod up;
+pub(super) mod update;
+pub(super) mod upgrade;
+pub(crate) mod upgrade_check;

@@ -1,0 +1,113 @@
+//! Restores etcd, and ends with a cluster that serves its API, whatever else was under way.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use jiff::Timestamp;
+use quorate_proto::Role;
+use serde::{Deserialize, Serialize};
+
+use crate::plan::{Blocked, Plan};
+use crate::procedure::{AbortRestore, Procedure, Recovery, Restoration, RestoreFrom};
+use crate::run::Outcome;
+use crate::run::driver::Assessment;
+use crate::workflow::{Flow, Notice, Observer, Session, Workflow, WorkflowError};
+
+/// Checks can time out while the controllers of a restored cluster start.
+const SETTLING: Duration = Duration::from_secs(3);
+
+/// A request of `quorate restore`. The nodes record all its progress.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum RestoreRequest {
+    /// Has the fields of [`Restoration`].
+    Restore { from: RestoreFrom, replace: bool, backup: bool },
+    /// Gives etcd its former data again.
+    Abort,
+}
+
+#[async_trait]
+impl Workflow for RestoreRequest {
+    const KIND: &str = "restore";
+    type Progress = ();
+    /// The first run. Its plan has all checks and downloads that the first API server needs.
+    type Course = (Procedure, Assessment);
+
+    fn least_role(&self) -> Role {
+        Role::Admin
+    }
+
+    fn continues(&self, former: &Self) -> bool {
+        self == former
+    }
+
+    async fn judge(
+        &self,
+        session: &Session,
+        (): &mut (),
+        _: &dyn Observer,
+    ) -> Result<Self::Course, WorkflowError> {
+        let procedure = match self.clone() {
+            Self::Abort => Procedure::AbortRestore(AbortRestore),
+            Self::Restore { from, replace, backup } => {
+                let id = Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string();
+                Procedure::Restore(Restoration { id, from, replace, backup })
+            }
+        };
+        let assessment = session.assess(&procedure).await?;
+        Ok((procedure, assessment))
+    }
+
+    async fn run(
+        &self,
+        (procedure, _): Self::Course,
+        flow: &mut Flow<'_, ()>,
+    ) -> Result<Outcome, WorkflowError> {
+        let outcome = flow.run(procedure.clone()).await?;
+        if outcome != Outcome::Satisfied {
+            return Ok(outcome);
+        }
+        let (session, spec) = (flow.session, &flow.session.loaded.spec);
+        let observed = session.observe().await;
+        let whole = Procedure::BringUp.desired_steps(spec, &observed);
+        let Procedure::Restore(restoration) = procedure else {
+            if matches!(whole, Err(Blocked::Edited(_))) {
+                flow.notify(Notice::Result("next: run `quorate status`"));
+                return Ok(outcome);
+            }
+            return flow.run(Procedure::BringUp).await;
+        };
+        let plan = if whole.is_ok() { plan_of_specification(session).await? } else { None };
+        let outcome = recover(Recovery::runs(spec, &observed, plan.as_ref()), flow).await;
+        if let Some(backup) = restoration.source(spec, &observed) {
+            flow.notify(Notice::Restored(backup));
+        }
+        outcome
+    }
+}
+
+/// Returns the plan that applies the specification; `None` if it is blocked.
+async fn plan_of_specification(session: &Session) -> Result<Option<Plan>, WorkflowError> {
+    for pause in [Duration::ZERO, SETTLING] {
+        tokio::time::sleep(pause).await;
+        match session.assess(&Procedure::Recover(Recovery::Specification)).await {
+            Err(WorkflowError::Blocked(_)) => {}
+            assessed => return Ok(Some(assessed?.plan)),
+        }
+    }
+    Ok(None)
+}
+
+async fn recover(runs: &[Recovery], flow: &mut Flow<'_, ()>) -> Result<Outcome, WorkflowError> {
+    for run in runs {
+        let outcome = flow.run(Procedure::Recover(*run)).await?;
+        if outcome != Outcome::Satisfied {
+            return Ok(outcome);
+        }
+    }
+    let (spec, observed) = (&flow.session.loaded.spec, flow.session.observe().await);
+    for next in runs.last().into_iter().flat_map(|last| last.next(spec, &observed)) {
+        flow.notify(Notice::Result(&format!("next: {next}")));
+    }
+    Ok(Outcome::Satisfied)
+}

@@ -1,0 +1,12 @@
+//! What all workflows share: the open cluster, the lock, the sequence of runs, events and errors.
+
+pub(super) mod drains;
+pub(super) mod error;
+pub(super) mod flow;
+pub(super) mod notice;
+pub(super) mod own_run;
+pub(super) mod precedence;
+pub(super) mod preview;
+pub(super) mod roles;
+pub(super) mod selection;
+pub(super) mod session;

@@ -1,0 +1,388 @@
+//! An open cluster: its specification, its state folder, and the calls to its nodes.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use arc_swap::ArcSwap;
+use futures_util::future::join_all;
+use quorate_proto::{Diagnose as _, Diagnostic, NodeName, PasswordTag, Secret, ServedCertificate};
+use quorate_trust::{Credentials, Leaf, Right, Role, SiteId};
+
+use crate::doctor::verdict;
+use crate::fleet::{Channels, Fleet, FleetError, GrpcFleet, Pushed, Statuses, TrustCalls};
+use crate::plan::{Observed, Warning, backup_password, fitness_warnings};
+use crate::procedure::Procedure;
+use crate::run::PastRun;
+use crate::run::driver::{Assessment, Survey, assess_as_data, now_ms, past_runs, survey};
+use crate::site::{
+    OperatorCredentials, RenewalMode, Renewed, Site, SiteError, due, own_history, renew_all,
+};
+use crate::spec::secrets::Secrets;
+use crate::spec::{self, Loaded, NodeSpec, Variant};
+use crate::status::AGENT;
+use crate::store::Store;
+use crate::workflow::applied::{Author, Departed};
+use crate::workflow::team::{self, Shared};
+use crate::workflow::{Notice, Observer, Problem, ProblemKind, WorkflowError, applied, roles};
+
+/// The state folder, and the credentials that replace those of the site.
+#[derive(Debug, Clone)]
+pub struct Paths {
+    pub state: PathBuf,
+    pub credentials: Option<PathBuf>,
+}
+
+/// An open cluster. It reads and plans; only a [`Flow`](crate::workflow::Flow) changes the cluster.
+pub struct Session {
+    pub loaded: Loaded,
+    pub fleet: Arc<dyn Fleet>,
+    pub(in crate::workflow) paths: Paths,
+    operator: OperatorCredentials,
+    /// `None` on a machine with credentials only.
+    site: Option<Arc<Site>>,
+    /// `None` with the fleet of a caller.
+    trust: Option<TrustCalls>,
+    /// Whether its commands take the lease from another one, instead of waiting.
+    pub(crate) takes_over: bool,
+    skips_gates: bool,
+}
+
+impl Paths {
+    /// Returns the credentials of the operator, and the site if this machine has it.
+    fn open(&self) -> Result<(OperatorCredentials, Option<Arc<Site>>), SiteError> {
+        let now = SystemTime::now();
+        if let Some(path) = &self.credentials {
+            return Ok((OperatorCredentials::read(path, now)?, None));
+        }
+        let site = Site::open(&self.state)?;
+        Ok((site.run_credentials(now)?, Some(Arc::new(site))))
+    }
+
+    /// Opens the store for runs: of the site or, with credentials, of this machine.
+    pub(crate) fn history(&self) -> Result<Store, SiteError> {
+        if self.credentials.is_none() {
+            return Store::open(&self.state).map_err(SiteError::Store);
+        }
+        own_history(&self.state)
+    }
+
+    /// Opens the store for digests of audit logs. A machine with credentials gets one with its
+    /// first run only.
+    pub(crate) fn anchors(&self) -> Result<Option<Store>, SiteError> {
+        if self.credentials.is_some() && !Store::exists(&self.state) {
+            return Ok(None);
+        }
+        self.history().map(Some)
+    }
+}
+
+impl Session {
+    /// Opens the state folder, and creates the channels without connecting them.
+    pub fn open(loaded: Loaded, paths: Paths) -> Result<Self, SiteError> {
+        Ok(Self::open_with_trust(loaded, paths)?.0)
+    }
+
+    /// Also returns the calls about trust, over the same channels.
+    pub(crate) fn open_with_trust(
+        loaded: Loaded,
+        paths: Paths,
+    ) -> Result<(Self, TrustCalls), SiteError> {
+        let (operator, site) = paths.open()?;
+        let known = site.as_deref().map(Site::known_keys).transpose()?.unwrap_or_default();
+        let credentials = Arc::new(ArcSwap::from_pointee(operator.credentials.clone()));
+        let channels = Channels::new(&loaded.spec, &operator.identity.site, &credentials, &known);
+        let channels = channels.map_err(SiteError::Trust)?;
+        let fleet = Arc::new(GrpcFleet::over(channels.clone(), paths.anchors()?));
+        let trust = TrustCalls::over(channels);
+        let calls = Some(trust.clone());
+        Ok((
+            Self {
+                loaded,
+                fleet,
+                paths,
+                operator,
+                site,
+                trust: calls,
+                takes_over: false,
+                skips_gates: false,
+            },
+            trust,
+        ))
+    }
+
+    /// Opens the state folder, and calls nodes through this fleet. Its runs neither send the trust
+    /// bundle nor renew the certificates of agents.
+    pub fn over(loaded: Loaded, paths: Paths, fleet: Arc<dyn Fleet>) -> Result<Self, SiteError> {
+        let (operator, site) = paths.open()?;
+        Ok(Self {
+            loaded,
+            fleet,
+            paths,
+            operator,
+            site,
+            trust: None,
+            takes_over: false,
+            skips_gates: false,
+        })
+    }
+
+    /// Opens the same cluster with another specification, such as one without a removed node.
+    pub fn with(&self, loaded: Loaded) -> Result<Self, SiteError> {
+        let session = match self.trust {
+            Some(_) => Self::open(loaded, self.paths.clone()),
+            None => Self::over(loaded, self.paths.clone(), Arc::clone(&self.fleet)),
+        };
+        let mut session = Self { takes_over: self.takes_over, ..session? };
+        if self.skips_gates {
+            session.skip_gates();
+        }
+        Ok(session)
+    }
+
+    /// Lets no run of this session, or of those derived from it, wait for gates.
+    pub(crate) fn skip_gates(&mut self) {
+        self.skips_gates = true;
+        self.loaded.spec.custom.upkeep.gates.clear();
+    }
+
+    /// Opens it again with new credentials. Those of a session expire within a day.
+    pub fn reopened(&self) -> Result<Self, SiteError> {
+        self.with(self.loaded.clone())
+    }
+
+    /// Returns the site.
+    ///
+    /// # Errors
+    /// On a machine with credentials only.
+    pub fn site(&self) -> Result<&Site, WorkflowError> {
+        self.site.as_deref().ok_or_else(|| Problem::needs_state_folder().into())
+    }
+
+    /// Returns the site that has issued the credentials of this session.
+    pub fn site_id(&self) -> SiteId {
+        self.operator.identity.site
+    }
+
+    pub(in crate::workflow) fn credentials(&self) -> &Credentials {
+        &self.operator.credentials
+    }
+
+    /// Returns the operator of this session, as the author of a change that ends now.
+    pub(in crate::workflow) fn author(&self) -> Author {
+        let operator = self.operator.name.to_string();
+        Author { operator, machine: team::machine(), at_s: now_ms() / 1_000 }
+    }
+
+    /// Returns what is known of a node that is not in the specification: from its enrolment, or else
+    /// from what was applied, which a machine with credentials only has too.
+    pub(in crate::workflow) async fn departed(
+        &self,
+        node: &NodeName,
+    ) -> Result<Departed, WorkflowError> {
+        if let Some(store) = self.store()? {
+            let tokens = store.spent_tokens_of(node)?;
+            let was_balancer = tokens.iter().any(|it| it.role == spec::Role::LoadBalancer);
+            let addresses = crate::workflow::remove::enrolled_at(&store, node)?;
+            if !addresses.is_empty() || was_balancer {
+                return Ok(Departed { addresses, was_balancer });
+            }
+        }
+        let applied = self.shared(None).await.applied;
+        Ok(applied.and_then(|it| it.departed(node)).unwrap_or_default())
+    }
+
+    /// Opens the store of the site; `None` on a machine with credentials only.
+    pub(crate) fn store(&self) -> Result<Option<Store>, SiteError> {
+        self.site.as_deref().map(Site::store).transpose()
+    }
+
+    pub(in crate::workflow) fn backup_password(&self) -> Result<Option<Secret>, SiteError> {
+        self.site.as_deref().map(Site::backup_password).transpose()
+    }
+
+    /// Returns the tag of the saved password; `None` on a machine with credentials only.
+    pub(crate) fn password_tag(&self) -> Result<Option<PasswordTag>, SiteError> {
+        Ok(self.backup_password()?.as_ref().map(PasswordTag::of))
+    }
+
+    /// Requests the facts of all nodes.
+    pub async fn observe(&self) -> Observed {
+        survey(&self.fleet, &self.loaded.spec, None).await.observed
+    }
+
+    /// Returns the runs of this state folder, newest first.
+    pub(in crate::workflow) fn past_runs(&self) -> Result<Vec<PastRun>, WorkflowError> {
+        let Some(store) = self.paths.anchors()? else { return Ok(Vec::new()) };
+        Ok(past_runs(&store, None)?.collect::<Result<_, _>>()?)
+    }
+
+    /// Returns the certificates with which the servers of each node answer, or why they are
+    /// unknown. That of its agent is an entry of its own, and needs the state folder.
+    pub(crate) async fn served(&self) -> Vec<(NodeName, Result<Vec<ServedCertificate>, String>)> {
+        let of_agent = async |node| {
+            let status = self.site.as_ref().and(self.trust.as_ref())?.status(node).await;
+            Some(status.map_err(|error| error.why()).and_then(|status| {
+                let leaf = Leaf::read(&status.certificate.into()).map_err(|it| it.to_string())?;
+                Ok(vec![ServedCertificate { server: AGENT.to_owned(), expires_s: leaf.not_after }])
+            }))
+        };
+        let of_nodes = self.loaded.spec.nodes.iter().map(async |NodeSpec { name, .. }| {
+            let (others, agent) = tokio::join!(self.fleet.served(name), of_agent(name));
+            let answers = [others.map_err(|error| error.why())].into_iter().chain(agent);
+            Vec::from_iter(answers.map(|answer| (name.clone(), answer)))
+        });
+        join_all(of_nodes).await.concat()
+    }
+
+    /// Checks the operator's role before any node is contacted.
+    pub fn require_role(&self, least: Role) -> Result<(), WorkflowError> {
+        let OperatorCredentials { name, role, .. } = &self.operator;
+        if *role >= least {
+            return Ok(());
+        }
+        Err(WorkflowError::Role { name: name.clone(), role: *role, least })
+    }
+
+    /// Checks all nodes without a claim, and plans the pending steps of a procedure.
+    pub async fn assess(&self, procedure: &Procedure) -> Result<Assessment, WorkflowError> {
+        self.assess_for(procedure, None).await
+    }
+
+    /// Does the same, and tells an observer why the plan is blocked.
+    pub(crate) async fn assess_for(
+        &self,
+        procedure: &Procedure,
+        observer: Option<&dyn Observer>,
+    ) -> Result<Assessment, WorkflowError> {
+        let Self { loaded, fleet, .. } = self;
+        // Without the store of the site it is unknown how nodes were enrolled.
+        let spent = self.store()?.as_ref().map(Store::spent_tokens).transpose()?;
+        let against = roles::enrolled_with_lesser_role(&loaded.spec, &spent.unwrap_or_default());
+        if !against.is_empty() {
+            return Err(WorkflowError::Blocked(against));
+        }
+        let uses_file =
+            procedure.applies_specification() || matches!(procedure.plain(), Procedure::Upgrade(_));
+        let shared = async { if uses_file { self.shared(None).await } else { Shared::default() } };
+        let (assessed, shared) =
+            tokio::join!(assess_as_data(fleet, &loaded.spec, procedure), Box::pin(shared));
+        let undone =
+            shared.applied.iter().flat_map(|it| it.undone_by(loaded, &self.author().operator));
+        let of_record = Vec::from_iter(undone.chain(shared.warning.clone()));
+        let mut found = match (assessed, observer) {
+            (Err(blocked), Some(observer)) => {
+                let has_cause = *procedure == Procedure::BringUp && blocked.may_be_a_symptom();
+                let verdict =
+                    if has_cause { Box::pin(self.verdict_after_failure()).await } else { None };
+                // An outdated file may be the reason.
+                of_record.iter().for_each(|warning| observer.notify(Notice::Warning(warning)));
+                observer.notify(Notice::Blocked(&blocked.diagnostics(), verdict.as_ref()));
+                return Err(blocked.into());
+            }
+            (assessed, _) => assessed?,
+        };
+        Box::pin(crate::workflow::preview::complete(self, &mut found)).await;
+        let drained = Vec::from_iter(
+            found.plan.steps.iter().filter_map(|it| it.step.drained_node()).cloned(),
+        );
+        let risks = Box::pin(self.drain_warnings(&found.observed, &drained)).await;
+        found
+            .plan
+            .warnings
+            .extend(risks.into_iter().map(|it| Warning::Risk { reason: Box::new(it) }));
+        let other =
+            self.password_tag()?.and_then(|it| backup_password::warning(it, &found.observed));
+        found.plan.warnings.extend(other);
+        let of_record = of_record.into_iter().map(|it| Warning::Record { reason: Box::new(it) });
+        found.plan.warnings.splice(..0, of_record);
+        if !found.plan.steps.is_empty() {
+            let secrets = Secrets::of(&loaded.spec);
+            found.plan.steps.iter_mut().for_each(|it| secrets.hide_in_finding(&mut it.finding));
+        }
+        // They would distract from a repair.
+        if matches!(procedure.plain(), Procedure::BringUp | Procedure::Upgrade(_)) {
+            found.plan.warnings.extend(fitness_warnings(&loaded.spec, &found.observed));
+        }
+        Ok(found)
+    }
+
+    /// Returns the cause of the cluster's trouble, if the operator may examine it.
+    pub(crate) async fn verdict(&self, survey: &Survey, is_suspect: bool) -> Option<Diagnostic> {
+        self.require_role(Right::Examine.least()).ok()?;
+        let worst = verdict::of(&self.fleet, &self.loaded.spec, survey, is_suspect);
+        Some(Box::pin(worst).await?.diagnostic())
+    }
+
+    pub(in crate::workflow) async fn verdict_after_failure(&self) -> Option<Diagnostic> {
+        self.require_role(Right::Examine.least()).ok()?;
+        verdict::after_failure(&self.fleet, &self.loaded.spec).await
+    }
+
+    /// Learns what another copy of the site has done, as far as these answers of the nodes show it.
+    /// Returns whether the site has changed.
+    pub(crate) async fn follow_trust(
+        &self,
+        statuses: &Statuses,
+        root_keys: Option<&Path>,
+    ) -> Result<bool, SiteError> {
+        let (Some(site), Some(calls)) = (&self.site, &self.trust) else { return Ok(false) };
+        let own = site.bundle()?.0.generation;
+        let bundles = calls.distinct_bundles(statuses, |generation| generation != own).await;
+        if !bundles.is_empty() {
+            site.merge_bundles(bundles, root_keys, SystemTime::now())?;
+        }
+        Ok(site.learn_keys(calls, statuses).await? || site.bundle()?.0.generation != own)
+    }
+
+    /// Does the same thoroughly, before a change of trust.
+    pub(in crate::workflow) async fn catch_up(
+        &self,
+        root_keys: Option<&Path>,
+    ) -> Result<(), WorkflowError> {
+        let (Some(site), Some(calls)) = (&self.site, &self.trust) else { return Ok(()) };
+        crate::workflow::catch_up(site, calls, root_keys).await
+    }
+
+    /// Sends the newest trust bundle to reachable nodes, and renews certificates that are past a
+    /// third of their lifetime. The run continues if that fails. Returns whether the site has learnt
+    /// from the nodes, so that more of them may answer now.
+    pub(in crate::workflow) async fn update_trust(
+        &self,
+        observer: &dyn Observer,
+    ) -> Result<bool, SiteError> {
+        let (Some(site), Some(calls)) = (&self.site, &self.trust) else { return Ok(false) };
+        let mut statuses = calls.statuses().await;
+        let has_learnt = Box::pin(self.follow_trust(&statuses, None)).await?;
+        if has_learnt {
+            statuses = calls.statuses().await;
+        }
+        let (bundle, signed) = site.bundle()?;
+        let due = due(site, &statuses, SystemTime::now())?;
+        let mut pushed = calls.push(statuses, bundle.generation, &signed.to_json()).await;
+        pushed.retain(|(_, answer)| {
+            matches!(answer, Ok(Pushed::Newer(_)) | Err(FleetError::Refused { .. }))
+        });
+        observer.notify(Notice::NotPushed(bundle.generation, &pushed));
+        let mut renewed =
+            renew_all(site, calls, due, RenewalMode::WhenDue, SystemTime::now()).await;
+        renewed.retain(|(_, answer)| !matches!(answer, Ok(Renewed::NotDue(_))));
+        observer.notify(Notice::Renewed(&renewed));
+        Ok(has_learnt)
+    }
+}
+
+/// Reads a specification, and reports its errors.
+pub(crate) fn load(
+    file: &Path,
+    variant: Variant,
+    observer: &dyn Observer,
+) -> Result<Loaded, Problem> {
+    let loaded = spec::load_as(file, variant).inspect(|it| applied::note_folder(file, it));
+    loaded.map_err(|problems| {
+        observer.notify(Notice::InvalidSpec(&problems));
+        let invalid = Problem::failed(format!("{} is invalid", file.display())).unchanged();
+        Problem { kind: ProblemKind::Spec, ..invalid }
+            .hint("fix the problems above, then run the same command again")
+    })
+}

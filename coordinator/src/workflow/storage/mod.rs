@@ -1,0 +1,7 @@
+//! What outlasts a command: requests, saved plans, the applied specification, and its copies.
+
+pub(super) mod applied;
+pub(super) mod journal;
+pub(super) mod other_copy;
+pub(super) mod saved_plan;
+pub(crate) mod team;
