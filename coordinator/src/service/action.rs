@@ -67,7 +67,11 @@ impl Job<'_> {
             })
         };
         Some(match self.action {
-            Action::Reissue | Action::RenewAgents | Action::Fetch(_) | Action::ListUpdates(_) => {
+            Action::Reissue
+            | Action::RenewAgents
+            | Action::Fetch(_)
+            | Action::ListUpdates(_)
+            | Action::ListLeftOut => {
                 return None;
             }
             Action::Update { procedure, .. } => Procedure::clone(procedure),
@@ -104,7 +108,7 @@ impl Job<'_> {
                 let done = format!("backups of cluster {cluster} fetched");
                 own("backup fetch DIR", "to fetch backups", &done)
             }
-            Action::ListUpdates(_) => own(
+            Action::ListUpdates(_) | Action::ListLeftOut => own(
                 "node updates",
                 "to list updates",
                 &format!("updates of cluster {cluster} listed"),
@@ -153,6 +157,8 @@ impl Job<'_> {
                 self.fetch(nodes, ledger, &mut record).await
             } else if let Action::ListUpdates(class) = self.action {
                 self.list_updates(*class, ledger, &mut record).await
+            } else if *self.action == Action::ListLeftOut {
+                self.list_left_out(ledger, &mut record).await
             } else if *self.action == Action::RenewAgents {
                 self.renew_agents(&mut record).await
             } else {
@@ -180,14 +186,23 @@ impl Job<'_> {
         let session = &self.cluster.session;
         let nodes = session.loaded.spec.nodes.iter().map(|it| it.name.clone()).collect();
         let rollout = Rollout::of(session, self.observed, nodes, class).await?;
-        for turn in &rollout.turns {
-            note(record, &turn.node, format!("has {}", plural(turn.packages.len(), "update")))?;
+        note_rollout(record, &rollout)?;
+        ledger.updates = Some(Updates {
+            listed_s: seconds(self.now),
+            class,
+            rollout,
+            stopped_at: None,
+            relisted_s: Vec::new(),
+        });
+        Ok(Vec::new())
+    }
+
+    async fn list_left_out(&self, ledger: &mut Ledger, record: &mut Record<'_>) -> Failures {
+        if let Some(Updates { rollout, class, relisted_s, .. }) = &mut ledger.updates {
+            relisted_s.push(seconds(self.now));
+            *rollout = rollout.of_left_out(&self.cluster.session, self.observed, *class).await?;
+            note_rollout(record, rollout)?;
         }
-        for (node, why) in &rollout.unlisted {
-            note(record, node, format!("is left out: {why}"))?;
-        }
-        ledger.updates =
-            Some(Updates { listed_s: seconds(self.now), class, rollout, stopped_at: None });
         Ok(Vec::new())
     }
 
@@ -280,6 +295,16 @@ impl Job<'_> {
         }
         Ok(failures)
     }
+}
+
+fn note_rollout(record: &mut Record<'_>, rollout: &Rollout) -> Result<(), WorkflowError> {
+    for turn in &rollout.turns {
+        note(record, &turn.node, format!("has {}", plural(turn.packages.len(), "update")))?;
+    }
+    for (node, why) in &rollout.unlisted {
+        note(record, node, format!("is left out: {why}"))?;
+    }
+    Ok(())
 }
 
 fn note(record: &mut Record<'_>, node: &NodeName, text: String) -> Result<(), WorkflowError> {

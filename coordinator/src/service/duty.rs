@@ -91,6 +91,8 @@ pub(super) enum Action {
     },
     /// Begins a rollout.
     ListUpdates(UpdateClass),
+    /// Continues it with the nodes that could not list their updates.
+    ListLeftOut,
     Update {
         node: NodeName,
         procedure: Box<Procedure>,

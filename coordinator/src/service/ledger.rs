@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use quorate_proto::{NodeName, RunId};
 use serde::{Deserialize, Serialize};
+use tracing::debug;
 
 use super::due::Need;
 use super::duty::{Action, DAY_S, Duty};
@@ -41,6 +42,9 @@ pub(super) struct Updates {
     pub(super) rollout: Rollout,
     /// The node whose update has begun, and has not succeeded.
     pub(super) stopped_at: Option<NodeName>,
+    /// When the nodes that were left out were listed again.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) relisted_s: Vec<i64>,
 }
 
 /// A duty that is due.
@@ -126,12 +130,20 @@ impl Ledger {
         let mut next = None;
         for (duty, need) in needs {
             match need {
-                Need::None => drop(self.duties.remove(&duty)),
-                Need::Unknown => {}
+                Need::None => {
+                    debug!(%duty, "not due");
+                    self.duties.remove(&duty);
+                }
+                Need::Unknown => debug!(%duty, "undecided: facts are missing"),
                 Need::Due { reason, action } => {
                     let new = DueDuty { since_s: now_s, ..DueDuty::default() };
                     let due = self.duties.entry(duty).or_insert(new);
                     (due.reason, due.waits) = (reason.clone(), action.as_ref().err().cloned());
+                    match &action {
+                        Err(why) => debug!(%duty, reason, why, "due, but has to wait"),
+                        Ok(_) if due.has_rested(now_s) => debug!(%duty, reason, "due"),
+                        Ok(_) => debug!(%duty, reason, due.attempts, "due, but backing off"),
+                    }
                     let action = action.ok().filter(|_| due.has_rested(now_s));
                     next = next.or_else(|| Some((duty, action?, reason)));
                 }

@@ -9,7 +9,7 @@ use crate::spec::{RebootWindow, UpdateClass};
 use crate::workflow::rollout::Turn;
 use crate::workflow::{Selection, UpdateRequest};
 
-/// A lock is usually free again by then.
+/// A lock is usually free again by then. The pause doubles, because a broken source stays broken.
 const LIST_AGAIN_S: i64 = 900;
 
 impl Judge<'_> {
@@ -44,15 +44,15 @@ impl Judge<'_> {
         Some(Need::Due { reason, action: next() })
     }
 
-    /// Lists the updates again if nodes were left out. Meanwhile reboots have their turn, and
+    /// Lists the updates of nodes that were left out. Meanwhile reboots have their turn, and
     /// otherwise the duty stays due, so that its alert fires.
     fn unlisted(&self, window: &RebootWindow, updates: &Updates) -> Option<Need> {
         let unlisted = &updates.rollout.unlisted;
         let (node, why) = unlisted.first_key_value()?;
-        let action = if !self.is_within(updates.listed_s, LIST_AGAIN_S)
-            && self.may_interrupt(window).is_ok()
-        {
-            Ok(Action::ListUpdates(updates.class))
+        let last_s = updates.relisted_s.last().unwrap_or(&updates.listed_s);
+        let pause_s = LIST_AGAIN_S << updates.relisted_s.len().min(8);
+        let action = if !self.is_within(*last_s, pause_s) && self.may_interrupt(window).is_ok() {
+            Ok(Action::ListLeftOut)
         } else if self.observed.all_facts().any(|facts| facts.machine.reboot_required) {
             return None;
         } else {

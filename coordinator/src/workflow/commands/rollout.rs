@@ -83,7 +83,6 @@ impl Rollout {
         class: UpdateClass,
     ) -> Result<Self, Problem> {
         let listing = Box::pin(session.list_updates(observed, nodes, true)).await;
-        let objects = observed.node_list();
         if listing.values().all(Result::is_err)
             && let Some((node, Err(why))) = listing.first_key_value()
         {
@@ -93,7 +92,32 @@ impl Rollout {
                 .because(why)
                 .hint("fix that, then run the same command again"));
         }
+        Self::of_listing(session, observed, listing, class).await
+    }
+
+    /// Continues a rollout without turns on the nodes that it has left out. The others are not
+    /// listed again, so updates that were published since then wait for the next rollout.
+    pub(crate) async fn of_left_out(
+        &self,
+        session: &Session,
+        observed: &Observed,
+        class: UpdateClass,
+    ) -> Result<Self, Problem> {
+        let nodes = self.unlisted.keys().filter(|node| session.loaded.spec.node(node).is_some());
+        let nodes = Vec::from_iter(nodes.cloned());
+        let listing = Box::pin(session.list_updates(observed, nodes, true)).await;
+        let rest = Self::of_listing(session, observed, listing, class).await?;
+        Ok(Self { id: self.id.clone(), ..rest })
+    }
+
+    async fn of_listing(
+        session: &Session,
+        observed: &Observed,
+        listing: Listing,
+        class: UpdateClass,
+    ) -> Result<Self, Problem> {
         Box::pin(require_finished(session, observed, &listing)).await?;
+        let objects = observed.node_list();
         let (mut listed, mut unlisted) = (Vec::new(), BTreeMap::new());
         for (node, updates) in listing {
             let mut updates = match updates {
@@ -194,6 +218,18 @@ async fn require_finished(
     let cached =
         session.list_updates(observed, unlisted.map(|(node, _)| node.clone()).collect(), false);
     for (node, updates) in cached.await {
+        // A node that was unreachable before the listing has stopped the request already.
+        if updates.is_err()
+            && let Err(error) = session.fleet.describe(&node, None).await
+        {
+            let problem = Problem::failed(format!(
+                "{node} is unreachable, and a package may have failed on it"
+            ));
+            return Err(problem
+                .unchanged()
+                .because(error.why())
+                .hint("start its agent, then run the same command again"));
+        }
         let failed = updates.into_iter().flatten().find(|update| update.unfinished);
         if let (Some(PendingUpdate { name, .. }), Some(Err(why))) = (failed, listing.get(&node)) {
             let problem = Problem::failed(format!(

@@ -12,6 +12,7 @@ use quorate::site::{AgentTrust, SiteError};
 use quorate::spec::Loaded;
 use quorate::workflow::{Paths, Session};
 use quorate_proto::goal::{EtcdGoal, Kind};
+use quorate_proto::inquiry::{Inquiry, Item};
 use quorate_proto::wire::OperationRequest;
 use quorate_proto::{
     CertificateFacts, Drift, EtcdDatabase, Event, Facts, Finding, Goal, NodeName, RepositoryFile,
@@ -47,6 +48,11 @@ pub(super) struct Wear {
     pub drill_s: Option<i64>,
     pub kubelet_waits: bool,
     pub term: Term,
+    /// The nodes that have fetched their package lists.
+    pub listed: Vec<NodeName>,
+    /// The node that cannot list its updates.
+    pub unlistable: Option<NodeName>,
+    pub dies_while_listing: bool,
     /// The goal whose operations do not report their end.
     pub slow: Option<Kind>,
     /// Each operation, and when it began.
@@ -196,6 +202,8 @@ impl Fleet for Aging {
             parts.outdated_boot.as_ref() == Some(&facts.machine.boot_id);
         let held = &mut facts.kubernetes;
         if let Some(expires_s) = parts.certificates_s {
+            held.static_pods
+                .extend(["kube-controller-manager", "kube-scheduler"].map(str::to_owned));
             let path = "/etc/kubernetes/pki/apiserver.crt".to_owned();
             held.certificates = vec![CertificateFacts { path, expires_s }];
             let (bytes, used_bytes) = (parts.database_bytes, 100 * MIB);
@@ -214,6 +222,19 @@ impl Fleet for Aging {
                 serde_json::from_value(json!({"backups": backups, "drill": drill})).unwrap();
         }
         Ok(facts)
+    }
+
+    async fn inquire(&self, node: &NodeName, inquiry: Inquiry) -> Result<Vec<Item>, FleetError> {
+        let Inquiry::Updates { refresh } = inquiry else {
+            return self.inner.inquire(node, inquiry).await;
+        };
+        let mut wear = self.wear();
+        wear.listed.extend(refresh.then(|| node.clone()));
+        if wear.unlistable.as_ref() != Some(node) {
+            return Ok(Vec::new());
+        }
+        self.switch(node.as_str(), !wear.dies_while_listing);
+        Err(FleetError::Refused { node: node.clone(), why: "dpkg is locked".to_owned() })
     }
 
     async fn check(&self, node: &NodeName, goals: &[Goal]) -> Result<Vec<Finding>, FleetError> {

@@ -3,6 +3,7 @@
 mod aging;
 mod process;
 mod scene;
+mod updates;
 mod years;
 
 use std::fs;
