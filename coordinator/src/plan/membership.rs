@@ -45,7 +45,7 @@ pub(super) fn plan_membership(
     let before = view.as_ref().map(Count::of).unwrap_or_default();
     let first = match (members.first(), &view) {
         (None, _) => Vec::new(),
-        (Some(_), Some(facts)) => unfinished_first(&members, facts)?,
+        (Some(_), Some(facts)) => unfinished_first(&members, facts, observed)?,
         (Some(_), None) if satisfied.iter().any(|step| member_of(step).is_some()) => Vec::new(),
         (Some(_), None) => silent_first(&members, observed)?,
     };
@@ -107,6 +107,7 @@ fn check_members_known(pending: &[&Step], view: Option<&EtcdFacts>) -> Result<()
 fn unfinished_first(
     members: &[(&StepId, &KubeNode)],
     facts: &EtcdFacts,
+    observed: &Observed,
 ) -> Result<Vec<StepId>, Blocked> {
     let step_of = |member: &EtcdMember| {
         let ours = |node: &KubeNode| member.is_of(&node.node, node.address);
@@ -114,7 +115,7 @@ fn unfinished_first(
     };
     let up = |member: &&EtcdMember| is_healthy_voter(member) || step_of(member).is_some();
     let voters = || facts.members.iter().filter(|member| !member.is_joining());
-    if facts.leader.is_none() && voters().filter(up).count() * 2 <= voters().count() {
+    if !observed.has_etcd_leader() && voters().filter(up).count() * 2 <= voters().count() {
         return Err(Blocked::NoLeader);
     }
     // A voter that comes back does not change the membership.

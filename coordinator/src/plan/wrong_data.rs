@@ -248,6 +248,7 @@ fn remedy(
     let mount = format!("if a disk for etcd is not mounted on {wrong}, mount it and reboot");
     let members = || spec.etcd_members().map(|node| &node.name);
     let unreachable = Vec::from_iter(members().filter(|it| observed.facts(it).is_none()));
+    // A restore asks for --replace while any member names a leader, even a dead one.
     let serves = observed.etcd().is_some_and(|(_, etcd)| etcd.leader.is_some());
     let replace = if serves { " --replace" } else { "" };
     // Without --replace, a restore rejects a member whose data are wrong, or that may get a quorum.

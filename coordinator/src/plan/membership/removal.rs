@@ -18,7 +18,7 @@ pub(super) fn plan_removal(
     });
     let Some((step, removal)) = removal else { return Ok(None) };
     let etcd = view(observed).ok_or(Blocked::EtcdUnreachable)?;
-    if etcd.leader.is_none() {
+    if !observed.has_etcd_leader() {
         return Err(Blocked::NoLeader);
     }
     let Some(member) = etcd.members.iter().find(|member| member.id == removal.id) else {

@@ -225,7 +225,7 @@ fn is_whole(spec: &ClusterSpec, observed: &Observed) -> bool {
         facts.under_way.as_ref().is_some_and(|it| it.goal.kind() == Some(Kind::ClusterRemoved))
     };
     let mut servers = spec.with_role(Role::ControlPlane).chain(spec.etcd_members());
-    observed.etcd().is_some_and(|(_, etcd)| etcd.leader.is_some())
+    observed.has_etcd_leader()
         && servers.all(|node| {
             observed.has_joined(&node.name) && !observed.facts(&node.name).is_some_and(is_reset)
         })
