@@ -12,6 +12,7 @@ mod elapsed;
 mod event;
 mod fetch;
 pub mod fleet;
+mod health;
 mod kubeconfig;
 mod listener;
 mod metrics;
@@ -25,6 +26,8 @@ pub mod spec;
 pub mod ssh;
 pub mod status;
 pub mod store;
+#[cfg(test)]
+mod test_log;
 pub mod ui;
 pub mod web;
 pub mod workflow;

@@ -42,7 +42,7 @@ const COORDINATOR: Layers = Layers {
         &["fleet"],
         &["store", "ssh"],
         &["event"],
-        &["procedure"],
+        &["procedure", "health"],
         &["plan"],
         &["spec"],
         &["elapsed", "listener", "random"],

@@ -5,12 +5,15 @@
 use std::error::Error;
 use std::time::Duration;
 
-use quorate_proto::{Diagnostic, in_one_line};
+use quorate_proto::{Diagnose as _, Diagnostic, in_one_line};
+use quorate_trust::Right;
 use tokio::time::{Instant, sleep};
 
 use super::args::StrictArgs;
 use super::cluster::also_as;
 use super::{CliError, ClusterArgs, Exit};
+use crate::doctor::{Finding, verdict};
+use crate::health::{Health, Summary};
 use crate::kubeconfig;
 use crate::run::driver::{RunLock, last_survey, now_ms, survey};
 use crate::status::{self, Runs, Status};
@@ -63,7 +66,7 @@ impl StatusArgs {
                 (session, opened) = (session.reopened()?, Instant::now());
             }
             let found = self.status(&session).await?;
-            let state = status_text::state(&found.status);
+            let state = status_text::state(&found.status) + found.health.state.as_str();
             if redraws {
                 ui::clear_screen();
             } else if !shown.is_empty() && shown != state && !self.cluster.output.is_structured() {
@@ -92,25 +95,39 @@ impl StatusArgs {
         };
         let runs = session.store()?.as_ref().map(recorded).unwrap_or_default();
         let output = &self.cluster.output;
-        let status = Status::of(spec, &survey, &runs, now_ms());
-        let verdict =
-            if runs.holder.is_none() { session.verdict(&survey, false).await } else { None };
+        let health = Health::of(spec, &survey.observed, now_ms());
+        let status = Status::with_health(spec, &survey, &health, &runs, now_ms());
+        let worst = if runs.holder.is_none() && session.require_role(Right::Examine.least()).is_ok()
+        {
+            Box::pin(verdict::with_health(fleet, spec, &survey, &health, false)).await
+        } else {
+            None
+        };
+        let verdict = worst.as_ref().map(Finding::diagnostic);
+        let health = health.summary(worst.map(|finding| finding.severity));
         let needs_data = output.is_structured() && !status.blocked.is_empty();
         let blocked = if needs_data { status::blocked(spec, &survey) } else { Vec::new() };
-        Ok(Found { status: status.with_verdict(verdict.as_ref()), verdict, blocked })
+        Ok(Found { status: status.with_verdict(verdict.as_ref()), health, verdict, blocked })
     }
 
-    fn print(&self, Found { status, verdict, blocked }: &Found, session: &Session) {
+    fn print(&self, Found { status, health, verdict, blocked }: &Found, session: &Session) {
         let (output, hints) = (&self.cluster.output, &self.cluster.output.hints);
         if output.is_structured() {
             let texts = status.blocked.iter().map(|it| hints.text(it)).collect();
             let status =
                 Status { next: hints.text(&status.next), blocked: texts, ..status.clone() };
             let report = ui::json::status_value(&status, session.loaded.spec.version);
+            let report = ui::json::with_health(report, health);
             output.print_value(&ui::json::diagnosed(report, verdict.as_ref(), blocked, hints));
         } else {
             let machines = self.machines || output.format == Output::Wide;
-            ui::print(&status_text::text_with(status, machines, verdict.as_ref(), hints));
+            ui::print(&status_text::text_with(
+                status,
+                machines,
+                Some(health),
+                verdict.as_ref(),
+                hints,
+            ));
         }
     }
 }
@@ -118,6 +135,7 @@ impl StatusArgs {
 /// The status, the cause of the cluster's trouble, and the reasons that block `apply` as data.
 struct Found {
     status: Status,
+    health: Summary,
     verdict: Option<Diagnostic>,
     blocked: Vec<Diagnostic>,
 }

@@ -1,15 +1,17 @@
 //! Decides which duties are due, and whether their actions may start. Pure: values in, values out.
 
+#[cfg(test)]
+mod tests;
 mod updates;
 
 use std::collections::BTreeSet;
 
 use jiff::Timestamp;
-use quorate_proto::{BackupRecord, EtcdDatabase, NodeName, Sha256};
+use quorate_proto::{BackupRecord, EtcdDatabase, Facts, NodeName, Sha256};
 
 use super::duty::{Action, DAY_S, Duty, HOUR_S};
-use super::health;
 use super::ledger::Ledger;
+use crate::health::{Health, Work};
 use crate::plan::{Blocked, Observed};
 use crate::procedure::BackupDrill;
 use crate::spec::{ClusterSpec, NodeSpec, RebootWindow, Role, first_few};
@@ -53,6 +55,12 @@ pub(super) struct Situation {
     pub(super) is_window_known: bool,
 }
 
+impl Situation {
+    fn now_ms(&self) -> u64 {
+        self.now_s.unsigned_abs().saturating_mul(1_000)
+    }
+}
+
 /// Whether a duty is due.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Need {
@@ -72,7 +80,9 @@ pub(super) fn needs(
     situation: &Situation,
     ledger: &Ledger,
 ) -> Vec<(Duty, Need)> {
-    let judge = Judge { spec, situation, observed: &situation.observed, ledger };
+    let observed = &situation.observed;
+    let health = Health::of(spec, observed, situation.now_ms());
+    let judge = Judge { spec, situation, observed, health, ledger };
     let need = |duty| match duty {
         Duty::Authorities => judge.authorities(),
         Duty::Agents => judge.agents(),
@@ -97,6 +107,7 @@ struct Judge<'a> {
     spec: &'a ClusterSpec,
     situation: &'a Situation,
     observed: &'a Observed,
+    health: Health,
     ledger: &'a Ledger,
 }
 
@@ -131,7 +142,7 @@ impl Judge<'_> {
     }
 
     fn certificates(&self) -> Need {
-        let status = CertificatesStatus::of(self.spec, self.observed, self.now_ms());
+        let status = CertificatesStatus::of(self.spec, self.observed, self.situation.now_ms());
         let renewable =
             status.certificates.iter().filter(|it| !it.is_authority() && !it.is_of_kubelet());
         // With a shorter validity, agents renew in its last third.
@@ -158,7 +169,7 @@ impl Judge<'_> {
     /// would undo the changes of a person.
     fn renewal(&self) -> Result<Action, String> {
         self.is_idle()?;
-        health::servers(self.spec, self.observed)?;
+        self.tolerates(Work::OnServers)?;
         self.situation.other_settings.clone().map_or(Ok(Action::RenewCertificates), Err)
     }
 
@@ -178,7 +189,7 @@ impl Judge<'_> {
     }
 
     fn drill(&self) -> Need {
-        let status = BackupStatus::of(self.spec, self.observed, self.now_ms());
+        let status = BackupStatus::of(self.spec, self.observed, self.situation.now_ms());
         let drill = BackupDrill::of(self.spec, self.observed);
         if self.spec.backups.is_none() || matches!(drill, Err(Blocked::NoDrill)) {
             return Need::None;
@@ -246,7 +257,7 @@ impl Judge<'_> {
             return Err("the window is closed".to_owned());
         }
         self.is_idle()?;
-        health::whole(self.spec, self.observed)?;
+        self.tolerates(Work::Reboot)?;
         self.situation.other_settings.clone().map_or(Ok(()), Err)?;
         if !self.situation.is_window_known {
             let why = "the cluster has no record of the window: run `quorate agent upgrade`, then \
@@ -283,13 +294,13 @@ impl Judge<'_> {
         {
             return Err(format!("{name} has had its attempt in this window"));
         }
-        let boot_id = health::answers(node, self.observed)?.machine.boot_id.clone();
+        let boot_id = self.facts(node)?.machine.boot_id.clone();
         Ok(Action::Reboot { node: name.clone(), boot_id })
     }
 
     fn take_back(&self, node: &NodeSpec) -> Result<Action, String> {
         self.is_idle()?;
-        health::answers(node, self.observed)?;
+        self.facts(node)?;
         let list = self.observed.node_list().map_err(|why| why.to_string())?;
         if list.get(&node.name).is_some_and(|it| it.handed_over) {
             return Err(format!("a person works on {}", node.name));
@@ -317,7 +328,7 @@ impl Judge<'_> {
 
     fn on_healthy_servers(&self, action: Action) -> Result<Action, String> {
         self.is_idle()?;
-        health::servers(self.spec, self.observed).map(|()| action)
+        self.tolerates(Work::OnServers).map(|()| action)
     }
 
     /// Requires that no other run may be active, also of another machine.
@@ -339,8 +350,12 @@ impl Judge<'_> {
         self.situation.now_s.saturating_sub(at_s).saturating_abs() < span_s
     }
 
-    fn now_ms(&self) -> u64 {
-        self.situation.now_s.unsigned_abs().saturating_mul(1_000)
+    fn tolerates(&self, work: Work) -> Result<(), String> {
+        self.health.obstacle_to(work).map_or(Ok(()), |fault| Err(fault.to_string()))
+    }
+
+    fn facts(&self, node: &NodeSpec) -> Result<&Facts, String> {
+        self.observed.facts(&node.name).ok_or_else(|| format!("{} is unreachable", node.name))
     }
 }
 

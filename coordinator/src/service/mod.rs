@@ -1,7 +1,7 @@
 //! The service: looks after the clusters of a state folder without a person.
 //!
 //! Each round loads the applied specification, collects the situation (`look`), decides what is due
-//! (`due`, `health` and `ledger`, which are pure), and carries out one action after the other
+//! (`due` and `ledger`, which are pure), and carries out one action after the other
 //! (`action`), with the procedures, the lock and the arbiter of a person's commands.
 
 mod action;
@@ -9,7 +9,6 @@ mod copies;
 mod due;
 mod duty;
 mod files;
-mod health;
 mod ledger;
 mod look;
 mod metrics;
@@ -23,6 +22,7 @@ pub use ledger::{DueDuty, Ledger};
 pub use metrics::add_readings;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
+use tracing::debug;
 
 use self::action::Job;
 use self::duty::Action;
@@ -166,6 +166,7 @@ impl Service<'_> {
         // In this order a run that starts later has a higher term.
         let term = store.newest_term()?;
         if RunLock::holder(state)?.is_some() {
+            debug!(cluster = name, "no action: a run holds the lock");
             return Ok(Next::Later);
         }
         let Some(applied) = Applied::read(state, name)? else { return Ok(Next::Later) };
@@ -179,10 +180,12 @@ impl Service<'_> {
             return Ok(Next::Later);
         };
         if Box::pin(session.follow_trust(&statuses, root_keys.as_deref())).await? {
+            debug!(cluster = name, "surveying again: the nodes have a newer trust bundle");
             return Ok(Next::Now);
         }
         let activity = shared.activity.clone().unwrap_or_default();
         if activity.holder.is_some() {
+            debug!(cluster = name, "no action: another command holds the Lease");
             return Ok(Next::Soon);
         }
         if store.newest_term()? == term && session.follow(&shared)? {
@@ -216,15 +219,22 @@ impl Service<'_> {
             return Ok(Next::Later);
         };
 
-        let Some(turn) = ServiceTurn::take(state)? else { return Ok(Next::Later) };
+        let Some(turn) = ServiceTurn::take(state)? else {
+            debug!(cluster = name, "no action: another command has precedence");
+            return Ok(Next::Later);
+        };
         let (stop, interrupts) = watch::channel(0);
         let caller = Caller { observer: self.caller.observer, interrupts, began: Instant::now() };
         let mut flow = match Flow::of_service(&cluster.session, caller, &turn) {
-            Err(WorkflowError::Lock(LockError::Held(_))) => return Ok(Next::Later),
+            Err(WorkflowError::Lock(LockError::Held(_))) => {
+                debug!(cluster = name, "no action: a run has taken the lock");
+                return Ok(Next::Later);
+            }
             taken => taken?,
         };
         // A person's run since the look has outdated it.
         if store.newest_term()? != term {
+            debug!(cluster = name, "no action: a run has outdated the survey");
             return Ok(Next::Later);
         }
         // So has that of another machine. The other actions change only this one.
@@ -233,9 +243,11 @@ impl Service<'_> {
             let since = session.activity().await.ok().flatten().unwrap_or_default();
             if !is_free || (shared.activity.is_some() && since.runs != activity.runs) {
                 flow.release_lease().await;
+                debug!(cluster = name, "no action: another machine has taken the Lease");
                 return Ok(Next::Soon);
             }
         }
+        debug!(cluster = name, %duty, reason, "starting the first action that is due");
         ledger.begin(duty, &action, now_s);
         ledger.write(state, name)?;
         let (settings, copy_limit) = (self.settings, self.environment.copy_limit());

@@ -6,6 +6,7 @@ use quorate_proto::{Capability, EtcdDatabase, NodeName};
 use serde::Serialize;
 
 use super::etcd::{self, EtcdStatus, MemberState, MemberStatus};
+use crate::health::judged_etcd;
 use crate::plan::{Observed, absence};
 use crate::spec::ClusterSpec;
 
@@ -42,7 +43,7 @@ pub struct DatabaseStatus {
 impl DatabasesStatus {
     /// Derives the status from the facts of the nodes.
     pub fn of(spec: &ClusterSpec, observed: &Observed) -> Self {
-        let listed = EtcdStatus::of(spec, observed);
+        let listed = EtcdStatus::of(spec, observed, judged_etcd(observed).as_ref());
         let specified = spec.etcd_members().map(|node| {
             let member = listed.as_ref().and_then(|it| it.member(&node.name));
             DatabaseStatus::of(node.name.as_str(), member, database(&node.name, observed))

@@ -1,6 +1,6 @@
 //! The members of etcd, as one of them reports them.
 
-use quorate_proto::{EtcdMember, NodeName};
+use quorate_proto::{EtcdFacts, EtcdMember, NodeName};
 use serde::Serialize;
 
 use super::names;
@@ -101,11 +101,15 @@ fn without_quorum(spec: &ClusterSpec, observed: &Observed) -> Option<String> {
 }
 
 impl EtcdStatus {
-    /// Derives the status from the most complete report; `None` if no member is reachable.
-    pub(super) fn of(spec: &ClusterSpec, observed: &Observed) -> Option<Self> {
-        let (seen_from, facts) = observed.etcd().or_else(|| agreement(spec, observed))?;
+    /// Derives the status from the judged report; `None` if no member is reachable.
+    pub(super) fn of(
+        spec: &ClusterSpec,
+        observed: &Observed,
+        judged: Option<&(NodeName, EtcdFacts)>,
+    ) -> Option<Self> {
+        let judged = judged.map(|(node, etcd)| (node, etcd));
+        let (seen_from, facts) = judged.or_else(|| agreement(spec, observed))?;
         let count = Count::of(facts);
-        let is_stale = observed.etcd().is_some() && !observed.has_etcd_leader();
         let member = |member: &EtcdMember| {
             let node = spec.etcd_members().find(|node| member.is_of(&node.name, node.address));
             MemberStatus {
@@ -113,7 +117,7 @@ impl EtcdStatus {
                 name: member.name.clone(),
                 peer_urls: member.peer_urls.clone(),
                 state: state(member),
-                leader: facts.leader == Some(member.id) && !is_stale,
+                leader: facts.leader == Some(member.id),
                 healthy: member.healthy,
                 node: node.map(|node| node.name.clone()),
             }

@@ -12,7 +12,7 @@ mod node;
 pub(crate) mod readiness;
 mod summary;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod virtual_ip;
 
 use std::collections::BTreeSet;
@@ -28,7 +28,7 @@ use quorate_proto::{Diagnostic, NodeName, RunId, Version};
 use serde::Serialize;
 pub use virtual_ip::VirtualIpStatus;
 
-use crate::plan::wrong_data::WrongData;
+use crate::health::Health;
 use crate::plan::{Blocked, Observed, check_joins};
 use crate::procedure::Procedure;
 use crate::run::driver::{LockHolder, Survey};
@@ -84,8 +84,19 @@ pub struct RunningHere {
 impl Status {
     /// Derives the status. `now_ms` is the time in milliseconds since 1970 after the survey.
     pub fn of(spec: &ClusterSpec, survey: &Survey, runs: &Runs, now_ms: u64) -> Self {
+        Self::with_health(spec, survey, &Health::of(spec, &survey.observed, now_ms), runs, now_ms)
+    }
+
+    /// Does the same for a survey that is already judged.
+    pub(crate) fn with_health(
+        spec: &ClusterSpec,
+        survey: &Survey,
+        health: &Health,
+        runs: &Runs,
+        now_ms: u64,
+    ) -> Self {
         let observed = &survey.observed;
-        let etcd = EtcdStatus::of(spec, observed);
+        let etcd = EtcdStatus::of(spec, observed, health.etcd.as_ref());
         let objects = observed.node_list().ok();
         let nodes = spec.nodes.iter().map(|node| {
             let known = objects.as_ref().and_then(|all| all.get(&node.name));
@@ -97,7 +108,7 @@ impl Status {
             pid: *pid,
             for_ms: now_ms.saturating_sub(*since_ms),
         });
-        let wrong = WrongData::of(spec, observed).filter(|_| survey.check_trusted(spec).is_ok());
+        let wrong = health.wrong_data.clone().filter(|_| survey.check_trusted(spec).is_ok());
         let blocked = match &wrong {
             // Its remedy is the next command.
             Some(wrong) => wrong.lines(),
@@ -114,6 +125,7 @@ impl Status {
             summary: summary::of(&nodes, wrong.as_ref()),
             next: next::of(
                 &nodes,
+                health,
                 &blocked,
                 running.as_ref(),
                 has_expired && wrong.is_none(),

@@ -4,6 +4,7 @@ use quorate_proto::NodeName;
 
 use super::node::{NodeStatus, Stage};
 use super::{RunningHere, names};
+use crate::health::{Fault, Health, NodeFault};
 use crate::plan::AbsenceCause;
 
 const IF_LOST: &str =
@@ -13,6 +14,7 @@ const IF_LOST: &str =
 /// kubeadm renews, and `repair` is what etcd needs before any other command works.
 pub(super) fn of(
     nodes: &[NodeStatus],
+    health: &Health,
     blocked: &[String],
     running: Option<&RunningHere>,
     has_expired: bool,
@@ -55,16 +57,14 @@ pub(super) fn of(
         )
     } else if busy || !up {
         format!("run `quorate apply` {how}")
-    } else if let Some((node, program)) = nodes.iter().find_map(stopped) {
+    } else if let Some((node, program)) = health.faults.iter().find_map(stopped) {
         format!("run `quorate repair`, because {program} is not running on {node}")
-    } else if nodes
-        .iter()
-        .filter_map(|it| it.facts.as_ref())
-        .any(|it| it.kubernetes.ca_rotation.next.is_some())
-    {
+    } else if health.faults.contains(&Fault::RotatingCa) {
         "run `quorate certs rotate-ca`, which was interrupted".to_owned()
     } else if nodes.iter().any(|node| node.drift().is_some()) {
         "run `quorate plan` to see what undoes the drift".to_owned()
+    } else if let Some(fault) = health.failures().next() {
+        format!("run `quorate doctor`, because {fault}")
     } else {
         "nothing to do; run `quorate verify` to check every setting, or `quorate doctor` if \
          something does not work"
@@ -72,8 +72,9 @@ pub(super) fn of(
     }
 }
 
-fn stopped(node: &NodeStatus) -> Option<(&NodeName, &String)> {
-    Some((&node.node, node.facts.as_ref()?.kubernetes.stopped.first()?))
+fn stopped(fault: &Fault) -> Option<(&NodeName, &String)> {
+    let Fault::Node { node, fault: NodeFault::Stopped(program), .. } = fault else { return None };
+    Some((node, program))
 }
 
 /// Returns what makes unreachable nodes reachable. A machine that refuses connections is running

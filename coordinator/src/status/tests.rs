@@ -16,17 +16,17 @@ use crate::store::StoredRun;
 use crate::ui::{drift_text, json, status_text};
 
 /// 2025-06-15 15:06:40 UTC
-const NOW: u64 = 1_750_000_000_000;
+pub(crate) const NOW: u64 = 1_750_000_000_000;
 const RUN: &str = "0197a3c2-5d1e-7c4b-8f2a-1b2c3d4e5f60";
 
 /// Three reachable control planes and two workers without data.
-struct Site {
-    spec: ClusterSpec,
-    survey: Survey,
+pub(crate) struct Site {
+    pub(crate) spec: ClusterSpec,
+    pub(crate) survey: Survey,
 }
 
 impl Site {
-    fn bare() -> Self {
+    pub(crate) fn bare() -> Self {
         let text = "\
 apiVersion: quorate.dev/v1alpha1
 kind: Cluster
@@ -69,7 +69,7 @@ spec:
     }
 
     /// cp-1 and cp-2 are running, worker-1 has joined, the others have their certificates.
-    fn half_way() -> Self {
+    pub(crate) fn half_way() -> Self {
         let mut site = Self::bare();
         let ca = CaFacts::new("the authority".to_owned(), Sha256::of(b"authority"));
         for node in ["cp-1", "cp-2", "cp-3", "worker-1", "worker-2"] {
@@ -90,14 +90,14 @@ spec:
         site
     }
 
-    fn facts(&mut self, node: &str) -> &mut Facts {
+    pub(crate) fn facts(&mut self, node: &str) -> &mut Facts {
         match self.survey.observed.nodes.get_mut(&name(node)) {
             Some(Ok(Observation { facts, .. })) => facts,
             other => panic!("{other:?}"),
         }
     }
 
-    fn etcd(&mut self, members: &[EtcdMember]) {
+    pub(crate) fn etcd(&mut self, members: &[EtcdMember]) {
         let leader = Some(0xa1);
         for node in ["cp-1", "cp-2"] {
             let members = members.to_vec();
@@ -106,7 +106,7 @@ spec:
         }
     }
 
-    fn set_unreachable(&mut self, node: &str) {
+    pub(crate) fn set_unreachable(&mut self, node: &str) {
         let observation = Err("no route to host".to_owned());
         self.survey.observed.nodes.insert(name(node), observation);
     }
@@ -129,7 +129,7 @@ spec:
         }
     }
 
-    fn status(&self) -> Status {
+    pub(crate) fn status(&self) -> Status {
         Status::of(&self.spec, &self.survey, &Runs::default(), NOW)
     }
 }
@@ -138,7 +138,7 @@ fn name(node: &str) -> NodeName {
     node.try_into().unwrap()
 }
 
-fn voter(id: u64, name: &str, host: u8) -> EtcdMember {
+pub(crate) fn voter(id: u64, name: &str, host: u8) -> EtcdMember {
     let peer_urls = vec![format!("https://10.0.0.{host}:2380")];
     EtcdMember { id, name: name.to_owned(), peer_urls, learner: false, healthy: true }
 }
@@ -205,7 +205,7 @@ fn operation_age_ignores_wrong_clocks() {
 }
 
 /// Returns a node as the API server reports it.
-fn known(name: &str, ready: bool, kubelet: &str) -> NodeFacts {
+pub(crate) fn known(name: &str, ready: bool, kubelet: &str) -> NodeFacts {
     let (name, kubelet_version) = (name.to_owned(), kubelet.parse().ok());
     NodeFacts { name, ready, kubelet_version, ..NodeFacts::default() }
 }

@@ -129,6 +129,14 @@ pub(crate) fn status_value(status: &Status, specified: Version) -> Value {
     report
 }
 
+/// Adds the judgement of health to the result of `status`.
+pub(crate) fn with_health(mut report: Value, health: &crate::health::Summary) -> Value {
+    if let Some(fields) = report.as_object_mut() {
+        fields.insert("health".to_owned(), json!(health));
+    }
+    report
+}
+
 /// The result of `trust status`.
 pub fn trust(report: &TrustReport) -> String {
     line(&with_former(json!(report), reports::TRUST))

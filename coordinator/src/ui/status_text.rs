@@ -5,6 +5,7 @@ use quorate_proto::{Diagnostic, DriftRecord, NodeName};
 use super::hints::{self, Hints};
 use super::lists::{abridged, few};
 use super::{backup_text, duration, first_few, indented, node_table, plural, table, utc, utc_s};
+use crate::health::{State, Summary};
 use crate::plan::absence;
 use crate::run::short;
 use crate::spec::Role;
@@ -18,13 +19,14 @@ const CLOCK_MS: u64 = 500;
 
 /// Returns the status. `machines` adds columns about the machines.
 pub fn text(status: &Status, machines: bool) -> String {
-    text_with(status, machines, None, &Hints::default())
+    text_with(status, machines, None, None, &Hints::default())
 }
 
-/// Does the same, and names the cause before the next command.
+/// Does the same, and names the health and the cause before the next command.
 pub(crate) fn text_with(
     status: &Status,
     machines: bool,
+    judged: Option<&Summary>,
     verdict: Option<&Diagnostic>,
     hints: &Hints,
 ) -> String {
@@ -42,7 +44,7 @@ pub(crate) fn text_with(
     let blocked =
         status.blocked.iter().map(|it| format!("blocked: {}\n", indented(&abridged(it), 2)));
     format!(
-        "cluster {}{versions}\n{}\n\n{}\n{notes}{}{}{}\n{}{}next: {}\n",
+        "cluster {}{versions}\n{}\n\n{}\n{notes}{}{}{}\n{}{}{}next: {}\n",
         status.cluster,
         status.summary,
         node_table::text(status, machines),
@@ -53,9 +55,22 @@ pub(crate) fn text_with(
             (_, urls) => format!("etcd: not managed by quorate, at {}\n", urls.join(", ")),
         },
         hints.text(&status.backup.as_ref().map(backup_text::line).unwrap_or_default()),
+        hints.text(&judged.map(health).unwrap_or_default()),
         hints.text(&blocked.collect::<String>()),
         verdict.map(hints::cause).unwrap_or_default(),
         hints.text(&status.next),
+    )
+}
+
+fn health(Summary { state, faults, not_examined }: &Summary) -> String {
+    if *state == State::Absent {
+        return String::new();
+    }
+    let why = if faults.is_empty() { String::new() } else { format!(": {}", first_few(faults, 2)) };
+    format!(
+        "health: {}{why}\nnot examined: {}; see `quorate doctor`\n",
+        state.as_str(),
+        not_examined.join(", ")
     )
 }
 

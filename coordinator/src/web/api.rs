@@ -47,8 +47,14 @@ async fn examination(app: &App) -> Result<Arc<Examination>, Refusal> {
 /// `quorate status`
 pub(super) async fn status(State(app): State<Arc<App>>) -> Answer {
     let look = look(&app).await?;
-    blocking(move || object(&ui::json::status(&look.status, look.session.loaded.spec.version)))
-        .await
+    // The status does not wait for an examination, but agrees with the page if there is one.
+    let examination = app.live.current_examination();
+    let worst = examination.and_then(|found| Some(found.report.as_ref()?.worst()?.severity));
+    blocking(move || {
+        let report = ui::json::status_value(&look.status, look.session.loaded.spec.version);
+        object(&ui::json::line(&ui::json::with_health(report, &look.health.summary(worst))))
+    })
+    .await
 }
 
 /// `quorate backup list`

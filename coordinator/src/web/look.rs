@@ -9,7 +9,7 @@ use quorate_proto::team::SharedRun;
 use quorate_proto::{Sha256, in_one_line};
 
 use super::parts::{Badge, Tone, clean, pairs};
-use crate::plan::wrong_data::WrongData;
+use crate::health::Health;
 use crate::plan::{Absence, Observed};
 use crate::run::driver::{RunLock, now_ms, survey};
 use crate::site::{TrustReport, history};
@@ -35,8 +35,7 @@ pub(super) struct Look {
     /// In the order of the specification, as the nodes of the status.
     pub(super) rows: Vec<NodeRow>,
     pub(super) expiry: Option<Expiry>,
-    /// What is wrong with the data of etcd's members, in sentences.
-    pub(super) wrong_data: Option<String>,
+    pub(super) health: Health,
     /// The recent runs of other state directories; `None` if they are unknown.
     pub(super) other_runs: Option<Vec<SharedRun>>,
     /// Changes with the state of the cluster, its specification and its runs, but not with time.
@@ -79,7 +78,8 @@ impl Look {
         let runs = Runs { holder, recorded: recorded.unwrap_or_default() };
         let own = || history(state).ok()?.runs().ok();
         let other_runs = activity.ok().flatten().map(|it| it.others(&own().unwrap_or_default()));
-        let status = Status::of(spec, &survey, &runs, now_ms());
+        let health = Health::of(spec, &survey.observed, now_ms());
+        let status = Status::with_health(spec, &survey, &health, &runs, now_ms());
         let objects = survey.observed.cluster_nodes().iter();
         let cordoned: HashSet<&str> =
             objects.filter(|it| it.unschedulable).map(|it| it.name.as_str()).collect();
@@ -101,15 +101,13 @@ impl Look {
         ];
         let (state, expiry) =
             (Sha256::of(parts.concat().as_bytes()), Expiry::of(&session, &survey.observed));
-        let wrong_data =
-            WrongData::of(spec, &survey.observed).map(|it| it.lines().join(". ") + ".");
         Self {
             at_ms,
             took_ms: now_ms().saturating_sub(at_ms),
             status,
             rows,
             expiry,
-            wrong_data,
+            health,
             other_runs,
             state,
             session,

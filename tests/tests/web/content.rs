@@ -55,6 +55,25 @@ async fn page_works_without_quorum_and_api() {
 }
 
 #[tokio::test]
+async fn page_status_and_doctor_agree_on_health() {
+    let stage = Stage::start();
+    let admin = stage.owner().await;
+    for (lost, title, severity) in [
+        (None, "Healthy", None),
+        (Some("cp-1"), "Degraded", Some("error")),
+        (Some("cp-2"), "Down", Some("critical")),
+    ] {
+        if let Some(node) = lost {
+            stage.lose(node);
+        }
+        admin.until("/", &verdict(title)).await;
+        let doctor = admin.get("/api/doctor").await.json();
+        assert_eq!(doctor["findings"][0]["severity"].as_str(), severity, "{doctor}");
+        assert_eq!(admin.get("/api/status").await.json()["health"]["state"], title.to_lowercase());
+    }
+}
+
+#[tokio::test]
 async fn visitors_share_one_survey() {
     let stage = Stage::start();
     stage.fleet.nodes().is_frozen = true;

@@ -121,6 +121,9 @@ impl Nodes {
         let kubernetes = &mut facts.kubernetes;
         kubernetes.in_force.kubelet_node.iter_mut().for_each(|it| *it = node.to_string());
         if spec.roles.contains(&Role::ControlPlane) {
+            kubernetes
+                .static_pods
+                .extend(["kube-controller-manager", "kube-scheduler"].map(str::to_owned));
             let certificate = |(file, days): (&str, i64)| CertificateFacts {
                 path: format!("/etc/kubernetes/{file}"),
                 expires_s: self.began_s + days * DAY_S,

@@ -12,7 +12,7 @@ pub(super) fn add(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
     if !cluster.spec.manages_etcd() {
         return;
     }
-    let view = cluster.observed.etcd().map(|(_, etcd)| etcd);
+    let view = cluster.health.etcd.as_ref().map(|(_, etcd)| etcd);
     if let Some(etcd) = view {
         members(cluster, etcd, found);
     }

@@ -1,9 +1,8 @@
 //! The state of the whole cluster in one word, its reason, and the next command.
 
-use quorate_proto::diagnosis::Severity;
-
 use super::cards::Card;
 use crate::doctor::{Finding, Report};
+use crate::health::{Fault, State};
 use crate::spec::{Role, first_few, plural};
 use crate::status::{NodeStatus, Stage};
 use crate::web::examination::Examination;
@@ -49,8 +48,7 @@ impl Verdict {
             && !status.nodes.iter().any(|it| it.in_maintenance);
         let needs_doctor = is_failure || (worst.is_some() && status.nodes.iter().all(is_running));
         let next = if needs_doctor { &remedy } else { &status.next };
-        let is_core = |it: &&NodeStatus| it.is(Role::ControlPlane) || it.is(Role::Etcd);
-        let mut core = status.nodes.iter().filter(is_core);
+        let state = look.health.state_with(degrading.map(|finding| finding.severity));
 
         if look.is_stale(now_ms) {
             verdict(
@@ -59,30 +57,33 @@ impl Verdict {
                 "The last survey is outdated.",
                 "wait for the next one",
             )
-        } else if core.clone().all(|node| node.unreachable.is_some()) {
-            let why = "No control plane answers quorate. The cluster may still be running.";
+        } else if state == State::Unknown {
+            let why = "No control plane of the cluster answers quorate. The cluster may still be running.";
             verdict(Tone::Unknown, "Unknown", why, &status.next)
-        } else if let Some(why) = &look.wrong_data {
-            verdict(Tone::Bad, "Wrong data in etcd", why, &status.next)
-        } else if active.is_none() && core.all(|it| it.unreachable.is_none() && is_new(it.stage)) {
+        } else if let Some(wrong) = &look.health.wrong_data {
+            verdict(
+                Tone::Bad,
+                "Wrong data in etcd",
+                &(wrong.lines().join(". ") + "."),
+                &status.next,
+            )
+        } else if active.is_none() && state == State::Absent {
             verdict(Tone::Unknown, "No cluster yet", "No node has data of a cluster.", &status.next)
         } else if let Some(why) = outage(look, examination) {
             let (tone, title) = match active {
                 Some(_) => (Tone::Warn, "Changing, and not serving"),
                 None => (Tone::Bad, "Down"),
             };
-            verdict(tone, title, why, next)
-        } else if degrading.is_some_and(|it| it.severity == Severity::Critical) {
+            verdict(tone, title, &why, next)
+        } else if state == State::Down {
             verdict(Tone::Bad, "Down", &found, next)
         } else if let Some(run) = active {
             let title = if look.has_other_version() { "Upgrading" } else { "Changing" };
             let tone = if lacking.is_some() { Tone::Warn } else { Tone::Busy };
             let why = lacking.unwrap_or_else(|| serving(look));
             verdict(tone, title, &why, &format!("wait for the end of run {}", run.short))
-        } else if let Some(why) = lacking {
-            verdict(Tone::Warn, "Degraded", &why, next)
-        } else if degrading.is_some() {
-            verdict(Tone::Warn, "Degraded", &found, next)
+        } else if state == State::Degraded {
+            verdict(Tone::Warn, "Degraded", &lacking.unwrap_or(found), next)
         } else if look.rows.iter().any(|row| row.state.tone == Tone::Busy) {
             verdict(Tone::Busy, "Changing", &status.summary, &status.next)
         } else if examination.is_some_and(|it| it.upgrade.is_some()) {
@@ -109,10 +110,6 @@ impl Verdict {
     }
 }
 
-fn is_new(stage: Stage) -> bool {
-    matches!(stage, Stage::Bare | Stage::NoMember | Stage::Installed)
-}
-
 /// Returns the text and the remedy of a finding, as far as the visitor may see them.
 fn words(finding: &Finding, sees_findings: bool) -> (String, String) {
     if sees_findings {
@@ -126,35 +123,17 @@ fn words(finding: &Finding, sees_findings: bool) -> (String, String) {
 }
 
 /// Returns why clients cannot use the API.
-fn outage(look: &Look, examination: Option<&Examination>) -> Option<&'static str> {
-    let status = &look.status;
-    let all_answer = |role| status.nodes.iter().all(|it| !it.is(role) || it.unreachable.is_none());
-    let lacks_address = status.virtual_ip.as_ref().is_some_and(|it| it.nodes.is_empty());
-    if status.etcd.as_ref().is_some_and(|etcd| etcd.leader.is_none()) {
-        Some("etcd has no leader, so the API rejects writes.")
-    } else if !status.nodes.iter().any(serves_api) {
-        Some("No API server of a reachable node answers.")
-    } else if lacks_address && all_answer(Role::LoadBalancer) {
-        Some("No load balancer has the virtual IP address.")
-    } else if examination.is_some_and(|it| it.endpoint_serves == Some(false)) {
-        Some("No node reaches an API server at the endpoint.")
-    } else {
-        None
+fn outage(look: &Look, examination: Option<&Examination>) -> Option<String> {
+    if let Some(fault) = look.health.failures().find(|fault| fault.state() == State::Down) {
+        return Some(format!("The API does not work: {fault}."));
     }
+    let is_cut_off = examination.is_some_and(|found| found.endpoint_serves == Some(false));
+    is_cut_off.then(|| "No node reaches an API server at the endpoint.".to_owned())
 }
 
 /// Returns which parts do not work; `None` if all do.
 fn lacking(look: &Look) -> Option<String> {
-    let mut rows = Vec::from_iter(look.rows.iter().filter(|row| row.state.tone > Tone::Busy));
-    rows.sort_by_key(|row| std::cmp::Reverse(row.state.tone));
-    let nodes = rows.iter().map(|row| format!("{}: {}", row.name, row.state.word));
-    let members = look.status.etcd.iter().flat_map(|etcd| &etcd.members);
-    let is_named = |name: &str| rows.iter().any(|row| row.name == name);
-    let members = members.filter(|it| !it.healthy && !is_named(it.label()));
-    let members = members.map(|it| format!("etcd member {}: Unhealthy", it.label()));
-    let split = look.status.virtual_ip.iter().filter(|it| it.nodes.len() > 1);
-    let split = split.map(|_| "Several load balancers have the virtual IP address".to_owned());
-    let all = Vec::from_iter(nodes.chain(members).chain(split));
+    let all = Vec::from_iter(look.health.failures().map(Fault::to_string));
     (!all.is_empty()).then(|| format!("{}. {}", first_few(&all, 3), serving(look)))
 }
 

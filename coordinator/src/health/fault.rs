@@ -1,0 +1,148 @@
+//! The faults that facts show: how bad each is, and which work it stops.
+
+use std::fmt;
+
+use quorate_proto::NodeName;
+
+use super::State;
+use crate::plan::wrong_data::WrongData;
+use crate::spec::Role;
+
+/// A part of the cluster that does not work, or a change that is not complete.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Fault {
+    WrongData(WrongData),
+    Node {
+        node: NodeName,
+        role: Role,
+        fault: NodeFault,
+    },
+    Restoring,
+    RotatingCa,
+    Alarm(String),
+    /// No agent reports a member. etcd may work nevertheless.
+    EtcdUnreachable,
+    NoLeader,
+    MemberJoining(String),
+    MemberUnknown(String),
+    NoApiServer,
+    VirtualIpMissing,
+    /// An unreachable load balancer may have the address.
+    VirtualIpUnseen,
+    VirtualIpSplit,
+}
+
+/// A fault of one node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum NodeFault {
+    Unreachable,
+    InMaintenance,
+    Drained,
+    CertificateExpired,
+    Stopped(String),
+    PodMissing(&'static str),
+    ApiServerDown,
+    NotReady,
+    MemberMissing,
+    MemberUnhealthy,
+    /// Most members reach it, but not all. The quorum may then depend on one of them.
+    MemberDisputed,
+}
+
+/// The kinds of unattended work.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Work {
+    /// A renewal, a defragmentation or a drill, which need only etcd and the API servers.
+    OnServers,
+    /// A reboot or an update, during which the other nodes do all the work of one.
+    Reboot,
+}
+
+impl Fault {
+    /// Returns the state of a cluster that has only this fault.
+    pub(crate) fn state(&self) -> State {
+        match self {
+            Self::RotatingCa
+            | Self::Node { fault: NodeFault::Drained | NodeFault::MemberDisputed, .. } => {
+                State::Healthy
+            }
+            Self::WrongData(wrong) if wrong.is_contained => State::Degraded,
+            Self::Node { .. }
+            | Self::Restoring
+            | Self::EtcdUnreachable
+            | Self::MemberJoining(_)
+            | Self::MemberUnknown(_)
+            | Self::VirtualIpUnseen
+            | Self::VirtualIpSplit => State::Degraded,
+            Self::WrongData(_)
+            | Self::Alarm(_)
+            | Self::NoLeader
+            | Self::NoApiServer
+            | Self::VirtualIpMissing => State::Down,
+        }
+    }
+
+    pub(super) fn stops(&self, work: Work) -> bool {
+        match self {
+            // None of these may let the certificates of the cluster expire, or stay expired.
+            Self::Node { role: Role::Worker, .. }
+            | Self::Node {
+                fault:
+                    NodeFault::CertificateExpired | NodeFault::Stopped(_) | NodeFault::PodMissing(_),
+                ..
+            }
+            | Self::VirtualIpMissing
+            | Self::VirtualIpUnseen
+            | Self::VirtualIpSplit => work == Work::Reboot,
+            Self::Node { .. }
+            | Self::WrongData(_)
+            | Self::Restoring
+            | Self::RotatingCa
+            | Self::Alarm(_)
+            | Self::EtcdUnreachable
+            | Self::NoLeader
+            | Self::MemberJoining(_)
+            | Self::MemberUnknown(_)
+            | Self::NoApiServer => true,
+        }
+    }
+}
+
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::WrongData(wrong) => f.write_str(&wrong.lines().join("; ")),
+            Self::Node { node, fault, .. } => write!(f, "{node} {fault}"),
+            Self::Restoring => f.write_str("a restore is not complete"),
+            Self::RotatingCa => f.write_str("`quorate certs rotate-ca` is not complete"),
+            Self::Alarm(alarm) => write!(f, "etcd has the alarm {alarm}"),
+            Self::EtcdUnreachable => f.write_str("no etcd member answers"),
+            Self::NoLeader => f.write_str("etcd has no leader"),
+            Self::MemberJoining(member) => write!(f, "etcd member {member} does not vote yet"),
+            Self::MemberUnknown(member) => write!(f, "etcd member {member} belongs to no node"),
+            Self::NoApiServer => f.write_str("no API server answers"),
+            Self::VirtualIpMissing => f.write_str("no load balancer has the virtual IP address"),
+            Self::VirtualIpUnseen => f.write_str("no reachable node has the virtual IP address"),
+            Self::VirtualIpSplit => f.write_str("several nodes have the virtual IP address"),
+        }
+    }
+}
+
+/// Continues a sentence after the name of the node.
+impl fmt::Display for NodeFault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unreachable => f.write_str("is unreachable"),
+            Self::InMaintenance => f.write_str("is in maintenance"),
+            Self::Drained => f.write_str("is drained"),
+            Self::CertificateExpired => f.write_str("has an expired certificate"),
+            Self::Stopped(program) => write!(f, "is not running {program}"),
+            Self::PodMissing(pod) => write!(f, "has no manifest for {pod}"),
+            Self::ApiServerDown => f.write_str("does not serve the API"),
+            Self::NotReady => f.write_str("is not Ready"),
+            Self::MemberMissing => f.write_str("has no etcd member"),
+            Self::MemberUnhealthy => f.write_str("has an unhealthy etcd member"),
+            Self::MemberDisputed => f.write_str("has an etcd member that not all others reach"),
+        }
+    }
+}
