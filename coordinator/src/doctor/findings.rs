@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_proto::NodeName;
 use quorate_proto::diagnosis::{Cause, Severity};
 use serde::Serialize;
+use tracing::debug;
 
 use super::Case;
 use super::symptom::{Confidence, Part, Symptom};
@@ -70,7 +71,28 @@ fn cause_of(effect: &Symptom, symptoms: &[Symptom], spec: &ClusterSpec) -> Optio
         let is_warning = it.cause.row().severity == Severity::Warning;
         (!is_local(it), is_warning, Reverse(it.confidence), it.part)
     });
+    log_decision(effect, likeliest.map(|(_, cause)| cause));
     likeliest.map(|(at, _)| at)
+}
+
+fn log_decision(effect: &Symptom, cause: Option<&Symptom>) {
+    let symptom = effect.cause;
+    let node = effect.node.as_ref().map(NodeName::as_str);
+    let Some(cause) = cause else {
+        let why = match effect.confidence {
+            Confidence::High => "no other failure causes it",
+            Confidence::Medium | Confidence::Low => "no other symptom explains it",
+        };
+        debug!(%symptom, node, subject = effect.subject, why, "reporting a finding");
+        return;
+    };
+    let why = if cause.part == effect.part {
+        format!("both concern {:?}, and the cause is more certain", cause.part)
+    } else {
+        format!("{:?} depends on {:?}", effect.part, cause.part)
+    };
+    let on = cause.node.as_ref().map(NodeName::as_str);
+    debug!(%symptom, node, cause = %cause.cause, on, why, "explaining a symptom away");
 }
 
 /// The same cause on several nodes, and its effects.

@@ -31,9 +31,11 @@ pub(crate) fn check_apart<T>(
         };
         let found = confined(&blocked, spec, observed);
         if found.is_empty() || !exists || withheld.len() + found.len() > MOST {
+            tracing::debug!(why = %blocked, nodes = found.len(), exists, "blocking all nodes");
             return Err(blocked);
         }
         for (node, reason) in found {
+            tracing::debug!(%node, why = reason.message, "withholding a node");
             others.to_mut().nodes.insert(node.clone(), Err(reason.message.clone()));
             withheld.push(Warning::Withheld { node, reason: Box::new(reason) });
         }

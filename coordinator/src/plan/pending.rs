@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use quorate_proto::goal::{ClusterGoal, Kind, Lifetime, Material};
 use quorate_proto::{Finding, Goal, NodeName, StepId, UnderWay};
+use tracing::debug;
 
 use super::membership::{self, MembershipPlan};
 use super::result::{BlockedStep, PendingStep, Plan, Tolerance};
@@ -53,7 +54,9 @@ pub(crate) fn pending_apart(
                 plan.warnings.extend(skipped);
                 return withheld.finish(plan);
             }
-            Err(blocked) if confinement != Confinement::None && withheld.add(&blocked) => {}
+            Err(blocked) if confinement != Confinement::None && withheld.add(&blocked) => {
+                debug!(why = %blocked, "planning again without the steps that this concerns");
+            }
             // A guard may only miss the steps that are withheld.
             Err(blocked) => return Err(withheld.whole().unwrap_or(blocked)),
         }
@@ -164,22 +167,27 @@ fn decide(
             .cloned()
             .unwrap_or_else(|| Finding::Unknown { why: "the node did not check it".to_owned() });
         let unknown = matches!(finding, Finding::Unknown { .. });
-        let decision = if observed.why_unreachable(&step.id.node).is_some() {
-            Decision::Blocked(step.id.node.clone())
+        let (decision, why) = if observed.why_unreachable(&step.id.node).is_some() {
+            (Decision::Blocked(step.id.node.clone()), "blocked: its node is unreachable")
         } else if let Some(node) = withheld.get(&step.id) {
-            Decision::Blocked(node.clone())
+            (Decision::Blocked(node.clone()), "blocked: a problem of a node withholds it")
         } else if finding.is_satisfied() && rolling::backend(step).is_some() {
-            // Whether it is needed nevertheless depends on the disruptions of the plan.
-            Decision::Pending(finding)
+            (Decision::Pending(finding), "pending if the plan interrupts its backend")
         } else if finding.is_satisfied() && !step.transient {
-            Decision::Satisfied
+            (Decision::Satisfied, "satisfied: its check shows no difference")
         } else if let Some(node) = blocked.filter(|_| !step.clears()) {
-            Decision::Blocked(node)
+            (Decision::Blocked(node), "blocked: it follows a blocked step")
         } else if let Some(node) = above.clone().filter(|_| unknown && !step.transient) {
-            Decision::Blocked(node)
+            (Decision::Blocked(node), "blocked: its check depends on a blocked step")
+        } else if step.transient {
+            (Decision::Pending(finding), "pending if another step needs it")
+        } else if unknown {
+            (Decision::Pending(finding), "pending: its check has no result")
         } else {
-            Decision::Pending(finding)
+            (Decision::Pending(finding), "pending: its check shows a difference")
         };
+        // The finding is left out, because its values may be secrets.
+        debug!(step = %step.id, "{why}");
         decisions.push(decision);
         blocked_above.push(above);
     }
@@ -207,15 +215,17 @@ fn decide_transient(desired: &DesiredSteps, decisions: &mut [Decision]) {
         let is_needed = of_pending.contains(&step.id)
             || (!is_pending(decisions, at) && of_blocked.contains(&step.id));
         if let Some(decision) = decisions.get_mut(at).filter(|_| !is_needed) {
+            debug!(step = %step.id, "skipped: no pending step needs it");
             *decision = Decision::Satisfied;
         }
     }
     let changes =
         steps().any(|(at, it)| !it.transient && !it.goal.is_awaited() && is_pending(decisions, at));
-    for (at, _) in steps().filter(|(_, step)| step.goal.traits().lifetime == Lifetime::Record) {
+    for (at, step) in steps().filter(|(_, step)| step.goal.traits().lifetime == Lifetime::Record) {
         let is_needed =
             changes && matches!(decisions.get(at), Some(Decision::Pending(Finding::Drifted(_))));
         if let Some(decision) = decisions.get_mut(at).filter(|_| !is_needed) {
+            debug!(step = %step.id, "skipped: there is no change to record");
             *decision = Decision::Satisfied;
         }
     }
@@ -226,6 +236,7 @@ fn decide_transient(desired: &DesiredSteps, decisions: &mut [Decision]) {
         let clear =
             |decision: &&mut Decision| matches!(decision, Decision::Pending(Finding::Satisfied));
         if let Some(decision) = decisions.get_mut(at).filter(|it| !is_needed && clear(it)) {
+            debug!(step = %step.id, "skipped: there is nothing to revert");
             *decision = Decision::Satisfied;
         }
     }

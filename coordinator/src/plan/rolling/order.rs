@@ -57,6 +57,8 @@ pub(crate) fn order(steps: &mut Vec<PendingStep>, observed: &Observed, desired: 
         let is_member = observed.facts(&disruption.node).is_some_and(runs_external_etcd);
         let zone = desired.zones.get(&disruption.node);
         let delay_ms = disruption.drain_delay_ms(graph.steps, observed);
+        let node = &disruption.node;
+        tracing::debug!(%node, serves, is_plane, stops_leader, zone, "ordering an interruption");
         (disruption.phase, serves, !is_member, disruption.worker, stops_leader, delay_ms, zone)
     });
     let mut disruptions = after_their_dependencies(disruptions, &graph);

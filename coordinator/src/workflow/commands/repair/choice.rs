@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_proto::diagnosis::{Cause, Evidence, Remedy, Severity};
 use quorate_proto::goal::{Action, Vacated};
 use quorate_proto::{EtcdMember, NodeName};
+use tracing::debug;
 
 use super::curable;
 use super::custody::Custody;
@@ -66,7 +67,11 @@ impl Situation<'_> {
             let nodes = BTreeSet::from_iter(all.filter(|it| is_open(remedy, &[it.clone()].into())));
             let is_left =
                 is_open(remedy, &nodes) && nodes.is_empty() == case.finding.nodes.is_empty();
-            let means = self.means(case, remedy, &nodes).filter(|_| is_left)?;
+            let means =
+                if is_left { self.means(case, remedy, &nodes) } else { Err("it was tried") };
+            let finding = &case.finding.text;
+            let means =
+                means.inspect_err(|why| debug!(finding, %remedy, why, "skipping a remedy")).ok()?;
             let nodes =
                 if let Means::Rebuild(node, _) = &means { [node.clone()].into() } else { nodes };
             Some(Choice { remedy, nodes, means })
@@ -74,10 +79,16 @@ impl Situation<'_> {
         case.remedies().filter_map(choice).collect()
     }
 
-    fn means(&self, case: &Case, remedy: Remedy, nodes: &BTreeSet<NodeName>) -> Option<Means> {
+    /// Returns how a remedy is carried out, or why it does not apply.
+    fn means(
+        &self,
+        case: &Case,
+        remedy: Remedy,
+        nodes: &BTreeSet<NodeName>,
+    ) -> Result<Means, &'static str> {
         if let Some(action) = case.action(remedy) {
-            let on = self.actors(case, &action, nodes)?;
-            return Some(Means::Mend(on, action));
+            let on = self.actors(case, &action, nodes).ok_or("no reachable node can do it")?;
+            return Ok(Means::Mend(on, action));
         }
         let cause = case.finding.cause;
         let is_it = |it: Remedy| it == remedy;
@@ -87,23 +98,30 @@ impl Situation<'_> {
             let is_of_balancers = [Cause::EndpointDown, Cause::VirtualIpMissing].contains(&cause);
             // Without nodes, the run would be one for the objects of the cluster.
             if is_of_balancers && balancers.is_empty() {
-                return None;
+                return Err("no load balancer is reachable and in service");
             }
             let nodes = if is_of_balancers { balancers } else { nodes.clone() };
-            return self.is_applied.then_some(Means::Run(RepairWork::Settings { nodes, joins }));
+            return self
+                .is_applied
+                .then_some(Means::Run(RepairWork::Settings { nodes, joins }))
+                .ok_or("the last change is unfinished or not recorded");
         }
         if is_it(Remedy::Renew) {
             // The settings include the certificates, and are written only for the affected nodes.
-            return (!self.is_applied).then_some(Means::Renew);
+            return (!self.is_applied).then_some(Means::Renew).ok_or("the settings include it");
         }
         if is_it(Remedy::RemoveLearner) {
-            return self.stray_learner().map(|id| Means::Run(RepairWork::RemoveLearner(id)));
+            return self
+                .stray_learner()
+                .map(|id| Means::Run(RepairWork::RemoveLearner(id)))
+                .ok_or("each learner belongs to a node");
         }
         if is_it(Remedy::ReplaceMember) {
             let is_curable = |node| curable::by_new_member(cause, self.evidence.get(node));
             let node =
-                nodes.iter().find(|node| self.has_lost_member(cause, node) && is_curable(node))?;
-            return self.may_rebuild(case).then(|| Means::Rebuild(node.clone(), Vacated::Member));
+                nodes.iter().find(|node| self.has_lost_member(cause, node) && is_curable(node));
+            let node = node.ok_or("no member is lost that a new one can safely replace")?;
+            return self.may_rebuild(case).map(|()| Means::Rebuild(node.clone(), Vacated::Member));
         }
         if is_it(Remedy::Rejoin) {
             // A control plane would lose its member, and the edits of its manifests.
@@ -111,15 +129,20 @@ impl Situation<'_> {
                 self.spec.node(node).is_some_and(|own| own.main_role() == Role::Worker)
                     && curable::by_reset(cause, self.evidence.get(*node))
             };
-            let node = nodes.iter().find(is_curable).filter(|_| self.may_rebuild(case))?;
-            return Some(Means::Rebuild(node.clone(), Vacated::Node));
+            let node =
+                nodes.iter().find(is_curable).ok_or("it concerns no worker that a reset cures")?;
+            return self.may_rebuild(case).map(|()| Means::Rebuild(node.clone(), Vacated::Node));
         }
         let others = [
             (Remedy::Defragment, Means::Defragment),
             (Remedy::BackUp, Means::BackUp),
             (Remedy::StartAgent, Means::StartAgent),
         ];
-        others.into_iter().find(|(it, _)| is_it(*it)).map(|(_, means)| means)
+        others
+            .into_iter()
+            .find(|(it, _)| is_it(*it))
+            .map(|(_, means)| means)
+            .ok_or("it does not apply to this component")
     }
 
     /// Returns the nodes that carry out an action; none if a control plane does it for the cluster.
@@ -172,10 +195,10 @@ impl Situation<'_> {
             && WrongData::of(self.spec, self.observed).is_none_or(|wrong| wrong.is_contained)
     }
 
-    /// Returns whether a rebuild can be the cure. An uncertain cause may be an effect of a fault that
+    /// Requires that a rebuild can be the cure. An uncertain cause may be an effect of a fault that
     /// needs a person, or of something that all its nodes have in common. If no milder remedy has had
     /// anything to do, the component may only be slow.
-    fn may_rebuild(&self, case: &Case) -> bool {
+    fn may_rebuild(&self, case: &Case) -> Result<(), &'static str> {
         let needs_person = |it: &Case| {
             it.finding.severity >= Severity::Error
                 && it.finding.confidence == Confidence::High
@@ -184,8 +207,17 @@ impl Situation<'_> {
         let nodes = BTreeSet::from_iter(case.finding.nodes.iter().cloned());
         let mut milder = case.remedies().flat_map(|remedy| keys(case, remedy, &nodes));
         let has_resisted = milder.any(|key| self.tried.contains(&key));
-        case.finding.confidence == Confidence::High
-            || (nodes.len() == 1 && has_resisted && !self.cases.iter().any(needs_person))
+        if case.finding.confidence == Confidence::High {
+            Ok(())
+        } else if nodes.len() != 1 {
+            Err("the cause is uncertain, and not confined to one node")
+        } else if !has_resisted {
+            Err("the cause is uncertain, and no milder remedy was tried")
+        } else if self.cases.iter().any(needs_person) {
+            Err("it may be an effect of a fault that needs a person")
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -193,6 +225,7 @@ impl Situation<'_> {
 pub(super) mod tests {
     use super::*;
     use crate::doctor::Finding;
+    use crate::test_log::assert_logs;
     use crate::workflow::repair::curable::tests::{CHECKPOINT, exited};
 
     const SPEC: &str = "\
@@ -258,6 +291,13 @@ spec:
         assert_eq!(remedies(&fails, RESTARTED, true), [Remedy::Settings, Remedy::Rejoin]);
         let missing = [case(Cause::CredentialsMissing, Confidence::Medium, "kubelet", &["w-1"])];
         assert_eq!(remedies(&missing, &["w-1/kubelet/apply-settings"], true), [Remedy::Rejoin]);
+    }
+
+    #[test]
+    fn skipped_remedy_is_logged_with_its_reason() {
+        let fails = [case(Cause::ComponentFails, Confidence::Medium, "kubelet", &["w-1"])];
+        assert_logs(&["remedy=restart", "was tried"], || remedies(&fails, RESTARTED, true));
+        assert_logs(&["remedy=rejoin", "no milder remedy"], || remedies(&fails, &[], true));
     }
 
     #[test]

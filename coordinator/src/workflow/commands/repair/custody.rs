@@ -96,6 +96,7 @@ impl Custody {
                 }
                 None => continue,
             };
+            tracing::debug!(finding = case.finding.text, reason, "leaving a node alone");
             let of_node = case.on(|other| other == node);
             referrals.push(Referral::of(&of_node, reason, Some(give_back(node))));
         }
