@@ -10,12 +10,14 @@ use super::{Command, Host, HostError, Result, shared};
 const DEADLINE: Duration = Duration::from_secs(100);
 
 /// The units that the checks of most nodes read. One query returns all of them.
-const USUAL: [&str; 5] = [
+const USUAL: [&str; 7] = [
     "containerd.service",
     "firewalld.service",
     "kubelet.service",
+    "quorate-agent.service",
     "quorate-backup.service",
     "quorate-backup.timer",
+    "quorate-images.service",
 ];
 
 /// Runs `systemctl VERB` for a service, such as `restart`.
@@ -42,6 +44,11 @@ pub(crate) async fn reload_units(host: &dyn Host) -> Result<()> {
 /// Returns whether a timer, such as `quorate-backup.timer`, is started.
 pub(crate) async fn is_timer_active(host: &dyn Host, timer: &str) -> Result<bool> {
     Ok(properties(host, timer).await?.lines().any(|line| line == "ActiveState=active"))
+}
+
+/// Returns whether a timer exists, and would not start at the next boot.
+pub(crate) async fn is_timer_disabled(host: &dyn Host, timer: &str) -> Result<bool> {
+    Ok(properties(host, timer).await?.lines().any(|line| line == "UnitFileState=disabled"))
 }
 
 /// Returns the properties of a unit, one in each line.
@@ -112,6 +119,12 @@ impl ServiceState {
     /// Returns whether the service starts at boot. Static units are started by other units.
     fn enabled(&self) -> bool {
         matches!(self.enabled.as_str(), "enabled" | "static" | "alias" | "generated")
+    }
+
+    /// Returns the difference if the service would not start at boot, and can be enabled.
+    pub(crate) fn disabled(&self) -> Option<Drift> {
+        let drift = || Drift::new(format!("service {}", self.unit), &self.enabled, "enabled");
+        (self.enabled == "disabled").then(drift)
     }
 
     /// Returns whether its last run failed.

@@ -10,7 +10,9 @@ use serde::Serialize;
 use crate::backup::{self, PASSWORD, SETTINGS, membership};
 use crate::goal::host::packages;
 use crate::goal::{Work, own_file};
-use crate::host::systemd::{ServiceState, is_timer_active, reload_units, systemctl_within};
+use crate::host::systemd::{
+    ServiceState, is_timer_active, is_timer_disabled, reload_units, systemctl_within,
+};
 use crate::host::{Command, Host, HostError, Profile, Result, Unit};
 
 pub(super) const SERVICE: &str = "quorate-backup";
@@ -37,6 +39,8 @@ pub(super) async fn check(host: &dyn Host, plan: &BackupPlan) -> Result<Finding>
     }
     if !is_timer_active(host, TIMER).await? {
         drifts.push(Drift::new(TIMER, "inactive", "active"));
+    } else if is_timer_disabled(host, TIMER).await? {
+        drifts.push(Drift::new(TIMER, "disabled", "enabled"));
     }
     let service = ServiceState::of(host, SERVICE).await?;
     if !service.active_or_starting() {
@@ -72,6 +76,8 @@ pub(super) async fn set_up(host: &dyn Host, work: &Work<'_>, plan: &BackupPlan) 
         reload_units(host).await?;
         timer("enable").await?;
         timer("restart").await?;
+    } else if is_timer_disabled(host, TIMER).await? {
+        timer("enable").await?;
     }
     Ok(())
 }

@@ -1,5 +1,6 @@
 //! apt and dpkg. Each repository has its own file, /etc/apt/sources.list.d/NAME.sources.
 
+mod contents;
 mod kernels;
 mod sources;
 mod updates;
@@ -13,7 +14,7 @@ use quorate_proto::inquiry::PendingUpdate;
 use quorate_proto::{ActivityKind, Secret};
 
 use super::package_manager::{
-    Fetch, PackageManager, RUNTIMES, SourceFile, State, Versions, is_runtime, os_release,
+    Contents, Fetch, PackageManager, RUNTIMES, SourceFile, State, Versions, is_runtime, os_release,
     with_alternatives,
 };
 use super::proxy;
@@ -228,6 +229,27 @@ impl PackageManager for Apt {
             .await
     }
 
+    async fn contents(&self, host: &dyn Host, names: &[&str]) -> Result<Vec<Contents>> {
+        contents::of(host, names).await
+    }
+
+    async fn omits(&self, host: &dyn Host, path: &str) -> Result<bool> {
+        contents::is_omitted(host, path).await
+    }
+
+    async fn downloading(
+        &self,
+        host: &dyn Host,
+        package: &Contents,
+    ) -> Result<(&'static str, Command)> {
+        let named = format!("{}={}", package.name, package.version);
+        // Only root can enter the directory.
+        let download = apt_get(&["-oAPT::Sandbox::User=root", "download", "--", &named]);
+        let mut command = with_sources(host, download).await?;
+        command.env.extend(proxy::variables(host).await?);
+        Ok(("deb", command))
+    }
+
     async fn hold(&self, host: &dyn Host, names: &[&str], work: &Work<'_>) -> Result<()> {
         let args: Vec<&str> = std::iter::once(&"hold").chain(names).copied().collect();
         run(host, &Unit::new(Profile::Packages, Command::new("apt-mark", &args)), work).await
@@ -315,13 +337,15 @@ async fn replaces_only_runtime(host: &dyn Host, install: &[&str]) -> Result<bool
 /// Returns the packages in the output of dpkg-query that have a status.
 fn with_status(listed: &str, status: char) -> Vec<&str> {
     let has =
-        |line: &&str| line.rsplit('\t').next().and_then(|it| it.chars().nth(1)) == Some(status);
+        |line: &&str| line.split('\t').nth(2).and_then(|it| it.chars().nth(1)) == Some(status);
     listed.lines().filter(has).filter_map(|line| line.split('\t').next()).collect()
 }
 
 /// Returns a line with the name, the version and the status of each package that dpkg knows.
+/// Its name with the architecture, if it needs one, and its dependencies follow.
 async fn all_packages(host: &dyn Host) -> Result<String> {
-    let format = "--showformat=${Package}\\t${Version}\\t${db:Status-Abbrev}\\n";
+    let format = "--showformat=${Package}\\t${Version}\\t${db:Status-Abbrev}\\t\
+                  ${binary:Package}\\t${Depends}\\n";
     let command = Command::new("dpkg-query", &["--show", format]);
     let query =
         async { host.query_database(&command, &[STATUS, JOURNAL]).await?.success(&command) };

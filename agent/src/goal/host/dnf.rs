@@ -3,6 +3,7 @@
 //! `dnf versionlock` holds packages. A version in cluster.yaml is that of a Debian package:
 //! only the part before its first `-` counts, since the releases of rpm packages differ.
 
+mod contents;
 mod updates;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,7 +17,7 @@ use quorate_proto::{Secret, openpgp};
 use toml_edit::{DocumentMut, Item};
 
 use super::package_manager::{
-    Fetch, PackageManager, SourceFile, State, Versions, with_alternatives,
+    Contents, Fetch, PackageManager, SourceFile, State, Versions, with_alternatives,
 };
 use super::proxy;
 use crate::goal::{Work, download};
@@ -201,6 +202,25 @@ impl PackageManager for Dnf {
             self.hold(host, &locked, work).await?;
         }
         installed
+    }
+
+    async fn contents(&self, host: &dyn Host, names: &[&str]) -> Result<Vec<Contents>> {
+        contents::of(host, names).await
+    }
+
+    async fn downloading(
+        &self,
+        host: &dyn Host,
+        package: &Contents,
+    ) -> Result<(&'static str, Command)> {
+        let action: &[&str] = match self {
+            // Its command `download` is a plugin.
+            Self::V4 => &["reinstall", "--downloadonly"],
+            Self::V5 => &["download"],
+        };
+        let named = format!("{}-{}", package.name, package.version);
+        let rest = ["--destdir=.", self.without_excludes(), "--", &named];
+        Ok(("rpm", self.command(host, &[self.unattended(), action, &rest].concat()).await?))
     }
 
     async fn hold(&self, host: &dyn Host, names: &[&str], work: &Work<'_>) -> Result<()> {

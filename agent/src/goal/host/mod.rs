@@ -17,6 +17,8 @@ mod hook_run;
 mod hosts;
 pub(in crate::goal) mod inspected;
 mod kernel_modules;
+mod node_packages;
+mod package_files;
 mod package_key;
 pub(in crate::goal) mod package_manager;
 mod package_remedy;
@@ -50,7 +52,7 @@ modules!(HostGoal {
     HostGoal::KernelModules(goal) => kernel_modules(goal),
     HostGoal::Sysctls(goal) => sysctls(goal),
     HostGoal::PackageSource(source) => package_source(source),
-    HostGoal::Packages(goal) => packages(goal),
+    HostGoal::Packages(goal) => node_packages(goal),
     HostGoal::PackagesAvailable(goal) => packages_available(goal),
     HostGoal::PackagesDownloaded(goal) => packages_downloaded(goal),
     HostGoal::AuthoritiesRequested => requested(),

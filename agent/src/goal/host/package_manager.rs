@@ -73,6 +73,14 @@ pub(in crate::goal) struct State {
     pub held: bool,
 }
 
+/// Files of an installed package.
+pub(in crate::goal) struct Contents {
+    pub name: String,
+    /// In full, as a download names it.
+    pub version: String,
+    pub paths: Vec<String>,
+}
+
 /// What happens with downloaded packages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::goal) enum Fetch {
@@ -166,6 +174,22 @@ pub(in crate::goal) trait PackageManager: Sync {
         how: Fetch,
         work: &Work<'_>,
     ) -> Result<()>;
+
+    /// Returns the files of the installed packages among these; with apt also of their libraries.
+    async fn contents(&self, host: &dyn Host, names: &[&str]) -> Result<Vec<Contents>>;
+
+    /// Returns whether it is configured not to write one of these files.
+    async fn omits(&self, _host: &dyn Host, _path: &str) -> Result<bool> {
+        Ok(false)
+    }
+
+    /// Returns the format of a package, `deb` or `rpm`, and the command that downloads it to the
+    /// working directory.
+    async fn downloading(
+        &self,
+        host: &dyn Host,
+        package: &Contents,
+    ) -> Result<(&'static str, Command)>;
 
     /// Excludes packages from upgrades of the system.
     async fn hold(&self, host: &dyn Host, names: &[&str], work: &Work<'_>) -> Result<()>;

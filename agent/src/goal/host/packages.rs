@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use quorate_proto::goal::{Package, Packages};
 use quorate_proto::{ActivityKind, Drift, Finding};
 
+use super::package_files;
 use super::package_manager::{
     Fetch, PackageManager, State, Versions, package_manager, with_alternatives,
 };
@@ -18,6 +19,15 @@ use crate::host::{Host, HostError, Result};
 const REFRESHED: &str = "/run/quorate/package-lists-refreshed";
 
 pub(in crate::goal) async fn check(host: &dyn Host, goal: &Packages) -> Result<Finding> {
+    examine(host, goal, true).await
+}
+
+/// Checks as [`check`] does, but ignores lost files.
+pub(in crate::goal) async fn check_versions(host: &dyn Host, goal: &Packages) -> Result<Finding> {
+    examine(host, goal, false).await
+}
+
+async fn examine(host: &dyn Host, goal: &Packages, with_files: bool) -> Result<Finding> {
     let look = async {
         let manager = package_manager(host).await?;
         let states = manager.states(host, &goal.packages).await?;
@@ -31,7 +41,11 @@ pub(in crate::goal) async fn check(host: &dyn Host, goal: &Packages) -> Result<F
             return Ok(refused);
         }
         let drift = |package| drift(package, states.get(&package.name));
-        Ok(Finding::from_drifts(goal.packages.iter().filter_map(drift)))
+        let mut drifts = Vec::from_iter(goal.packages.iter().filter_map(drift));
+        if with_files {
+            drifts.extend(package_files::drifts(manager, host, &states).await?);
+        }
+        Ok(Finding::from_drifts(drifts))
     };
     match look.await {
         Err(HostError::Refused(why)) => Ok(Finding::Refused { why }),
@@ -67,10 +81,10 @@ pub(in crate::goal) async fn apply(
     }
     let held = goal.packages.iter().filter(|it| it.held).filter_map(|it| states.get(&it.name));
     let hold: Vec<&str> = held.filter(|it| !it.held).map(|it| it.name.as_str()).collect();
-    if hold.is_empty() {
-        return Ok(());
+    if !hold.is_empty() {
+        manager.hold(host, &hold, work).await?;
     }
-    manager.hold(host, &hold, work).await
+    Box::pin(package_files::restore(manager, host, work, &states)).await
 }
 
 pub(super) fn missing<'a>(

@@ -25,8 +25,9 @@ pub(super) async fn check(host: &dyn Host) -> Result<Finding> {
         return Ok(Finding::Satisfied);
     }
     let mut drifts = Vec::new();
-    if client(host, ServiceState::active).await?.is_none() {
-        drifts.push(Drift::new("NTP client", "none is active", "active"));
+    match client(host, ServiceState::active).await? {
+        Some(unit) => drifts.extend(ServiceState::of(host, unit).await?.disabled()),
+        None => drifts.push(Drift::new("NTP client", "none is active", "active")),
     }
     let show = Command::new("timedatectl", &["show", "--property=NTPSynchronized", "--value"]);
     let shown = host.run(&show).await?;

@@ -25,9 +25,9 @@ const READY: &str = "ready";
 const TIMEOUT: Duration = Duration::from_secs(180);
 
 pub(super) async fn check(host: &dyn Host, goal: &ContainerdVersion) -> Result<Finding> {
-    // The hold is part of the node's preparation, and needs no drain.
+    // The hold and lost files are part of the node's preparation, and need no drain.
     let packages = vec![Package { held: false, ..goal.package.clone() }];
-    Ok(match packages::check(host, &Packages { packages }).await? {
+    Ok(match packages::check_versions(host, &Packages { packages }).await? {
         Finding::Drifted(drifts) => Finding::from_drifts(drifts.into_iter().map(Drift::in_use)),
         // A drift that is not in use counts as a defect, which makes this node the first one.
         Finding::Satisfied if host.read(UNTESTED).await?.is_some() => Finding::from_drifts([

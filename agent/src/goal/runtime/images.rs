@@ -44,7 +44,8 @@ pub(super) async fn check(host: &dyn Host, goal: &Images) -> Result<Finding> {
         return Ok(Finding::Satisfied);
     }
     let drift = |name| Drift::new(format!("image {name}"), "missing", "present");
-    Ok(Finding::from_drifts(lacking.into_iter().map(drift)))
+    let of_service = kept::service_drifts(host).await?;
+    Ok(Finding::from_drifts(lacking.into_iter().map(drift).chain(of_service)))
 }
 
 pub(in crate::goal) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &Images) -> Result<()> {
@@ -53,6 +54,9 @@ pub(in crate::goal) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &Imag
         let pull = |name| pull(host, work, name);
         stream::iter(lacking).map(Ok).try_for_each_concurrent(PULLS, pull).await?;
         return kept::only(host, &BTreeSet::new()).await;
+    }
+    if !kept::service_drifts(host).await?.is_empty() {
+        kept::install_service(host).await?;
     }
     import_all(host, work, goal, &lacking).await?;
     match missing(goal, host).await?.into_iter().reduce(|all, name| format!("{all}, {name}")) {
@@ -63,7 +67,7 @@ pub(in crate::goal) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &Imag
     }
 }
 
-async fn pull(host: &dyn Host, work: &Work<'_>, name: String) -> Result<()> {
+pub(in crate::goal) async fn pull(host: &dyn Host, work: &Work<'_>, name: String) -> Result<()> {
     let credentials = registries::credentials(host, &name).await?;
     let pull = || {
         work.progress.doing(ActivityKind::Images, format!("pulling {name}"));

@@ -283,7 +283,7 @@ pub(super) fn hosts() -> Goal {
     Goal::Host(HostGoal::Hosts(Hosts { entries: entries.into_iter().collect() }))
 }
 
-fn backed_up() -> Goal {
+pub(super) fn backed_up() -> Goal {
     Goal::Etcd(EtcdGoal::BackedUp(backup_plan()))
 }
 
@@ -303,7 +303,7 @@ fn backup_request() -> BackupRequest {
     BackupRequest { plan: backup_plan(), former: None, before: None }
 }
 
-fn with_backup_units() -> FakeHost {
+pub(super) fn with_backup_units() -> FakeHost {
     let host = FakeHost::bare();
     host.state().put("/etc/quorate/backup.key", "password");
     for unit in ["quorate-backup", "quorate-backup.timer"] {

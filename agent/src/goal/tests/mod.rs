@@ -8,6 +8,7 @@ mod files;
 mod foreign;
 mod images;
 mod packages;
+mod parts;
 mod refusals;
 
 pub(in crate::goal) use conformance::{apply, balanced, balancer_of, virtual_ip};

@@ -163,7 +163,8 @@ fn query(apt: &Apt, names: &[&str]) -> Output {
         if let Some(found) = apt.installed.get(*name) {
             let wanted = if found.held { 'h' } else { 'i' };
             let status = if found.configured { 'i' } else { 'U' };
-            let line = format!("{name}\t{}\t{wanted}{status} \n", found.version);
+            let depends = if *name == "runc" { "libc6 (>= 2.34), libseccomp2" } else { "" };
+            let line = format!("{name}\t{}\t{wanted}{status} \t{name}\t{depends}\n", found.version);
             output.stdout.push_str(&line);
         } else {
             output.status = 1;

@@ -57,6 +57,9 @@ impl State {
                 self.change(args.join(" ")).map(|()| printed(""))
             }
             "sh" if args.first().is_some_and(|it| it.ends_with("/files.sh")) => self.place(&args),
+            "sh" if args.first().is_some_and(|script| script.ends_with("/restore.sh")) => {
+                self.restore(&args)
+            }
             "sh" if args.starts_with(&["-s", "describe"]) => Ok(upgrade::describe(self)),
             "sh" => self.reset(),
             "journalctl" if args.contains(&"--output=json") => Ok(printed(&self.systemd.journal)),
@@ -171,6 +174,26 @@ impl State {
         self.files.remove(*path);
         self.files.extend(content.map(|content| ((*path).to_owned(), content)));
         self.modes.insert((*path).to_owned(), mode.unwrap_or(0o644));
+        Ok(printed(""))
+    }
+
+    /// Models the script that restores lost files. One of a package has its version as content.
+    fn restore(&mut self, args: &[&str]) -> Result<Output, HostError> {
+        let is_offered = |name: &str, version: &str| {
+            let mut offered = self.apt.offered.get(name).into_iter().flatten();
+            self.apt.knows(name) && offered.any(|offered| offered == version)
+        };
+        let (paths, content) = match *args {
+            [_, "file", from, _, path] => (path.to_owned(), self.text(from)),
+            [_, "deb", name, version, ..] if is_offered(name, version) => {
+                (self.text(&format!("{UNIT_FOLDER}/paths")), version.to_owned())
+            }
+            _ => return Ok(failed(100, "E: Can't find a source to download this version\n")),
+        };
+        for path in paths.lines() {
+            self.change(format!("restoring {path}"))?;
+            self.put(path, &content);
+        }
         Ok(printed(""))
     }
 

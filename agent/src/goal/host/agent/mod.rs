@@ -8,6 +8,7 @@
 pub(super) mod confirmed;
 pub(super) mod installed;
 pub(crate) mod package;
+pub(super) mod parts;
 #[cfg(test)]
 pub(in crate::goal) mod tests;
 

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_proto::image_names;
+use quorate_proto::{Drift, image_names};
 
 use crate::goal::archive::FOLDER;
 use crate::goal::own_file;
@@ -44,6 +44,26 @@ pub(super) async fn add(host: &dyn Host, archive: &str, names: BTreeSet<String>)
     let path = format!("{archive}{LIST}");
     let all = &listed(host, &path).await? | &names;
     own_file::put(host, &path, &lines(&all)).await?;
+    install_service(host).await
+}
+
+/// Returns the missing parts of the service, if an archive is kept.
+pub(super) async fn service_drifts(host: &dyn Host) -> Result<Vec<Drift>> {
+    if archives(host).await?.is_empty() {
+        return Ok(Vec::new());
+    }
+    let mut drifts = Vec::from_iter(ServiceState::of(host, SERVICE).await?.disabled());
+    for path in [SCRIPT_FILE, UNIT_FILE] {
+        // A masked unit is a link to /dev/null, which cannot be read.
+        if host.read(path).await.is_ok_and(|content| content.is_none()) {
+            drifts.push(Drift::new(path, "missing", "present"));
+        }
+    }
+    Ok(drifts)
+}
+
+/// Installs and starts the service that imports the kept archives.
+pub(super) async fn install_service(host: &dyn Host) -> Result<()> {
     own_file::put(host, SCRIPT_FILE, SCRIPT).await?;
     let unit = format!(
         "# Written by quorate: changes are overwritten.\n[Unit]\n\

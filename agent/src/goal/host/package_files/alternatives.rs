@@ -1,0 +1,43 @@
+//! The links by which portmap and the kubelet run iptables. A script creates them, so the package
+//! does not contain them.
+
+use quorate_proto::Drift;
+
+use super::Directories;
+use crate::goal::Work;
+use crate::host::{Command, Host, Profile, Result, Unit};
+
+const NAMES: [&str; 6] = [
+    "iptables",
+    "iptables-restore",
+    "iptables-save",
+    "ip6tables",
+    "ip6tables-restore",
+    "ip6tables-save",
+];
+
+/// Returns a difference for each missing link, with its target as the wanted state.
+pub(super) async fn drifts(host: &dyn Host) -> Result<Vec<Drift>> {
+    let mut directories = Directories::default();
+    let mut drifts = Vec::new();
+    for name in NAMES {
+        let link = format!("/usr/sbin/{name}");
+        // It keeps the administrator's choice between nft and legacy.
+        let target = format!("/etc/alternatives/{name}");
+        if !directories.has(host, &link).await?
+            && directories.is_lost(host, &format!("/usr/bin/{name}")).await?
+            && directories.has(host, &target).await?
+        {
+            drifts.push(Drift::new(link, "missing", target));
+        }
+    }
+    Ok(drifts)
+}
+
+pub(super) async fn restore(host: &dyn Host, work: &Work<'_>) -> Result<()> {
+    for Drift { what: link, wanted: target, .. } in drifts(host).await? {
+        let command = Command::new("ln", &["--symbolic", "--", &target, &link]);
+        host.run_unit(&Unit::new(Profile::Client, command), work.progress).await?;
+    }
+    Ok(())
+}
