@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use kube::ResourceExt as _;
 use kube::api::{DynamicObject, Patch};
 use quorate_proto::goal::ObjectId;
@@ -49,6 +50,35 @@ impl Source<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Returns those of the objects that the cluster lacks, in order.
+    pub(super) async fn missing(
+        &self,
+        host: &dyn Host,
+        ids: Vec<ObjectId>,
+    ) -> Result<Vec<ObjectId>> {
+        let mut kinds = Kinds::new(host, self.namespace).await?;
+        let mut reads = Vec::new();
+        for id in ids {
+            let located = match kinds.locate(&id).await {
+                // An aggregated API that is down says nothing about its objects.
+                Err(HostError::NotYet(_)) => continue,
+                located => located?,
+            };
+            reads.push(async move {
+                let Some(at) = located else { return Ok((id, None)) };
+                let found = at.api.get_metadata_opt(&id.name).await;
+                found.map(|found| (id, Some(found.is_some())))
+            });
+        }
+        let found = try_join_all(reads).await?;
+        // A kind is unknown if its definition is deleted, or if Kubernetes has dropped its version.
+        let has_definitions = !found
+            .iter()
+            .any(|(id, exists)| id.kind == "CustomResourceDefinition" && *exists == Some(false));
+        let missing = found.into_iter().filter(|(_, exists)| !exists.unwrap_or(has_definitions));
+        Ok(missing.map(|(id, _)| id).collect())
     }
 
     /// Applies an object, or returns why that is not possible yet.

@@ -44,6 +44,7 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> 
         map => map?,
     };
     let found = map.map(|map| embedded(&map, CLUSTER)).transpose()?;
+    let is_uploaded = found.is_some();
     let differences = found.map(|found| kubeadm_differences(node, found)).unwrap_or_default();
     if let Some(it) = differences.iter().find(|it| FIXED.contains(&it.path.as_str())) {
         return Err(HostError::Refused(format!(
@@ -51,6 +52,10 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> 
              does not change it; restore the former value in cluster.yaml",
             it.path, it.found, it.wanted
         )));
+    }
+    // kubeadm-config may have settings of an administrator that are no difference.
+    if is_uploaded && differences.is_empty() && config_maps::get(host, KUBELET).await?.is_none() {
+        return phase::init(host, work, node, "upload-config kubelet").await;
     }
     phase::init(host, work, node, "upload-config all").await
 }

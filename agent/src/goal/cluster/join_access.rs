@@ -1,54 +1,87 @@
 //! Goal: nodes can join with a bootstrap token. This needs the public ConfigMap cluster-info and
 //! the rights of the token.
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::api::rbac::v1::ClusterRoleBinding;
+use kube::api::{ApiResource, DynamicObject, PostParams};
 use quorate_proto::goal::KubeNode;
-use quorate_proto::{Drift, Finding};
-use serde_json::Value;
+use quorate_proto::{ActivityKind, Drift, Finding};
+use serde_json::{Value, json};
 
+use super::join_rights::{self, GET_NODES};
 use crate::goal::Work;
-use crate::host::{Host, Result};
-use crate::kubeadm::{CA, kubeconfig, phase, pki};
+use crate::host::{Host, HostError, Result};
+use crate::kubeadm::{CA, kubeconfig, manifest, phase, pki};
 use crate::kubernetes::config_maps::embedded;
-use crate::kubernetes::{all, namespaced};
+use crate::kubernetes::{MANAGER, all, like, namespaced, title};
 
-/// The ClusterRoleBindings that kubeadm's phase `bootstrap-token` creates.
-const WANTED: [&str; 4] = [
-    "kubeadm:get-nodes",
-    "kubeadm:kubelet-bootstrap",
-    "kubeadm:node-autoapprove-bootstrap",
-    "kubeadm:node-autoapprove-certificate-rotation",
-];
-/// From v1.37 on, logs and exec need this one too.
-const KUBELET_CLIENT: &str = "kubeadm:apiserver-kubelet-client";
+const PUBLIC: &str = "kube-public";
+const INFO: &str = "cluster-info";
 
 pub(super) async fn check(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
     let missing = |what| Drift::new(what, "missing", "present");
-    let mut drifts = Vec::new();
-    match namespaced(host, "kube-public").await?.get_opt("cluster-info").await? {
-        Some(map) => {
-            let config = embedded(&map, "kubeconfig")?;
-            // The kubeconfig has a single cluster and no current context.
-            let cluster = config.pointer("/clusters/0/cluster").unwrap_or(&Value::Null);
-            drifts.extend(info_drift(cluster, &host.read(CA).await?.unwrap_or_default()));
-            drifts.extend(server_drift(cluster, node));
-        }
-        None => drifts.push(missing("ConfigMap cluster-info".to_owned())),
-    }
-    let bindings = all::<ClusterRoleBinding>(host).await?;
-    let has_kubelet_client = node.cluster.version.minor >= 37;
-    for name in WANTED.into_iter().chain(has_kubelet_client.then_some(KUBELET_CLIENT)) {
-        if bindings.get_metadata_opt(name).await?.is_none() {
-            drifts.push(missing(format!("ClusterRoleBinding {name}")));
-        }
-    }
+    let published = published(host, node).await?;
+    let mut drifts = published.unwrap_or_else(|| vec![missing(format!("ConfigMap {INFO}"))]);
+    let rights = join_rights::missing(host, node.cluster.version).await?;
+    drifts.extend(rights.iter().map(title).map(missing));
     Ok(Finding::from_drifts(drifts))
 }
 
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<()> {
     // Without join material, kubeadm would create its own token, which is valid for a day.
     phase::material(work)?;
-    phase::init(host, work, node, "bootstrap-token --skip-token-print").await
+    match published(host, node).await {
+        Ok(Some(drifts)) if drifts.is_empty() => {}
+        // The phase would also replace the bindings, with an administrator's edits.
+        Ok(None) if has_phase_run(host).await? => {
+            create(host, work, &info(host, node).await?).await?;
+        }
+        // kubeadm grants the administrator's rights when it first writes to the cluster.
+        Ok(_) | Err(HostError::NoRights) => {
+            phase::init(host, work, node, "bootstrap-token --skip-token-print").await?;
+        }
+        Err(error) => return Err(error),
+    }
+    for object in join_rights::missing(host, node.cluster.version).await? {
+        create(host, work, &object).await?;
+    }
+    Ok(())
+}
+
+/// Returns the differences of cluster-info; `None` if it is missing.
+async fn published(host: &dyn Host, node: &KubeNode) -> Result<Option<Vec<Drift>>> {
+    let Some(map) = namespaced(host, PUBLIC).await?.get_opt(INFO).await? else { return Ok(None) };
+    let config = embedded(&map, "kubeconfig")?;
+    // The kubeconfig has a single cluster and no current context.
+    let cluster = config.pointer("/clusters/0/cluster").unwrap_or(&Value::Null);
+    let authority = info_drift(cluster, &host.read(CA).await?.unwrap_or_default());
+    Ok(Some(authority.into_iter().chain(server_drift(cluster, node)).collect()))
+}
+
+async fn has_phase_run(host: &dyn Host) -> Result<bool> {
+    Ok(all::<ClusterRoleBinding>(host).await?.get_metadata_opt(GET_NODES).await?.is_some())
+}
+
+/// Returns cluster-info as kubeadm writes it. The controller manager adds the signatures.
+async fn info(host: &dyn Host, node: &KubeNode) -> Result<DynamicObject> {
+    let ca = BASE64_STANDARD.encode(host.read(CA).await?.unwrap_or_default());
+    let server = format!("https://{}", node.cluster.endpoint);
+    let cluster =
+        json!({"name": "", "cluster": {"server": server, "certificate-authority-data": ca}});
+    let config = json!({"apiVersion": "v1", "kind": "Config", "clusters": [cluster]});
+    let data = json!({"data": {"kubeconfig": manifest::to_yaml(&config)?}});
+    Ok(DynamicObject::new(INFO, &ApiResource::erase::<ConfigMap>(&())).within(PUBLIC).data(data))
+}
+
+async fn create(host: &dyn Host, work: &Work<'_>, object: &DynamicObject) -> Result<()> {
+    work.progress.doing(ActivityKind::Own, format!("creating {}", title(object)));
+    let options = PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() };
+    match like(host, object).await?.create(&options, object).await {
+        // Another client has created it meanwhile.
+        Err(kube::Error::Api(status)) if status.code == 409 => Ok(()),
+        created => Ok(created.map(drop)?),
+    }
 }
 
 /// Returns the difference if the ConfigMap has another certificate authority, with which no node

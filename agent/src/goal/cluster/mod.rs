@@ -12,6 +12,7 @@ mod evict;
 mod evictions;
 mod gates;
 mod join_access;
+mod join_rights;
 mod kubelet_requests;
 mod kubelet_serving;
 mod network;

@@ -1,4 +1,4 @@
-//! Goal: the manifest of the pod network is applied, and its workloads exist.
+//! Goal: the manifest of the pod network is applied, and its objects exist.
 //!
 //! A ConfigMap records the digest of the applied manifest, so that every control plane can check
 //! it.
@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use kube::api::{DynamicObject, Patch};
 use kube::{Api, ResourceExt as _};
 use quorate_proto::goal::{Manifest, ObjectId};
-use quorate_proto::{Drift, Finding};
+use quorate_proto::{Drift, Finding, Sha256};
 use serde_json::{Value, json};
 
 use super::rollout;
@@ -27,12 +27,9 @@ const NEW_KIND: Duration = Duration::from_secs(60);
 
 pub(super) async fn check(host: &dyn Host, manifest: &Manifest) -> Result<Finding> {
     let objects = objects(manifest)?;
-    let mut drifts = unapplied(host, manifest, &objects).await?;
+    let mut drifts = Vec::from_iter(unapplied(host, manifest).await?);
     if drifts.is_empty() {
-        for id in workloads_of(&objects) {
-            drifts.extend(rollout::check(host, &id, written(host, &objects, &id).await?).await?);
-        }
-        return Ok(Finding::from_drifts(drifts));
+        return Box::pin(check_applied(host, manifest, &objects)).await;
     }
     if let Some(why) = second_network(host, &manifest.name, &objects).await? {
         return Ok(Finding::Refused { why });
@@ -51,22 +48,45 @@ pub(super) async fn check(host: &dyn Host, manifest: &Manifest) -> Result<Findin
     Ok(Finding::Drifted(drifts))
 }
 
+/// Checks the objects and the pods of the manifest that the cluster has recorded.
+async fn check_applied(
+    host: &dyn Host,
+    manifest: &Manifest,
+    objects: &[DynamicObject],
+) -> Result<Finding> {
+    let missing = missing(host, manifest).await?;
+    let has_pods = missing.iter().all(|id| id.kind != "DaemonSet");
+    if !has_pods && let Some(why) = second_network(host, &manifest.name, objects).await? {
+        return Ok(Finding::Refused { why });
+    }
+    let drift = |id: &ObjectId| Drift {
+        // The pods restart for a ConfigMap that is newer than they are.
+        in_use: has_pods && id.kind == "ConfigMap",
+        ..Drift::new(id.to_string(), "missing", "present")
+    };
+    let mut drifts = Vec::from_iter(missing.iter().map(drift));
+    for id in workloads_of(objects) {
+        drifts.extend(rollout::check(host, &id, written(host, objects, &id).await?).await?);
+    }
+    Ok(Finding::from_drifts(drifts))
+}
+
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, manifest: &Manifest) -> Result<()> {
     let Manifest { name, sha256, .. } = manifest;
     let objects = objects(manifest)?;
     let workloads = workloads_of(&objects);
-    // A restart for an administrator's edit of a ConfigMap must not undo that edit.
-    if !unapplied(host, manifest, &objects).await?.is_empty() {
+    let all = identified(manifest)?;
+    let mut due = Vec::from_iter(all.iter().map(|(id, json)| (id, json.as_str())));
+    if unapplied(host, manifest).await?.is_none() {
+        // The other objects keep an administrator's edits.
+        let missing = missing(host, manifest).await?;
+        due.retain(|(id, _)| missing.contains(id));
+        source(manifest).apply(host, work, &due).await?;
+    } else {
         for id in &workloads {
             rollout::require_admission(host, id).await?;
         }
-        let all = documents(manifest)?;
-        let all = all.iter().map(|it| Some((ObjectId::of(it)?, it.to_string())));
-        let lacks_id = || invalid(manifest, "an object lacks apiVersion, kind or metadata.name");
-        let all = all.collect::<Option<Vec<_>>>().ok_or_else(lacks_id)?;
-        let all = Vec::from_iter(all.iter().map(|(id, json)| (id, json.as_str())));
-        let source = Source { name, namespace: "default", mark: None, limit: NEW_KIND };
-        source.apply(host, work, &all).await?;
+        source(manifest).apply(host, work, &due).await?;
         let paths = Vec::from_iter(workloads.iter().map(Id::path)).join(",");
         let namespaces: BTreeSet<&str> = workloads.iter().map(|it| it.namespace.as_str()).collect();
         let namespaces = Vec::from_iter(namespaces).join(",");
@@ -99,26 +119,38 @@ async fn overwritten(
     Ok(merged.drifts(&title(object)).map(|it| Drift::new(it.what, "different", WANTED)).collect())
 }
 
-/// Returns the reasons to apply the manifest.
-async fn unapplied(
-    host: &dyn Host,
-    manifest: &Manifest,
-    objects: &[DynamicObject],
-) -> Result<Vec<Drift>> {
-    let (what, wanted) = (format!("the manifest of {}", manifest.name), manifest.sha256.as_str());
+/// Returns the reason to apply the whole manifest.
+async fn unapplied(host: &dyn Host, manifest: &Manifest) -> Result<Option<Drift>> {
+    let what = format!("the manifest of {}", manifest.name);
+    let wanted = manifest.sha256.as_str();
     let Some(found) = config_maps::value(host, NETWORK_RECORD, "sha256").await? else {
-        return Ok(vec![Drift::new(what, "not applied", short(wanted))]);
+        return Ok(Some(Drift::new(what, "not applied", short(wanted))));
     };
-    if found != wanted {
-        return Ok(vec![Drift::new(what, short(&found), short(wanted)).in_use()]);
+    Ok((found != wanted).then(|| Drift::new(what, short(&found), short(wanted)).in_use()))
+}
+
+/// Returns the objects of the manifest that were deleted.
+async fn missing(host: &dyn Host, manifest: &Manifest) -> Result<Vec<ObjectId>> {
+    let mut ids = Vec::from_iter(documents(manifest)?.iter().filter_map(ObjectId::of));
+    // These are deleted when they have ended, and must not run again.
+    ids.retain(|id| !["Job", "Pod"].contains(&id.kind.as_str()));
+    // Every role may send any text with the recorded digest, and must not learn names of Secrets.
+    if Sha256::of(manifest.yaml.as_bytes()) != manifest.sha256 {
+        ids.retain(|id| ["DaemonSet", "Deployment"].contains(&id.kind.as_str()));
     }
-    let mut drifts = Vec::new();
-    for id in workloads_of(objects) {
-        if id.get(host).await?.is_none() {
-            drifts.push(Drift::new(id.to_string(), "missing", "present"));
-        }
-    }
-    Ok(drifts)
+    source(manifest).missing(host, ids).await
+}
+
+fn source(manifest: &Manifest) -> Source<'_> {
+    Source { name: &manifest.name, namespace: "default", mark: None, limit: NEW_KIND }
+}
+
+/// Returns each object of the manifest in JSON.
+fn identified(manifest: &Manifest) -> Result<Vec<(ObjectId, String)>> {
+    let all = documents(manifest)?;
+    let all = all.iter().map(|object| Some((ObjectId::of(object)?, object.to_string())));
+    let lacks_id = || invalid(manifest, "an object lacks apiVersion, kind or metadata.name");
+    all.collect::<Option<Vec<_>>>().ok_or_else(lacks_id)
 }
 
 /// Returns the reason why the manifest must not replace the applied one on a running cluster: pods
@@ -204,8 +236,6 @@ fn workload(object: &DynamicObject) -> Option<Id> {
 
 #[cfg(test)]
 mod tests {
-    use quorate_proto::Sha256;
-
     use super::*;
 
     #[test]

@@ -26,6 +26,7 @@ mod fence;
 mod guards;
 mod kubelet;
 mod older_config;
+mod parts;
 mod plugins;
 mod readiness;
 mod reads;

@@ -72,6 +72,7 @@ pub(super) fn run(state: &mut State, args: &[&str]) -> Result<Output, HostError>
             put(state, &format!("/api/v1/nodes/{}", settings.node), node)?;
         }
         ["init", "phase", "upload-config", "all"] => upload_config(state, &settings)?,
+        ["init", "phase", "upload-config", "kubelet"] => upload_kubelet_config(state, &settings)?,
         ["init", "phase", "bootstrap-token"] => bootstrap_token(state, &settings)?,
         ["init", "phase", "upload-certs"] => upload_certs(state)?,
         ["init", "phase", "addon", name] => addons::install(state, &settings, name)?,
@@ -442,7 +443,12 @@ fn upload_config(state: &mut State, settings: &Settings) -> Result<(), HostError
     cluster.entry("imageRepository").or_insert_with(|| REGISTRY.into());
     let kubeadm = map("ClusterConfiguration", &cluster.into());
     put(state, &format!("{SYSTEM}/configmaps/kubeadm-config"), kubeadm)?;
-    let kubelet = map("kubelet", &document(&settings.documents, "KubeletConfiguration"));
+    upload_kubelet_config(state, settings)
+}
+
+fn upload_kubelet_config(state: &mut State, settings: &Settings) -> Result<(), HostError> {
+    let config = document(&settings.documents, "KubeletConfiguration");
+    let kubelet = json!({"data": {"kubelet": config.to_string()}});
     put(state, &format!("{SYSTEM}/configmaps/kubelet-config"), kubelet)
 }
 
