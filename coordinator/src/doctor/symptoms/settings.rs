@@ -12,6 +12,10 @@ use crate::doctor::symptom::{Part, Symptom};
 use crate::plan::Step;
 use crate::spec::first_few;
 
+const GRANT_RIGHTS: &str = "on the init control plane, run `kubectl --kubeconfig \
+    /etc/kubernetes/super-admin.conf create clusterrolebinding kubeadm:cluster-admins \
+    --clusterrole cluster-admin --group kubeadm:cluster-admins`";
+
 /// `found` has to have all other symptoms already.
 pub(super) fn add(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
     let blocked =
@@ -33,21 +37,12 @@ pub(super) fn add(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
     };
     for (step, finding) in &cluster.gathered.differences {
         match &finding.without_secrets() {
-            Finding::Drifted(drifts) if missing(step, drifts).next().is_some() => {
-                // Without its Service or kube-proxy, no node reaches DNS.
-                let routes = |symptom: Symptom| {
-                    ["Service ", "DaemonSet "].iter().any(|kind| symptom.subject.starts_with(kind))
-                };
-                if missing(step, drifts).any(routes) {
-                    found.retain(|symptom| symptom.cause != Cause::ServicesUnreachable);
-                }
-                found.extend(missing(step, drifts));
-            }
             Finding::Refused { .. } if step.goal.kind() == Kind::Sysctls => {
                 finding.refusals().for_each(|why| overridden(&step.id.node, why, found));
             }
             Finding::Drifted(drifts) => {
-                found.extend(difference(cluster, step, drifts).filter(is_news));
+                let others = add_missing(step.goal.kind(), drifts, found);
+                found.extend(difference(cluster, step, &others).filter(is_news));
             }
             Finding::Refused { .. } => {
                 found.extend(finding.refusals().map(|why| blocked(why).on(&step.id.node)));
@@ -71,17 +66,48 @@ fn overridden(node: &NodeName, why: &str, found: &mut Vec<Symptom>) {
     found.push(Symptom::new(Cause::SysctlOverridden, part, confidence, why).on(node));
 }
 
-/// Returns the objects that kube-proxy and CoreDNS lack. Each is a cause, and no effect of the network.
-fn missing<'a>(step: &'a Step, drifts: &'a [Drift]) -> impl Iterator<Item = Symptom> + 'a {
-    // Without its Deployment, CoreDNS has a symptom of its own.
-    let is_object =
-        |drift: &&Drift| drift.found == "missing" && !drift.what.starts_with("Deployment ");
-    let objects = drifts.iter().filter(|_| step.goal.kind() == Kind::Addons).filter(is_object);
-    let evidence = "the API server does not have it";
-    objects.map(move |drift| {
-        let symptom = Symptom::new(Cause::ObjectMissing, Part::Dns, High, evidence);
-        Symptom { explains_nothing: true, ..symptom.about(&drift.what) }
-    })
+/// Adds the objects that a goal lacks, and returns its other differences.
+fn add_missing(kind: Kind, drifts: &[Drift], found: &mut Vec<Symptom>) -> Vec<Drift> {
+    let mut others = Vec::new();
+    for drift in drifts {
+        let Some(object) = missing(kind, drift) else {
+            others.push(drift.clone());
+            continue;
+        };
+        // Without its Service or kube-proxy, no node reaches DNS.
+        let routes = ["Service ", "DaemonSet "].iter().any(|start| drift.what.starts_with(start));
+        if routes && kind == Kind::Addons {
+            found.retain(|symptom| symptom.cause != Cause::ServicesUnreachable);
+        }
+        found.push(object);
+    }
+    others
+}
+
+/// Returns the symptom of a missing object. It is a cause, and no effect of the network.
+fn missing(kind: Kind, drift: &Drift) -> Option<Symptom> {
+    let of = |part, object: &str| {
+        let evidence = "the API server does not have it";
+        let symptom = Symptom::new(Cause::ObjectMissing, part, High, evidence).about(object);
+        // The network plugin's pods fail without their objects, and a restart would not help.
+        Symptom { explains_nothing: part != Part::PodNetwork, ..symptom }
+    };
+    // An object has a kind and a name.
+    let what = Some(drift.what.as_str()).filter(|what| what.contains(' '))?;
+    match (kind, drift.found.as_str()) {
+        // Without its Deployment, CoreDNS has a symptom of its own.
+        (Kind::Addons, "missing") if !what.starts_with("Deployment ") => Some(of(Part::Dns, what)),
+        (Kind::Network, "missing") => Some(of(Part::PodNetwork, what)),
+        // An API server with the certificate of an older kubeadm works without this binding.
+        (Kind::JoinAccess, _) if what.ends_with(":apiserver-kubelet-client") => None,
+        (Kind::ClusterConfig | Kind::JoinAccess, "missing") => Some(of(Part::Addons, what)),
+        (Kind::ClusterConfig, "not granted yet") => Some(Symptom {
+            evidence: "the API server forbids the requests of admin.conf".to_owned(),
+            remedy: Some(GRANT_RIGHTS.to_owned()),
+            ..of(Part::Addons, "ClusterRoleBinding kubeadm:cluster-admins")
+        }),
+        _ => None,
+    }
 }
 
 fn difference(cluster: Cluster<'_>, step: &Step, drifts: &[Drift]) -> Option<Symptom> {
@@ -98,8 +124,11 @@ fn difference(cluster: Cluster<'_>, step: &Step, drifts: &[Drift]) -> Option<Sym
     // The other differences of Kubernetes and etcd may only say that a component does not serve.
     let is_setting = matches!(step.goal, Goal::Host(_)) || drifts.iter().any(|drift| drift.in_use);
     let confidence = if is_setting { Medium } else { Low };
-    let symptom =
-        Symptom::new(Cause::SettingsDiffer, part(&step.goal), confidence, first_few(&lines, 3));
+    // No component fails because the agent would not start at the next boot.
+    let is_of_agent = step.goal.kind() == Kind::Packages
+        && drifts.iter().all(|drift| drift.what.contains("quorate-"));
+    let part = if is_of_agent { Part::Agent } else { part(&step.goal) };
+    let symptom = Symptom::new(Cause::SettingsDiffer, part, confidence, first_few(&lines, 3));
     let node = Some(node.name.clone()).filter(|_| !matches!(step.goal, Goal::Cluster(_)));
     (!lines.is_empty()).then(|| Symptom { node, ..symptom.about(step.goal.done()) })
 }
@@ -120,5 +149,26 @@ fn part(goal: &Goal) -> Part {
         }
         Goal::Kubeadm(..) => Part::Controllers,
         Goal::Cluster(_) => Part::Addons,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn missing_part_hides_no_other_drift() {
+        let drifts = [
+            Drift::new("RoleBinding a", "missing", "present"),
+            Drift::new("mode in ConfigMap b", "ipvs", "iptables"),
+        ];
+        for kind in [Kind::Addons, Kind::Network, Kind::JoinAccess, Kind::ClusterConfig] {
+            let mut found = Vec::new();
+            assert_eq!(add_missing(kind, &drifts, &mut found), drifts[1..]);
+            let found =
+                Vec::from_iter(found.iter().map(|symptom| (symptom.cause, &*symptom.subject)));
+            assert_eq!(found, [(Cause::ObjectMissing, "RoleBinding a")]);
+        }
+        assert_eq!(add_missing(Kind::Packages, &drifts, &mut Vec::new()), drifts);
     }
 }
