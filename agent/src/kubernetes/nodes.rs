@@ -84,6 +84,11 @@ pub(crate) fn is_ready(node: &Node) -> bool {
     readiness(node).is_some_and(|ready| ready.status == "True")
 }
 
+/// Returns whether Kubernetes has stopped waiting for a report of the node's kubelet.
+pub(crate) fn is_unreachable(node: &Node) -> bool {
+    readiness(node).is_some_and(|ready| ready.status == "Unknown")
+}
+
 /// Returns the time of the kubelet's last report, in seconds since 1970.
 pub(crate) fn reported_s(node: &Node) -> Option<i64> {
     Some(readiness(node)?.last_heartbeat_time.as_ref()?.0.as_second())

@@ -164,7 +164,16 @@ fn worker_gets_another_address(cluster: &Cluster) {
 }
 
 fn control_plane_gets_another_address(cluster: &Cluster) {
+    // Its kubelet loses the API with the address, and can never confirm the end of this pod.
+    cluster.typed("create deployment stranded --image=registry.k8s.io/pause:3.10");
+    let spec = r#"{"nodeSelector":{"kubernetes.io/hostname":"cp-3"},"terminationGracePeriodSeconds":1,
+        "tolerations":[{"key":"node-role.kubernetes.io/control-plane"}]}"#;
+    let patch = format!(r#"--patch={{"spec":{{"template":{{"spec":{spec}}}}}}}"#);
+    cluster.kubectl(&["patch", "deployment", "stranded", &patch]);
+    cluster.typed("rollout status deployment/stranded --timeout=2m");
     let address = move_machine(cluster, "cp-3", 19);
     spell_out(cluster, ["[1-3]", "[11-13]"], &[("1", "11"), ("2", "12"), ("3", "19")]);
     rejoins_at(cluster, "cp-3", &address);
+    cluster.typed("rollout status deployment/stranded --timeout=2m");
+    cluster.typed("delete deployment stranded");
 }

@@ -15,7 +15,7 @@ use quorate_proto::goal::Drain;
 use quorate_proto::{Drift, Finding};
 
 use super::evictions;
-use super::node_drained::{SKIP_DELETED_S, movable, selection};
+use super::node_drained::{abandons_pods, is_overdue, is_unreachable, movable, selection};
 use crate::goal::{Work, wait};
 use crate::host::{ApiServer, Host, HostError, Result};
 use crate::kubernetes::watch::Watched;
@@ -38,11 +38,16 @@ pub(super) async fn evict(
     let held = Mutex::new(Vec::new());
     let attempt = async || {
         let (mut pods, now_s) = (movable(host, drain).await?, host.clock_s().await);
-        let is_skipped = |pod: &Pod| {
-            let end_s = pod.metadata.deletion_timestamp.as_ref().map(|it| it.0.as_second());
-            skips_deleted && end_s.is_some_and(|end_s| now_s - end_s > SKIP_DELETED_S)
-        };
+        let is_skipped = |pod: &Pod| skips_deleted && is_overdue(pod, now_s);
         pods.retain(|pod| first.contains(&identity(pod)) && !is_skipped(pod));
+        let is_stuck = !pods.is_empty() && pods.iter().all(|pod| is_overdue(pod, now_s));
+        if is_stuck && !abandons_pods(drain) && is_unreachable(host, &drain.node).await? {
+            return Err(HostError::Refused(format!(
+                "the kubelet of {} does not report, so its evicted pods may still run: start it, or \
+                 continue without it by adding --delete-after-timeout",
+                drain.node
+            )));
+        }
         let mut left =
             try_join_all(pods.iter().map(|pod| evict_one(host, &at, drain, pod))).await?;
         left.sort_by(|one, other| one.found.cmp(&other.found));

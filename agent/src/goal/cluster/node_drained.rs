@@ -24,7 +24,7 @@ const MARGIN: Duration = Duration::from_secs(60);
 /// The grace period of pods that are deleted after the timeout, without `--grace-period`.
 const LAST_GRACE_S: u32 = 30;
 /// Ends the wait for a pod soon after its grace period, because a finalizer may keep its object.
-pub(super) const SKIP_DELETED_S: i64 = 15;
+const SKIP_DELETED_S: i64 = 15;
 /// For so long after a drain, pods count as successors that tolerate the cordon or name their node,
 /// which kubectl leaves too. A later command evicts them again.
 const SUCCESSORS_S: u64 = 120;
@@ -78,6 +78,12 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, drain: &Drain) -> Re
     };
     if !has_moved {
         move_pods(host, work, &deletion(drain), true).await?;
+    }
+    if is_unreachable(host, node).await? {
+        let warning = format!(
+            "warning: the kubelet of {node} does not report, so evicted pods may still run there"
+        );
+        work.progress.doing(ActivityKind::Wait, warning);
     }
     detach(host, work, drain, left()).await?;
     let end = format!("{}{}", stamp(drain), host.clock_s().await);
@@ -159,7 +165,32 @@ pub(super) async fn movable(host: &dyn Host, drain: &Drain) -> Result<Vec<Pod>> 
     let mut pods = pods::selected_at(host, &nodes::server(host).await?, selection(drain)).await?;
     let is_static = |pod: &Pod| pod.annotations().contains_key("kubernetes.io/config.mirror");
     pods.retain(|pod| !is_static(pod) && !pods::is_of_daemon_set(pod));
+    if abandons_pods(drain) {
+        let now_s = host.clock_s().await;
+        if pods.iter().any(|pod| is_overdue(pod, now_s))
+            && is_unreachable(host, &drain.node).await?
+        {
+            pods.retain(|pod| !is_overdue(pod, now_s));
+        }
+    }
     Ok(pods)
+}
+
+/// Returns whether evicted pods may stay on an unreachable node. A change does not drain a node that is
+/// NotReady from the start either, but a person takes a drained machine for free.
+pub(super) fn abandons_pods(drain: &Drain) -> bool {
+    drain.purpose == DrainPurpose::Change || drain.evictions.delete_after_timeout
+}
+
+/// Returns whether the object of a pod has outlasted its grace period.
+pub(super) fn is_overdue(pod: &Pod, now_s: i64) -> bool {
+    let end = pod.metadata.deletion_timestamp.as_ref();
+    end.is_some_and(|end| now_s - end.0.as_second() > SKIP_DELETED_S)
+}
+
+/// Only its kubelet confirms the end of a pod, so the drain of such a node would last until its timeout.
+pub(super) async fn is_unreachable(host: &dyn Host, node: &NodeName) -> Result<bool> {
+    Ok(object_of(host, node).await?.as_ref().is_some_and(nodes::is_unreachable))
 }
 
 /// Returns the text before the time in the annotation, which differs for other options.

@@ -313,3 +313,29 @@ async fn own_drain_keeps_a_pod_without_a_controller() {
     apply(&goal, &worker, &sample::material()).await.unwrap_err();
     assert!(!object(&worker, &pod).is_null());
 }
+
+#[tokio::test(start_paused = true)]
+async fn drain_awaits_only_a_kubelet_that_reports() {
+    for is_lost in [false, true] {
+        let (worker, goal, pod) =
+            worker_with_a_pod(Evictions { timeout_s: 60, ..Evictions::DEFAULT }).await;
+        edit(&worker, &pod, |pod| pod["spec"]["terminationGracePeriodSeconds"] = 5.into());
+        let lost = is_lost.then(|| sample::node(Entry::Worker).node.to_string());
+        worker.state().cluster.shared().lost.extend(lost);
+        assert_eq!(apply(&goal, &worker, &sample::material()).await.is_ok(), is_lost);
+        assert_eq!(check(&goal, &worker).await.is_satisfied(), is_lost);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn requested_drain_of_unreachable_node_fails_early() {
+    let (worker, goal, pod) = worker_with_a_pod(Evictions::DEFAULT).await;
+    let Goal::Cluster(ClusterGoal::NodeDrained(drain)) = goal else { panic!() };
+    edit(&worker, &pod, |pod| pod["spec"]["terminationGracePeriodSeconds"] = 5.into());
+    worker.state().cluster.shared().lost.extend([drain.node.to_string()]);
+    let goal =
+        Goal::Cluster(ClusterGoal::NodeDrained(Drain { purpose: DrainPurpose::Request, ..drain }));
+    let began_ms = worker.state().uptime_ms;
+    apply(&goal, &worker, &sample::material()).await.unwrap_err();
+    assert!((20_000..60_000).contains(&(worker.state().uptime_ms - began_ms)));
+}

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_proto::goal::{Action, DrainedPods, Evictions, Scheduling, Vacated};
+use quorate_proto::goal::{Action, DrainedPods, Evictions, Kind, Scheduling, Vacated};
 use quorate_proto::{NodeName, Role as OperatorRole, StepId};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
@@ -22,6 +22,9 @@ use crate::workflow::{Flow, Notice, Observer, Session, Workflow, WorkflowError};
 
 /// Without reports, Kubernetes marks a node as NotReady after 50 s.
 const NOT_READY_WITHIN: Duration = Duration::from_secs(90);
+
+/// The node controller looks at all nodes every 5 s, and may have to be elected first.
+const UNTAINTED_WITHIN: Duration = Duration::from_secs(60);
 
 /// A request to rebuild nodes.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -120,7 +123,15 @@ pub(super) async fn rebuild(
         runs.push(options.leave(&node, part));
         runs.push(options.procedure(RepairWork::Vacate { node: node.clone(), part }));
         for procedure in runs {
-            let outcome = flow.run_in(session, procedure).await?;
+            let mut outcome = flow.run_in(session, procedure.clone()).await?;
+            if matches!(outcome, Outcome::Failed { .. })
+                && has_lost_kubelet(flow, session, &node).await?
+            {
+                flow.notify(Notice::Note(&format!(
+                    "continuing: {node} is NotReady now, and its reset ends its pods"
+                )));
+                outcome = flow.run_in(session, procedure).await?;
+            }
             if outcome != Outcome::Satisfied {
                 return Ok(outcome);
             }
@@ -145,13 +156,26 @@ pub(super) async fn rebuild(
         && !was_cordoned
         && is_cordoned(&node, &session.observe().await)
     {
-        let uncordon = Procedure::Cordon(Scheduling { node, unschedulable: false });
+        let uncordon = Procedure::Cordon(Scheduling { node: node.clone(), unschedulable: false });
         outcome = flow.run_in(session, uncordon).await?;
     }
     if outcome == Outcome::Satisfied {
         flow.progress.rebuild = None;
+        flow.caller.unless_interrupted(await_untainted(flow, session, &node, was_cordoned)).await;
     }
     Ok(outcome)
+}
+
+/// Returns whether a drain has failed on a node that was Ready only by its last report, as right after a
+/// change of its address.
+async fn has_lost_kubelet(
+    flow: &Flow<'_, Progress>,
+    session: &Session,
+    node: &NodeName,
+) -> Result<bool, WorkflowError> {
+    let was_draining =
+        flow.failed_steps()?.iter().any(|step| step.goal.kind() == Some(Kind::NodeDrained));
+    Ok(was_draining && session.observe().await.node_list().is_ok_and(|all| !all.is_ready(node)))
 }
 
 /// Returns whether an upgrade is unfinished, and the node lacks nothing but its member. The upgrade
@@ -201,6 +225,34 @@ pub(super) async fn await_not_ready(
             flow.notify(Notice::Note(&note));
         }
         sleep(Duration::from_secs(2)).await;
+    }
+}
+
+/// Waits until the node controller has removed the taints of a node's absence. Until then the node is
+/// Ready, but gets no pods.
+async fn await_untainted(
+    flow: &Flow<'_, Progress>,
+    session: &Session,
+    node: &NodeName,
+    stays_cordoned: bool,
+) {
+    let is_transient = |key: &String| match key.strip_prefix("node.kubernetes.io/") {
+        Some("not-ready" | "unreachable") => true,
+        Some("unschedulable") => !stays_cordoned,
+        Some(_) | None => false,
+    };
+    let observed = session.observe().await;
+    let Some(reader) = observed.all_facts().find(|facts| facts.nodes.is_some()) else { return };
+    let began = Instant::now();
+    while let Ok(objects) = session.fleet.objects(&reader.node).await {
+        let own = objects.nodes.into_iter().filter(|object| object.name == node.as_str());
+        let Some(taint) = own.flat_map(|object| object.taints).find(is_transient) else { return };
+        tracing::debug!(%node, taint, "waiting for the node controller");
+        if began.elapsed() > UNTAINTED_WITHIN {
+            let note = format!("warning: {node} still has the taint {taint}: run `quorate doctor`");
+            return flow.notify(Notice::Note(&note));
+        }
+        sleep(Duration::from_secs(1)).await;
     }
 }
 
