@@ -46,8 +46,8 @@ fn all(version: Version) -> Vec<DynamicObject> {
     ];
     all.extend(readers(SYSTEM, "kubeadm:nodes-kubeadm-config", "kubeadm-config", &[TOKENS, NODES]));
     all.extend(readers(SYSTEM, "kubeadm:kubelet-config", "kubelet-config", &[NODES, TOKENS]));
-    let public = "kubeadm:bootstrap-signer-clusterinfo";
-    all.extend(readers("kube-public", public, "cluster-info", &[("User", "system:anonymous")]));
+    // The anonymous access to cluster-info is left out: hardening guides remove it, and joins by file
+    // do without it.
     if binds_kubelet_client(version) {
         let name = "kubeadm:apiserver-kubelet-client";
         let client = ("User", "kube-apiserver-kubelet-client");

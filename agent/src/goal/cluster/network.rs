@@ -131,7 +131,9 @@ async fn unapplied(host: &dyn Host, manifest: &Manifest) -> Result<Option<Drift>
 
 /// Returns the objects of the manifest that were deleted.
 async fn missing(host: &dyn Host, manifest: &Manifest) -> Result<Vec<ObjectId>> {
-    let mut ids = Vec::from_iter(documents(manifest)?.iter().filter_map(ObjectId::of));
+    let mut objects = documents(manifest)?;
+    objects.retain(|object| object.pointer("/metadata/annotations/helm.sh~1hook").is_none());
+    let mut ids = Vec::from_iter(objects.iter().filter_map(ObjectId::of));
     // These are deleted when they have ended, and must not run again.
     ids.retain(|id| !["Job", "Pod"].contains(&id.kind.as_str()));
     // Every role may send any text with the recorded digest, and must not learn names of Secrets.

@@ -25,10 +25,13 @@ async fn object_for_joins_is_recreated_alone() {
         "clusterrolebindings/kubeadm:kubelet-bootstrap",
         "namespaces/kube-system/roles/kubeadm:kubelet-config",
         "namespaces/kube-system/rolebindings/kubeadm:nodes-kubeadm-config",
-        "namespaces/kube-public/rolebindings/kubeadm:bootstrap-signer-clusterinfo",
     ] {
         recreated(&goal, &host, &format!("{RBAC}/{path}")).await;
     }
+    let anonymous =
+        format!("{RBAC}/namespaces/kube-public/rolebindings/kubeadm:bootstrap-signer-clusterinfo");
+    host.state().cluster.shared().objects.remove(&anonymous);
+    assert_satisfied(&goal, &host).await;
     recreated(&goal, &host, "/api/v1/namespaces/kube-public/configmaps/cluster-info").await;
     let goal = Goal::Cluster(ClusterGoal::ClusterConfig(sample::node(Entry::Init)));
     recreated(&goal, &host, "/api/v1/namespaces/kube-system/configmaps/kubelet-config").await;
