@@ -19,7 +19,10 @@ use crate::host::{Command, Host, HostError, Profile, Result, Unit};
 const SCRIPT: &str = include_str!("package_files/restore.sh");
 
 /// Packages, each with one that it may bring, and that has programs or units of its own.
-const DEPENDENCIES: [(&str, &str); 5] = [
+const DEPENDENCIES: [(&str, &str); 8] = [
+    ("containerd.io", "libseccomp"),
+    ("iptables", "iptables-libs"),
+    ("iptables", "libnftnl"),
     ("containerd", "runc"),
     ("kubeadm", "cri-tools"),
     ("kubelet", "kubernetes-cni"),
@@ -143,7 +146,8 @@ async fn do_without(host: &dyn Host, package: &Contents, output: &[String]) -> R
     }
     Err(HostError::Refused(format!(
         "cannot restore {} from package {name} {version} ({}): add a source that has this version, \
-         copy the files from another node, or upgrade the package, which may restart its service",
+         copy the files from another node, or upgrade the package, which may restart its service; \
+         a link to /bin/false in the place of a program says that it is not needed",
         paths.join(", "),
         output.last().map_or("no output", String::as_str)
     )))

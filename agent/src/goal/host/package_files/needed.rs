@@ -83,7 +83,10 @@ impl Directories {
             return Ok(false);
         }
         for replacement in replacements(path) {
-            if self.has(host, &replacement).await? {
+            // It may be a link to the lost file itself.
+            if self.has(host, &replacement).await?
+                && host.read_part(&replacement, 0, 1).await.is_ok()
+            {
                 return Ok(false);
             }
         }
