@@ -384,6 +384,14 @@ tests:
   - {eval_time: 9m, expr: 'count(ALERTS{alertname="ServiceActionOverdue"})', exp_samples: []}
   - {eval_time: 14m, expr: 'count(ALERTS{alertname="ServiceActionOverdue", alertstate="firing"})', exp_samples: []}
   - {eval_time: 15m, expr: 'count(ALERTS{alertname="ServiceActionOverdue", alertstate="firing"})', exp_samples: [{labels: '{}', value: 1}]}
+- name: ClusterNotHealthy
+  interval: 1m
+  input_series:
+  - {series: 'quorate_cluster_healthy{job="quorate-serve", cluster="a"}', values: 1x9 0x200}
+  promql_expr_test:
+  - {eval_time: 9m, expr: 'count(ALERTS{alertname="ClusterNotHealthy"})', exp_samples: []}
+  - {eval_time: 39m, expr: 'count(ALERTS{alertname="ClusterNotHealthy", alertstate="firing"})', exp_samples: []}
+  - {eval_time: 40m, expr: 'count(ALERTS{alertname="ClusterNotHealthy", alertstate="firing"})', exp_samples: [{labels: '{}', value: 1}]}
 - name: ServiceStalled
   interval: 1m
   input_series:

@@ -56,7 +56,7 @@ pub(super) struct Situation {
 }
 
 impl Situation {
-    fn now_ms(&self) -> u64 {
+    pub(super) fn now_ms(&self) -> u64 {
         self.now_s.unsigned_abs().saturating_mul(1_000)
     }
 }

@@ -32,6 +32,9 @@ pub struct Ledger {
     pub(super) other_run: Option<OtherRun>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) updates: Option<Updates>,
+    /// The health at the last decision.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) is_healthy: Option<bool>,
 }
 
 /// The rollout of one window.

@@ -26,6 +26,9 @@ pub fn add_readings(readings: &mut Readings, state: &Path, now_s: i64) -> Result
             ledger.as_ref().map_or(0, |it| it.checked_s),
         );
         let Some(ledger) = ledger else { continue };
+        if let Some(is_healthy) = ledger.is_healthy {
+            readings.set(Metric::ClusterHealthy, &[cluster], is_healthy);
+        }
         for duty in Duty::ALL {
             let labels = [cluster.as_str(), duty.as_str()];
             readings.set(Metric::DutyFailed, &labels, ledger.has_failed(duty));

@@ -27,6 +27,7 @@ use tracing::debug;
 use self::action::Job;
 use self::duty::Action;
 use self::ledger::End;
+use crate::health::{Health, State};
 use crate::run::driver::{LockError, RunLock};
 use crate::site::{AgentTrust, Site, SiteError, history};
 use crate::spec::Loaded;
@@ -211,8 +212,10 @@ impl Service<'_> {
         if let Some((node, is_back, at_s)) = look::other_reboot(&own, &activity.runs) {
             ledger.note_other_reboot(node, is_back, at_s);
         }
-        let next =
-            ledger.next(due::needs(&cluster.session.loaded.spec, &situation, &ledger), now_s);
+        let spec = &cluster.session.loaded.spec;
+        ledger.is_healthy =
+            Some(Health::of(spec, observed, situation.now_ms()).state == State::Healthy);
+        let next = ledger.next(due::needs(spec, &situation, &ledger), now_s);
         self.report_waits(name, &former, &ledger);
         let Some((duty, action, reason)) = next else {
             ledger.write(state, name)?;

@@ -158,4 +158,7 @@ table! {
     AuthorityExpiry "quorate_authority_expiry_timestamp_seconds"
         => gauge("Of the service: when a certificate authority of the site expires")
             .by(&["authority"]);
+    ClusterHealthy "quorate_cluster_healthy"
+        => gauge("Of the service: 1 if its last survey has found the cluster healthy")
+            .by(&["cluster"]);
 }
