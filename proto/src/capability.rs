@@ -98,8 +98,11 @@ impl Capability {
     /// Also tells operated PodDisruptionBudgets from others.
     pub const GATE_EVIDENCE: Self =
         Self::new("gate-evidence", "0.4.0", "gates that open only on evidence");
+    /// Also starts the pods of a probe.
+    pub const OUTCOMES: Self = Self::new("outcomes", "0.4.0", "the outcomes of `quorate doctor`");
 
     const ALL: &[Self] = &[
+        Self::OUTCOMES,
         Self::GATE_EVIDENCE,
         Self::REPAIR_TRIALS,
         Self::ETCD_ACCEPT,

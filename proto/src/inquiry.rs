@@ -1,10 +1,11 @@
-//! Questions to a node that change nothing of the cluster. An operator signs them, because they take
+//! Questions to a node that leave the cluster as it is. An operator signs them, because they take
 //! longer than a check, or show more than every role may see.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::diagnosis::ProbeResult;
 use crate::facts::NodeFacts;
 use crate::goal::{Gate, Goal, NodeFile, Vacating};
 use crate::id::NodeName;
@@ -41,6 +42,8 @@ pub enum Inquiry {
     Cordoned,
     /// The `files` of the last complete `quorate apply`.
     AppliedFiles,
+    /// Whether a pod of this image starts on each of these nodes in time. The pods are deleted again.
+    Probe { nodes: Vec<NodeName>, image: String, timeout_s: u16 },
 }
 
 impl Inquiry {
@@ -102,6 +105,7 @@ pub enum Item {
     Cordoned(Box<NodeFacts>),
     /// One item, unless the node has no complete `quorate apply` on record.
     AppliedFiles(Vec<NodeFile>),
+    Probed(NodeName, ProbeResult),
 }
 
 /// A file, or a setting of an object, that a goal would replace.

@@ -8,7 +8,10 @@ use quorate_proto::Secret;
 use quorate_proto::generated::containerd::ListImagesRequest;
 use quorate_proto::generated::containerd::images_client::ImagesClient;
 use quorate_proto::generated::cri::image_service_client::ImageServiceClient;
-use quorate_proto::generated::cri::{AuthConfig, ImageSpec, PullImageRequest};
+use quorate_proto::generated::cri::runtime_service_client::RuntimeServiceClient;
+use quorate_proto::generated::cri::{
+    AuthConfig, ImageSpec, ListPodSandboxRequest, PullImageRequest,
+};
 use tokio::net::UnixStream;
 use tokio::time::timeout;
 use tonic::Request;
@@ -43,6 +46,15 @@ impl Cri for LinuxHost {
 
     async fn image_names(&self) -> Result<Vec<String>> {
         images(Vec::new()).await
+    }
+
+    async fn list_sandboxes(&self) -> Result<()> {
+        let mut client =
+            RuntimeServiceClient::new(connect().await?).max_decoding_message_size(LARGEST);
+        let listed =
+            timeout(LIST_DEADLINE, client.list_pod_sandbox(ListPodSandboxRequest {})).await;
+        let listed = listed.map_err(|late| HostError::unreachable("containerd", late))?;
+        listed.map(drop).map_err(|status| HostError::unreachable("containerd", status))
     }
 
     async fn labelled_images(&self, label: &str) -> Result<Vec<String>> {

@@ -21,24 +21,32 @@ const CLASS_IN: u16 = 1;
 impl Dns for LinuxHost {
     /// Counts the addresses of the family that the server itself has.
     async fn resolve(&self, name: &str, server: SocketAddr) -> Result<usize> {
-        let service = format!("the DNS server at {server}");
-        let kind = if server.is_ipv4() { TYPE_A } else { TYPE_AAAA };
-        let any = if server.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
-        let ask = async {
-            let socket = UdpSocket::bind(any).await?;
-            socket.connect(server).await?;
-            // The socket is connected and has a random port, so the ID does not matter.
-            socket.send(&question(name, kind)).await?;
-            let mut answer = [0; LARGEST];
-            let length = socket.recv(&mut answer).await?;
-            Ok::<_, std::io::Error>(answer.iter().copied().take(length).collect::<Vec<u8>>())
-        };
-        let answer = tokio::time::timeout(DEADLINE, ask).await;
-        let answer = answer.map_err(|late| HostError::unreachable(&service, late))?;
-        let answer = answer.map_err(|error| HostError::unreachable(&service, error))?;
-        answers(&answer)
-            .ok_or_else(|| HostError::unreachable(&service, "the answer is not a DNS message"))
+        query(name, server, answers).await
     }
+
+    async fn response_code(&self, name: &str, server: SocketAddr) -> Result<u8> {
+        query(name, server, |message| Some(message.get(3)? & 0x0f)).await
+    }
+}
+
+/// Returns what `read` finds in the response to one query.
+async fn query<T>(name: &str, server: SocketAddr, read: fn(&[u8]) -> Option<T>) -> Result<T> {
+    let service = format!("the DNS server at {server}");
+    let kind = if server.is_ipv4() { TYPE_A } else { TYPE_AAAA };
+    let any = if server.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
+    let ask = async {
+        let socket = UdpSocket::bind(any).await?;
+        socket.connect(server).await?;
+        // The socket is connected and has a random port, so the ID does not matter.
+        socket.send(&question(name, kind)).await?;
+        let mut answer = [0; LARGEST];
+        let length = socket.recv(&mut answer).await?;
+        Ok::<_, std::io::Error>(answer.iter().copied().take(length).collect::<Vec<u8>>())
+    };
+    let answer = tokio::time::timeout(DEADLINE, ask).await;
+    let answer = answer.map_err(|late| HostError::unreachable(&service, late))?;
+    let answer = answer.map_err(|error| HostError::unreachable(&service, error))?;
+    read(&answer).ok_or_else(|| HostError::unreachable(&service, "the answer is not a DNS message"))
 }
 
 fn question(name: &str, kind: u16) -> Vec<u8> {

@@ -46,6 +46,10 @@ impl Tcp for LinuxHost {
         if loses_large { PortState::LosesLargePackets } else { PortState::Open }
     }
 
+    async fn accepts(&self, server: SocketAddr) -> bool {
+        matches!(timeout(DEADLINE, TcpStream::connect(server)).await, Ok(Ok(_)))
+    }
+
     /// Uses HTTP/1.0, whose response has no chunks and ends with the connection.
     async fn http_get(&self, server: SocketAddr, path: &str) -> Result<String> {
         let service = format!("http://{server}{path}");

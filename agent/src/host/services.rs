@@ -32,6 +32,10 @@ pub trait Cri: Send + Sync {
     async fn image_names(&self) -> Result<Vec<String>> {
         Err(super::HostError::unreachable("containerd", "this host does not list images"))
     }
+    /// Asks for the sandboxes of all pods, as the kubelet does every second.
+    async fn list_sandboxes(&self) -> Result<()> {
+        Err(super::HostError::unreachable("containerd", "this host does not list sandboxes"))
+    }
     /// Returns the names of those images that have this label with the value `true`.
     async fn labelled_images(&self, _label: &str) -> Result<Vec<String>> {
         Err(super::HostError::unreachable("containerd", "this host does not list images"))
@@ -175,6 +179,10 @@ impl fmt::Display for MemberChange {
 pub trait Dns: Send + Sync {
     /// Resolves a name at one DNS server over UDP, and returns the number of addresses.
     async fn resolve(&self, name: &str, server: SocketAddr) -> Result<usize>;
+    /// Sends the same query, and returns the RCODE of its response (RFC 1035, section 4.1.1).
+    async fn response_code(&self, name: &str, server: SocketAddr) -> Result<u8> {
+        self.resolve(name, server).await.map(|_| 0)
+    }
 }
 
 /// TLS servers.
@@ -189,6 +197,10 @@ pub trait TlsServer: Send + Sync {
 pub trait Tcp: Send + Sync {
     /// Tests whether connections, and large packets, reach a TLS server.
     async fn port_state(&self, server: SocketAddr) -> PortState;
+    /// Returns whether a server accepts a connection, and sends it nothing.
+    async fn accepts(&self, server: SocketAddr) -> bool {
+        self.port_state(server).await == PortState::Open
+    }
     /// Returns the body of the response to a GET request, whatever its status.
     async fn http_get(&self, server: SocketAddr, path: &str) -> Result<String>;
 }

@@ -3,10 +3,12 @@
 
 pub(crate) mod budgets;
 pub(crate) mod config_maps;
+pub(crate) mod events;
 pub(crate) mod gates;
 pub(crate) mod kinds;
 pub(crate) mod nodes;
 pub(crate) mod pods;
+pub(crate) mod probe;
 pub(crate) mod removals;
 pub(crate) mod servers;
 pub(crate) mod team;

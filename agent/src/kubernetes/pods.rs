@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use k8s_openapi::api::core::v1::{ContainerStatus, Pod, PodSpec, Toleration, Volume};
+use k8s_openapi::api::core::v1::{ContainerStatus, Pod, PodCondition, PodSpec, Toleration, Volume};
 use kube::api::{EvictParams, ListParams};
 use kube::{Api, ResourceExt as _};
 use quorate_proto::NodeName;
@@ -58,6 +58,12 @@ pub(crate) fn is_terminating(pod: &Pod) -> bool {
 pub(crate) fn is_serving(pod: &Pod) -> bool {
     let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
     conditions.any(|it| it.type_ == "Ready" && it.status == "True") && !is_terminating(pod)
+}
+
+/// Returns a condition of a pod if it is false.
+pub(crate) fn unmet<'a>(pod: &'a Pod, kind: &str) -> Option<&'a PodCondition> {
+    let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    conditions.find(|condition| condition.type_ == kind && condition.status == "False")
 }
 
 pub(crate) fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {

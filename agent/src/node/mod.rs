@@ -1,6 +1,7 @@
 //! Reads the node: its facts, evidence for diagnoses, and the files of its programs.
 
 pub(crate) mod balancers;
+pub(crate) mod checkpoint;
 pub(crate) mod cni;
 pub(crate) mod drift;
 pub(crate) mod etcd_space;

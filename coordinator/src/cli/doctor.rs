@@ -8,15 +8,19 @@ use serde_json::json;
 
 use super::{CliError, ClusterArgs, Exit};
 use crate::doctor::bundle::{self, Entry};
+use crate::doctor::pod_probe::PodProbe;
 use crate::doctor::{Report, gather};
 use crate::run::driver::now_ms;
 use crate::site::replace_private;
 use crate::spec::plural;
 use crate::ui::{self, doctor_text};
 
+/// Enough for the election of the controllers, and a second attempt at a sandbox.
+const PROBE_S: u16 = 30;
+
 /// Find the causes of failures, and check best practices
 ///
-/// It reads the logs and state of all nodes, and has them probe each other. It changes nothing, and
+/// It reads the logs and state of all nodes, and has them probe each other. Without --probe it changes nothing. It
 /// also works while the API or nodes are down. On machines that have not joined yet it measures the
 /// ports that the cluster will need, the path MTU, and etcd's disk. The exit code is 1 if it finds
 /// a problem; best practices do not count.
@@ -27,6 +31,9 @@ pub(super) struct DoctorArgs {
     /// Also write the report, the logs and all other evidence to this .tar.gz file, without secrets
     #[arg(long, value_name = "FILE")]
     bundle: Option<PathBuf>,
+    /// Also start a short-lived pod on each node, or on a sample of 20, and delete it again
+    #[arg(long)]
+    probe: bool,
 }
 
 impl DoctorArgs {
@@ -37,13 +44,35 @@ impl DoctorArgs {
         if !self.cluster.output.is_structured() {
             ui::print_error(&format!("examining {}\n", plural(spec.nodes.len(), "node")));
         }
-        let gathered = gather(&session.fleet, spec).await;
+        let mut gathered = gather(&session.fleet, spec).await;
+        let behind_endpoint = gathered.behind_endpoint(spec);
+        for (from, server) in &behind_endpoint {
+            tracing::info!("through the endpoint, {from} has reached the API server of {server}");
+        }
+        let mut further = vec![("behind_endpoint".to_owned(), json!(behind_endpoint))];
+        let mut probed = String::new();
+        if self.probe {
+            if !self.cluster.output.is_structured() {
+                ui::print_error(&format!("starting pods, for up to {PROBE_S} s\n"));
+            }
+            let nodes = spec.kubernetes_nodes().map(|node| node.name.clone()).collect();
+            let observed = &gathered.survey.observed;
+            let probe = PodProbe::of(&*session.fleet, observed, spec, &nodes, PROBE_S).await;
+            probe.add_to(&mut gathered);
+            probed = probe.lines().join("\n") + "\n\n";
+            further.push(("probe".to_owned(), json!(probe)));
+        }
         let report = Report::of(spec, &gathered, now_ms());
         let (output, text) = (&self.cluster.output, doctor_text::text(&report));
         let all = Vec::from_iter(report.findings.iter().map(Diagnose::diagnostic));
         let verdict = report.worst().map(Diagnose::diagnostic);
-        let value = ui::json::diagnosed(json!(report), verdict.as_ref(), &all, &output.hints);
-        output.format.print_result(&value, || doctor_text::text_with(&report, &output.hints));
+        let mut value = ui::json::diagnosed(json!(report), verdict.as_ref(), &all, &output.hints);
+        if let Some(fields) = value.as_object_mut() {
+            fields.extend(further);
+        }
+        output
+            .format
+            .print_result(&value, || probed + &doctor_text::text_with(&report, &output.hints));
         if let Some(path) = &self.bundle {
             write(path, &bundle::entries(spec, &gathered, &report, &text))?;
         }

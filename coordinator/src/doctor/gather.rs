@@ -2,12 +2,13 @@
 //! checks in parallel. Each has a time limit, so that nodes that hang cost only seconds.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use quorate_proto::diagnosis::{Evidence, Objects};
-use quorate_proto::{Finding, Goal, NodeName};
+use quorate_proto::{Capability, Facts, Finding, Goal, NodeName};
 use tokio::time::timeout;
 
 use super::{Gathered, exists, measure, probes};
@@ -75,7 +76,15 @@ async fn examine(
     let mut evidence = BTreeMap::new();
     for (node, answer) in join_all(calls).await {
         match answer {
-            Ok(found) => drop(evidence.insert(node.clone(), found)),
+            Ok(mut found) => {
+                if observed.facts(node).is_some_and(lacks_outcomes) {
+                    found.missing.push(
+                        "whether pods start and names resolve: run `quorate agent upgrade`"
+                            .to_owned(),
+                    );
+                }
+                evidence.insert(node.clone(), found);
+            }
             Err(error) => failed.push(format!("{node}: logs and probes: {}", error.why())),
         }
     }
@@ -86,6 +95,10 @@ async fn examine(
         failed.push(format!("{node}: nodes and pods: its API server has not listed the nodes"));
     }
     (objects, evidence)
+}
+
+fn lacks_outcomes(facts: &Facts) -> bool {
+    facts.kubernetes.kubelet_conf && !facts.supports(Capability::OUTCOMES)
 }
 
 async fn check(
@@ -112,4 +125,17 @@ async fn check(
         }
     }
     differences
+}
+
+impl Gathered {
+    /// Returns the control plane whose API server has answered each node at the endpoint, or the address
+    /// of one that cluster.yaml lacks.
+    pub(crate) fn behind_endpoint(&self, spec: &ClusterSpec) -> BTreeMap<&NodeName, String> {
+        let answers = self.evidence.iter().filter_map(|(from, evidence)| {
+            let server: SocketAddr = evidence.outcomes.behind_endpoint.as_ref()?.parse().ok()?;
+            let node = spec.nodes.iter().find(|node| node.address == server.ip());
+            Some((from, node.map_or_else(|| server.to_string(), |node| node.name.to_string())))
+        });
+        answers.collect()
+    }
 }

@@ -10,6 +10,7 @@ mod capacity;
 mod findings;
 mod gather;
 mod package_keys;
+pub(crate) mod pod_probe;
 mod practices;
 pub(crate) mod prescription;
 mod probes;
@@ -18,6 +19,7 @@ mod survey;
 mod symptom;
 mod symptoms;
 pub(crate) mod verdict;
+pub(crate) mod waiting;
 
 use std::collections::BTreeMap;
 
@@ -33,9 +35,13 @@ use serde::Serialize;
 pub use survey::{MeasuredPath, Measurements, PathState, Preflight, measure, preflight};
 pub use symptom::Confidence;
 
+use crate::health::{Health, exists, has_cluster};
 use crate::plan::{Observed, Step};
 use crate::run::machine::Survey;
 use crate::spec::{ClusterSpec, NodeSpec, Role};
+
+/// The components of a node, its network plugin and the controllers start within this time.
+pub(crate) const BOOT_MS: u64 = 120_000;
 
 /// The answers of all nodes.
 #[derive(Debug, Clone, Default)]
@@ -87,7 +93,9 @@ impl Report {
         now_ms: u64,
     ) -> (Self, Vec<Case>) {
         let now_s = i64::try_from(now_ms / 1_000).unwrap_or(i64::MAX);
-        let cluster = Cluster { spec, gathered, observed: &gathered.survey.observed, now_s };
+        let observed = &gathered.survey.observed;
+        let health = &Health::of(spec, observed, now_ms);
+        let cluster = Cluster { spec, gathered, observed, health, now_s };
         let operations = cluster.observed.all_facts().filter_map(|facts| {
             Some(format!("{}: {}", facts.node, facts.under_way.as_ref()?.goal.doing()))
         });
@@ -125,6 +133,7 @@ struct Cluster<'a> {
     spec: &'a ClusterSpec,
     gathered: &'a Gathered,
     observed: &'a Observed,
+    health: &'a Health,
     /// Seconds since 1970.
     now_s: i64,
 }
@@ -167,28 +176,14 @@ impl<'a> Cluster<'a> {
         self.examined().any(|(_, it)| it.endpoint.as_ref().is_some_and(|it| it.problem.is_none()))
     }
 
-    /// Returns whether most members with a leader find the member of a node healthy. One that is
-    /// cut off finds all others unhealthy.
     fn has_healthy_member(self, node: &NodeSpec) -> bool {
-        let views = self.reachable().filter_map(|(_, facts)| facts.etcd.as_ref());
-        let verdicts = views.filter(|view| view.leader.is_some()).map(|view| {
-            view.members.iter().any(|it| it.healthy && it.is_of(&node.name, node.address))
-        });
-        majority(verdicts).unwrap_or_default()
+        self.health.has_healthy_member(node)
     }
 
     /// Returns whether a run is changing the cluster.
     fn is_changing(self) -> bool {
         self.observed.all_facts().any(|facts| facts.under_way.is_some())
     }
-}
-
-fn exists(observed: &Observed) -> bool {
-    observed.all_facts().any(has_cluster)
-}
-
-fn has_cluster(facts: &Facts) -> bool {
-    facts.kubernetes.kubelet_conf || facts.kubernetes.etcd_data
 }
 
 /// Returns the value that more than half of these have.

@@ -51,7 +51,8 @@ impl Case {
     /// Returns the remedies of the cause that fit its subject, the mildest first.
     pub(crate) fn remedies(&self) -> impl Iterator<Item = Remedy> {
         let component = Component::of(&self.subject);
-        let is_pod = self.subject == DNS || self.subject.contains('/');
+        let is_pod =
+            self.subject == DNS || (self.subject.contains('/') && !self.subject.starts_with('/'));
         let fits = move |remedy: &Remedy| {
             if [Remedy::Restart, Remedy::PutBack].contains(remedy) {
                 return self.action(*remedy).is_some();
@@ -91,6 +92,9 @@ impl Case {
             (Remedy::PutBack, (cause == Cause::CniForeign).then_some(Action::PutBackNetwork)),
             (Remedy::MoveCopies, component.map(Action::MoveCopies)),
             (Remedy::ScaleUp, Some(Action::ScaleDns)),
+            (Remedy::MoveCheckpoint, Some(Action::MoveCheckpoint { after_drain: false })),
+            (Remedy::DrainAndMoveCheckpoint, Some(Action::MoveCheckpoint { after_drain: true })),
+            (Remedy::RebuildRuntime, Some(Action::RebuildRuntime)),
             (Remedy::EndAlarm, Some(Action::EndAlarm)),
             (Remedy::Readmit, self.finding.nodes.first().cloned().map(Action::Readmit)),
         ];
@@ -107,10 +111,26 @@ fn subject_of(cause: Cause, of_symptom: &str) -> String {
         ("kube-apiserver", &[Cause::ApiServerNotReady]),
         ("haproxy", &[Cause::BackendDisabled]),
         ("keepalived", &[Cause::VirtualIpMissing]),
-        (DNS, &[Cause::DnsWithoutPods, Cause::DnsDown]),
+        (
+            DNS,
+            &[
+                Cause::DnsWithoutPods,
+                Cause::DnsDown,
+                Cause::NamesUnresolved,
+                Cause::OutsideNamesUnresolved,
+            ],
+        ),
         ("the certificate authority", &[Cause::ForeignAuthority]),
         ("the pod network", &[Cause::CniForeign]),
-        ("", &[Cause::SettingsDiffer, Cause::EndpointUnreachable, Cause::ObjectMissing]),
+        (
+            "",
+            &[
+                Cause::SettingsDiffer,
+                Cause::EndpointUnreachable,
+                Cause::ObjectMissing,
+                Cause::RuntimeProgramMissing,
+            ],
+        ),
     ];
     let fixed = FIXED.iter().find(|(_, causes)| causes.contains(&cause));
     fixed.map_or(of_symptom, |(subject, _)| subject).to_owned()

@@ -1,26 +1,21 @@
-//! The one judgement of a troubled cluster: its cause and the next command, for `status`, plans,
+//! The explanation of a troubled cluster: its cause and the next command, for `status`, plans,
 //! failed runs and the dashboard. It is the worst finding of `doctor`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorate_proto::diagnosis::{Cause, Severity};
-use quorate_proto::{Diagnose, Diagnostic, EtcdMember, Facts, NodeFacts};
+use quorate_proto::{Diagnose, Diagnostic, NodeFacts};
+use tracing::debug;
 
-use super::{
-    Case, Cluster, Confidence, Finding, Gathered, Report, exists, gather_after, has_cluster,
-};
+use super::{Case, Cluster, Confidence, Finding, Gathered, Report, gather_after};
 use crate::fleet::Fleet;
-use crate::plan::wrong_data::WrongData;
+use crate::health::{Fault, Health, NodeFault, exists, has_cluster};
 use crate::plan::{Clocks, ClusterState, Observed, votes};
 use crate::procedure::unfinished_restore;
 use crate::run::driver::{Survey, now_ms, survey};
 use crate::spec::{ClusterSpec, NodeSpec, Role};
-use crate::status::{VirtualIpStatus, etcd_remedy};
-
-/// The static pods that each control plane has.
-const OF_CONTROL_PLANES: [&str; 3] =
-    ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
+use crate::status::etcd_remedy;
 
 impl Diagnose for Finding {
     fn diagnostic(&self) -> Diagnostic {
@@ -49,23 +44,40 @@ pub(crate) async fn of(
     survey: &Survey,
     is_suspect: bool,
 ) -> Option<Finding> {
+    let health = Health::of(spec, &survey.observed, now_ms());
+    with_health(fleet, spec, survey, &health, is_suspect).await
+}
+
+/// Does the same for a survey that is already judged.
+pub(crate) async fn with_health(
+    fleet: &Arc<dyn Fleet>,
+    spec: &ClusterSpec,
+    survey: &Survey,
+    health: &Health,
+    is_suspect: bool,
+) -> Option<Finding> {
     let observed = &survey.observed;
     let is_new = |node: &NodeSpec| {
         node.main_role() != Role::LoadBalancer
             && observed.facts(&node.name).is_some_and(|facts| !has_cluster(facts))
     };
-    let is_changing = observed.all_facts().any(|facts| facts.under_way.is_some());
+    let is_busy = observed.all_facts().any(|facts| facts.under_way.is_some());
+    let is_changing = is_busy && !(is_suspect && super::waiting::only_waits(observed));
     let is_restoring = unfinished_restore(observed).is_some();
     if !exists(observed) || is_changing || is_restoring || spec.nodes.iter().any(is_new) {
+        debug!(is_changing, is_restoring, "no verdict: a bring-up or a change is not complete");
         return None;
     }
     // Its machine may be running, which the probes of other nodes show.
     let still_votes = observed.unreachable().any(|(node, _)| votes(node, observed));
-    let gathered = if is_suspect || still_votes || is_troubled(spec, observed) {
+    let fault = health.failures().find(|fault| has_evidence(fault, observed));
+    let gathered = if is_suspect || still_votes || fault.is_some() || blocks_plans(spec, observed) {
+        debug!(is_suspect, still_votes, fault = fault.map(Fault::to_string), "examining the nodes");
         Box::pin(gather_after(survey.clone(), fleet, spec)).await
     } else if observed.unreachable().next().is_some() {
         Gathered { survey: survey.clone(), ..Gathered::default() }
     } else {
+        debug!("no verdict: the facts show no fault");
         return None;
     };
     let worst = Report::of(spec, &gathered, now_ms()).worst()?.clone();
@@ -73,6 +85,9 @@ pub(crate) async fn of(
     let object = |node| nodes.as_ref()?.get(node);
     let is_maintained = !worst.nodes.is_empty()
         && worst.nodes.iter().all(|node| object(node).is_some_and(NodeFacts::in_maintenance));
+    if is_maintained {
+        debug!(finding = worst.text, "no verdict: its nodes are in maintenance");
+    }
     (!is_maintained).then_some(worst)
 }
 
@@ -86,31 +101,20 @@ pub(crate) async fn after_failure(
     (worst.confidence > Confidence::Low).then(|| worst.diagnostic())
 }
 
-/// Returns whether the facts show that something does not work on a reachable node.
-fn is_troubled(spec: &ClusterSpec, observed: &Observed) -> bool {
-    let (nodes, now_s) =
-        (observed.node_list(), i64::try_from(now_ms() / 1_000).unwrap_or(i64::MAX));
-    let etcd = observed.etcd().map(|(_, etcd)| etcd);
-    let is_unwell = |node: &NodeSpec, facts: &Facts| {
-        let held = &facts.kubernetes;
-        let has = |pod: &&str| held.static_pods.iter().any(|it| it == pod);
-        let serves = facts.nodes.is_some() && OF_CONTROL_PLANES.iter().all(has);
-        let mut voters = etcd.iter().flat_map(|etcd| etcd.voters());
-        let votes = voters.any(|it| it.healthy && it.is_of(&node.name, node.address));
-        !held.stopped.is_empty()
-            || held.certificates.iter().any(|it| it.expires_s < now_s)
-            || (node.has_kubelet() && nodes.as_ref().is_ok_and(|all| !all.is_ready(&node.name)))
-            || (node.roles.contains(&Role::ControlPlane) && !serves)
-            || (spec.has_member(&node.name) && !votes)
-    };
-    let is_unwell =
-        |node: &NodeSpec| observed.facts(&node.name).is_some_and(|it| is_unwell(node, it));
+/// Returns whether further calls can show the cause of a fault.
+fn has_evidence(fault: &Fault, observed: &Observed) -> bool {
+    if let Fault::Node { node, fault, .. } = fault {
+        return *fault != NodeFault::InMaintenance && observed.facts(node).is_some();
+    }
+    // The usual reason is a node that was taken out of cluster.yaml for its removal.
+    !matches!(fault, Fault::MemberUnknown(_))
+}
+
+/// Returns whether the facts block plans, although the cluster may work.
+fn blocks_plans(spec: &ClusterSpec, observed: &Observed) -> bool {
     let mut ids = BTreeSet::new();
-    let mut machines = observed.all_facts().map(|it| &it.machine.machine_id);
-    spec.nodes.iter().any(is_unwell)
-        || machines.any(|id| !id.is_empty() && !ids.insert(id))
-        || etcd.is_some_and(|etcd| etcd.members.iter().any(EtcdMember::is_joining))
-        || VirtualIpStatus::of(spec, observed).is_some_and(|it| !it.is_assigned())
+    let mut machines = observed.all_facts().map(|facts| &facts.machine.machine_id);
+    machines.any(|id| !id.is_empty() && !ids.insert(id))
         || Clocks::of(spec, observed).is_ok_and(|it| !it.wrong.is_empty())
         || ClusterState::of(spec, observed).is_err()
 }
@@ -122,7 +126,7 @@ pub(super) fn with_remedy_of_etcd(mut cases: Vec<Case>, cluster: Cluster<'_>) ->
         it.severity == Severity::Critical && causes.contains(&it.cause)
     };
     // Wrong data have a remedy of their own, which keeps the best copy.
-    if WrongData::of(cluster.spec, cluster.observed).is_none()
+    if cluster.health.wrong_data.is_none()
         && let Some(remedy) = etcd_remedy(cluster.spec, cluster.observed)
     {
         for case in cases.iter_mut().filter(is_of_etcd) {

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use quorate_proto::goal::{
-    Action, Entry, EtcdGoal, Evictions, HostGoal, Kind, KubeNode, MemberRemoval, Mending, Vacated,
-    Vacating,
+    Action, ClusterGoal, Drain, DrainPurpose, Entry, EtcdGoal, Evictions, HostGoal, Kind, KubeNode,
+    MemberRemoval, Mending, Vacated, Vacating,
 };
 use quorate_proto::{
     Diagnostic, EtcdMember, Goal, NodeFacts, NodeName, Occasion, Role as OperatorRole, StepId,
@@ -242,19 +242,38 @@ fn mend(
     let mut previous = Vec::new();
     for node in on {
         let goal = Mending::new(id.to_owned(), kube(&builder, &state, node), action.clone());
-        let step = builder.add(&node.name, Goal::Host(HostGoal::Mended(Box::new(goal))), &previous);
+        let goal = Goal::Host(HostGoal::Mended(Box::new(goal)));
+        if *action == (Action::MoveCheckpoint { after_drain: true }) {
+            add_drained(&mut builder, &state.primary(spec)?.name, &node.name, goal);
+            continue;
+        }
+        let step = builder.add(&node.name, goal, &previous);
         // The arbiter orders only what may still serve. Pods that do not also restart in turn.
         if action.component().is_none() && observed.facts(&node.name).is_some() {
             previous = vec![step];
         }
     }
     let mut desired = builder.finish();
-    for step in &mut desired.steps {
+    for step in desired.steps.iter_mut().filter(|step| step.goal.kind() == Kind::Mended) {
         let of_pods = action.interrupts().map(|_| "restarts the pod".to_owned());
         step.restarts =
             action.component().map(|component| format!("restarts {component}")).or(of_pods);
     }
     Ok(desired)
+}
+
+/// Adds a goal of a node between its drain and its return, which the control plane `by` carries out.
+fn add_drained(builder: &mut StepsBuilder, by: &NodeName, node: &NodeName, goal: Goal) {
+    let drain = Drain {
+        node: node.clone(),
+        purpose: DrainPurpose::Change,
+        // A budget may wait for pods that only this remedy makes ready again.
+        evictions: Evictions { timeout_s: 300, ..Evictions::DEFAULT },
+        pods: Default::default(),
+    };
+    let drained = builder.add(by, Goal::Cluster(ClusterGoal::NodeDrained(drain)), &[]);
+    let changed = builder.add(node, goal, std::slice::from_ref(&drained));
+    builder.add(by, Goal::Cluster(ClusterGoal::NodeReturned(node.clone())), &[drained, changed]);
 }
 
 /// Lets each node that has recorded the cluster record its present data instead.

@@ -14,7 +14,7 @@ use crate::doctor::{
 /// Most lines of one kind below a finding or a practice. JSON has all.
 const LINES: usize = 4;
 /// Most characters of such a line.
-const WIDTH: usize = 360;
+const WIDTH: usize = 1_100;
 /// Most findings with one cause.
 const FINDINGS: usize = 8;
 

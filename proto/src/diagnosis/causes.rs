@@ -1,8 +1,9 @@
 //! The table of causes, with one row for each.
 
 use super::Remedy::{
-    self, BackUp, Defragment, EndAlarm, MoveCopies, PutBack, Readmit, Rejoin, RemoveLearner, Renew,
-    ReplaceMember, Restart, RestartNetwork, RestartProxy, ScaleUp, Settings, StartAgent,
+    self, BackUp, Defragment, DrainAndMoveCheckpoint, EndAlarm, MoveCheckpoint, MoveCopies,
+    PutBack, Readmit, RebuildRuntime, Rejoin, RemoveLearner, Renew, ReplaceMember, Restart,
+    RestartNetwork, RestartProxy, ScaleUp, Settings, StartAgent,
 };
 use super::Severity::{self, Critical, Error, Warning};
 use crate::table::table;
@@ -604,18 +605,19 @@ table! {
     PodsDoNotStart "pods-do-not-start"
         => row("the node starts no sandbox for a pod",
             "the message says why; if it is about the network, delete the pod of the network plugin \
-             on this node, and otherwise read `quorate logs NODE containerd`")
+             on this node, and otherwise read `quorate logs NODE containerd`; `quorate doctor --probe` \
+             shows whether other pods start")
             .manual("a restarted network plugin might not start again on this node");
     PluginMissing "plugin-missing"
         => row("the CNI plugin {} is missing, so the node starts no pod",
             "delete the pod of the network plugin on this node, whose successor copies its own \
              program; for the standard ones, reinstall the package kubernetes-cni")
-            .repaired(&[RestartNetwork]);
+            .repaired(&[Settings, RestartNetwork]);
     RuntimeProgramMissing "runtime-program-missing"
         => row("the program {} is missing, so the node starts no pod",
             "reinstall the package of containerd or runc on the node, with `apt-get install \
              --reinstall` or `dnf reinstall`")
-            .manual(SYSTEM);
+            .repaired(&[Settings]);
     RuntimeHangs "runtime-hangs"
         => row("{} is running, but does not answer",
             "run `systemctl restart containerd` on the node, which keeps its pods")
@@ -625,8 +627,7 @@ table! {
             "if the node can fetch its images again, run `systemctl stop kubelet containerd && cd \
              /var/lib/containerd && mkdir damaged && mv io.containerd.* damaged && reboot` there, \
              which restarts its pods, then `quorate apply`")
-            .repaired(&[Restart])
-            .manual("only a person knows whether the images of the node can be fetched again");
+            .repaired(&[RebuildRuntime]);
     WebhookDown "webhook-down"
         => row("a webhook of {} does not answer, so the API rejects what it checks",
             "repair its server or, after an x509 error, its caBundle; if it was uninstalled, run \
@@ -642,11 +643,64 @@ table! {
             "read its log on the control planes with `quorate logs`")
             .manual(NOT_HELPED);
     ObjectMissing "object-missing"
-        => row("the object {} of kubeadm is missing",
+        => row("the object {} is missing",
             "run `quorate apply`, which creates it again")
             .repaired(&[Settings]);
     SysctlOverridden "sysctl-overridden"
         => row("a file sets a kernel parameter to a value with which Kubernetes does not work",
             "remove that line on the node, then run `quorate apply`")
             .manual(SYSTEM);
+    ProbeNotStarted "probe-not-started"
+        => row("a new pod does not start on the node",
+            "read `quorate logs NODE kubelet` and `quorate logs NODE containerd`")
+            .manual(NOT_HELPED);
+    ControllerStalled "controller-stalled"
+        => row("the {} does not do its work",
+            "read its log on each control plane, with `quorate logs NODE {}`")
+            .manual(NOT_HELPED);
+    SystemPodsRejected "system-pods-rejected"
+        => row("the API rejects the pods of {}",
+            "correct what the message names, or exempt the namespace from that policy")
+            .manual(OF_OTHERS);
+    QuotaExceeded "quota-exceeded"
+        => row("a ResourceQuota keeps out pods that the cluster needs",
+            "raise its limits with `kubectl edit resourcequota {}`")
+            .manual(OF_OTHERS);
+    LogsUnavailable "logs-unavailable"
+        => row("an API server cannot call the kubelet, so `kubectl logs` and `exec` fail",
+            "the message says why: check the address in `kubectl get node NODE -o wide`, pending \
+             requests in `kubectl get csr`, which `quorate certs renew --expiring` approves, and the \
+             kubelet's authentication settings")
+            .manual(NOT_HELPED);
+    NamesUnresolved "names-unresolved"
+        => row("CoreDNS does not resolve the names of Services",
+            "read `kubectl -n kube-system logs -l k8s-app=kube-dns`, and check the Corefile and the \
+             NetworkPolicies of kube-system")
+            .repaired(&[Restart, PutBack]);
+    OutsideNamesUnresolved "outside-names-unresolved"
+        => row("CoreDNS resolves no name outside the cluster",
+            "its pods keep the resolv.conf of their start, so run `kubectl -n kube-system rollout \
+             restart deployment coredns`; then check the upstream name servers after `forward` in the \
+             Corefile, and that the packets of pods are forwarded and masqueraded")
+            .repaired(&[Restart]).manual(NETWORK);
+    HostPortClosed "host-port-closed"
+        => row("a hostPort does not lead to the pod {}",
+            "a reload of the firewall removes such rules, and only the start of a pod writes them: \
+             restart that pod")
+            .manual(OF_OTHERS);
+    IdentityIncomplete "identity-incomplete"
+        => row("the agent has lost a part of its identity",
+            "restore that file, or run `quorate-agent reset --identity && systemctl stop \
+             quorate-agent` on the node, and enrol it again; Kubernetes keeps running")
+            .manual("only an administrator can enrol a node");
+    CheckpointDamaged "checkpoint-damaged"
+        => row("the kubelet does not start with its checkpoint {}",
+            "move {} away on the node, and run `systemctl restart kubelet`")
+            .repaired(&[MoveCheckpoint]);
+    PinningDamaged "pinning-damaged"
+        => row("the kubelet does not start with its checkpoint {}, which assigns CPUs, memory or devices",
+            "run `quorate node drain NODE --delete-after-timeout --drain-timeout 2m`, which overrides \
+             PodDisruptionBudgets, move {} away on the node, run `systemctl restart kubelet`, then \
+             `quorate node uncordon NODE`")
+            .repaired(&[DrainAndMoveCheckpoint]);
 }

@@ -17,7 +17,7 @@ pub use evidence::{
 };
 pub use folders::RestrictedFolder;
 pub use objects::{Budget, NodeObject, Objects, PodObject, Resources};
-pub use outcomes::{Malfunction, Outcomes};
+pub use outcomes::{Malfunction, Outcomes, ProbeResult};
 pub use practices::{Practice, Recommendation};
 pub use remedies::{Remedy, Treatment};
 use serde::Serialize;
@@ -63,6 +63,9 @@ impl Cause {
     pub fn in_log_of(component: &str, line: &str) -> Option<Self> {
         const OF_ETCD: [Cause; 3] =
             [Cause::EtcdDamaged, Cause::MemberRemoved, Cause::LearnerMarkLeft];
+        if component == "containerd" && rejects_database(line) {
+            return Some(Self::RuntimeDatabaseDamaged);
+        }
         let cause = Self::in_log(line)?;
         if cause == Self::EtcdDamaged && component == "containerd" {
             return Some(Self::RuntimeDatabaseDamaged);
@@ -72,7 +75,7 @@ impl Cause {
 
     /// Returns whether it is about an object of others, which by itself fails no run.
     pub fn is_of_others(self) -> bool {
-        matches!(self, Self::WebhookDown | Self::ApiServiceDown)
+        matches!(self, Self::WebhookDown | Self::ApiServiceDown | Self::HostPortClosed)
     }
 
     /// Returns whether it ends a component at its start. The lines of others may be old, or effects.
@@ -99,6 +102,14 @@ impl Cause {
         let Signature { text, remedy, .. } = self.row();
         format!("{text}: {remedy}")
     }
+}
+
+/// Returns whether containerd cannot open its database, or its CRI finds that inconsistent.
+fn rejects_database(line: &str) -> bool {
+    let has_any = |texts: &[&str]| texts.iter().any(|text| line.contains(text));
+    (line.contains("failed to load plugin") && has_any(&["invalid database", "checksum error"]))
+        || (line.contains("failed to recover state")
+            && has_any(&["is reserved for", "failed to get metadata"]))
 }
 
 /// The kernel reports a lack of inotify watches as a lack of space.

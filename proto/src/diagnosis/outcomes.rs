@@ -13,6 +13,9 @@ pub struct Outcomes {
     pub machine: Vec<Malfunction>,
     /// Of the whole cluster; `None` if the node has no API server that is ready.
     pub cluster: Option<Vec<Malfunction>>,
+    /// The advertised address and port of the API server that has answered at the endpoint.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub behind_endpoint: Option<String>,
 }
 
 /// One thing that does not work.
@@ -35,4 +38,30 @@ impl Malfunction {
     pub fn new(cause: Cause, subject: &str, message: String) -> Self {
         Self { cause: cause.id().to_owned(), subject: subject.to_owned(), node: None, message }
     }
+
+    /// Returns the same about a node.
+    pub fn on(self, node: &str) -> Self {
+        Self { node: Some(node.to_owned()), ..self }
+    }
+}
+
+/// What has become of the pod that probes a node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "result", rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum ProbeResult {
+    /// It was created, scheduled and started.
+    Started,
+    /// It says nothing about the node, as after its rejection by a policy.
+    Skipped {
+        why: String,
+    },
+    Failed(Malfunction),
+}
+
+impl ProbeResult {
+    /// Most nodes of one probe. The controller manager sends 20 requests a second.
+    pub const MOST: usize = 20;
+    /// The names of the Jobs and their pods begin like this.
+    pub const PREFIX: &str = "quorate-probe-";
 }

@@ -56,4 +56,12 @@ table! {
         => row("move the other files that define {} to /etc/quorate", "restarts that pod");
     ScaleUp "scale-up"
         => row("give {} its replicas again", "interrupts nothing");
+    MoveCheckpoint "move-checkpoint"
+        => row("move {} to /etc/quorate, and restart the kubelet", "pods of tenants keep running");
+    DrainAndMoveCheckpoint "drain-and-move-checkpoint"
+        => row("drain the node, move {} to /etc/quorate, and restart the kubelet",
+            "its pods move to other nodes");
+    RebuildRuntime "rebuild-runtime"
+        => row("move containerd's data aside, and undo that unless all images can be fetched again",
+            "all pods of the node restart");
 }

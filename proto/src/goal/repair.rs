@@ -56,6 +56,14 @@ pub enum Action {
     CopyFiles(Vec<String>),
     /// The node records the present data of the etcd cluster with this ID as the right ones.
     AcceptData(u64),
+    /// The checkpoint with which the kubelet does not start is moved aside. One of pinned CPUs or
+    /// memory needs a drain first.
+    MoveCheckpoint {
+        after_drain: bool,
+    },
+    /// containerd starts without its damaged data, and the containers that it has lost are stopped.
+    /// The data return if an image cannot be fetched again.
+    RebuildRuntime,
 }
 
 impl Action {
@@ -72,6 +80,8 @@ impl Action {
             Self::AcceptData(_) => "etcd-data",
             Self::RestartKubeProxy => "kube-proxy",
             Self::RestartPod(_) => "pod",
+            Self::MoveCheckpoint { .. } => "kubelet-checkpoint",
+            Self::RebuildRuntime => "containerd-data",
             Self::EndAlarm => "etcd-alarm",
             Self::Release(node) | Self::Readmit(node) => node.as_str(),
         }
@@ -84,11 +94,18 @@ impl Action {
         {
             return Some(*component);
         }
-        (*self == Self::PutBackAuthority).then_some(Component::Kubelet)
+        if *self == Self::RebuildRuntime {
+            return Some(Component::Containerd);
+        }
+        matches!(self, Self::PutBackAuthority | Self::MoveCheckpoint { .. })
+            .then_some(Component::Kubelet)
     }
 
     /// Returns what it interrupts.
     pub fn interrupts(&self) -> Option<Interruption> {
+        if *self == Self::RebuildRuntime {
+            return Some(Interruption::Machine);
+        }
         let of_pods = if *self == Self::RestartNetworkPlugin {
             Some(Interruption::Network)
         } else if matches!(self, Self::RestartKubeProxy | Self::RestartDns) {
@@ -109,6 +126,8 @@ impl Action {
                 | Self::MoveCopies(_)
                 | Self::ScaleDns
                 | Self::CopyFiles(_)
+                | Self::MoveCheckpoint { .. }
+                | Self::RebuildRuntime
         )
     }
 }

@@ -2,23 +2,35 @@
 
 use std::time::Duration;
 
-use quorate_tests::lab::text;
+use quorate::run::RunEvent;
+use quorate_tests::lab::{Run, text};
+use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, until};
+use crate::cluster::{CONTROL_PLANES, Cluster, WORKERS, until};
 use crate::doctor::await_health;
 use crate::parts::{Part, selected};
 
-const PARTS: [Part; 8] = [
+const PARTS: [Part; 17] = [
     ("plugin", missing_plugin_returns),
-    ("runc", missing_runc_is_named),
+    ("runc", missing_runc_returns),
     ("service", deleted_service_returns),
     ("others", objects_of_others_are_named_and_stay),
     ("sysctl", line_in_sysctl_conf_is_named),
     ("sandbox", unknown_failure_of_sandboxes_is_quoted),
     ("hang", hung_runtime_is_restarted),
-    ("database", damaged_database_has_working_advice),
+    ("probe", probe_finds_what_no_pod_has_shown),
+    ("names", previous_name_server_is_dropped),
+    ("host-port", closed_host_port_is_named),
+    ("quota", quota_is_named_and_stays),
+    ("inotify", lack_of_watches_is_named),
+    ("wait", waiting_apply_shows_the_verdict),
+    ("checkpoint", damaged_checkpoint_is_moved_aside),
+    ("pinned", pinning_node_is_drained_first),
+    ("database", damaged_database_is_moved_aside),
+    ("plane", control_plane_gets_a_new_database),
 ];
 const NODE: &str = "worker-2";
+const FAILING_PLUGIN: &str = r#"mv /opt/cni/bin/portmap /root; printf '#!/bin/sh\necho {\\"msg\\":\\"unheard-of\\"}; exit 1\n' | install /dev/stdin /opt/cni/bin/portmap"#;
 const OF_OTHERS: &str = "---
 {apiVersion: apiregistration.k8s.io/v1, kind: APIService, metadata: {name: v1beta1.metrics.k8s.io}, spec: {group: metrics.k8s.io,
  version: v1beta1, groupPriorityMinimum: 100, versionPriority: 100, insecureSkipTLSVerify: true, service: {namespace: default, name: gone}}}
@@ -61,18 +73,17 @@ fn missing_plugin_returns(cluster: &Cluster) {
     starts_pod(cluster);
 }
 
-fn missing_runc_is_named(cluster: &Cluster) {
+fn missing_runc_returns(cluster: &Cluster) {
     let path = cluster.in_node(NODE, "command -v runc");
     cluster.in_node(NODE, &format!("mv {} /root/runc", path.trim()));
     named(cluster, &["worker-2: the program runc is missing"]);
-    cluster.in_node(NODE, &format!("mv /root/runc {path}"));
+    cluster.must(&["repair", "--yes"]);
+    starts_pod(cluster);
 }
 
 fn deleted_service_returns(cluster: &Cluster) {
     cluster.typed("-n kube-system delete service kube-dns");
-    assert!(
-        named(cluster, &["Service kube-dns of kubeadm is missing"]).contains("1 problem found")
-    );
+    assert!(named(cluster, &["Service kube-dns is missing"]).contains("1 problem found"));
     assert!(!cluster.must(&["repair", "--yes"]).contains("restart kube-proxy"));
     cluster.typed("-n kube-system get service kube-dns");
 }
@@ -114,8 +125,7 @@ fn line_in_sysctl_conf_is_named(cluster: &Cluster) {
 fn unknown_failure_of_sandboxes_is_quoted(cluster: &Cluster) {
     create_pod(cluster, "typo", "registry.k8s.io/missing:1");
     cluster.typed("wait pod/typo --for=condition=PodReadyToStartContainers --timeout=90s");
-    let fails = r#"mv /opt/cni/bin/portmap /root; printf '#!/bin/sh\necho {\\"msg\\":\\"unheard-of\\"}; exit 1\n' | install /dev/stdin /opt/cni/bin/portmap"#;
-    cluster.in_node(NODE, fails);
+    cluster.in_node(NODE, FAILING_PLUGIN);
     create_pod(cluster, "stuck", "registry.k8s.io/pause:3.10");
     named(cluster, &["worker-2: the node starts no sandbox", "default/stuck", "unheard-of"]);
     cluster.in_node(NODE, "mv /root/portmap /opt/cni/bin");
@@ -130,17 +140,170 @@ fn hung_runtime_is_restarted(cluster: &Cluster) {
     starts_pod(cluster);
 }
 
-fn damaged_database_has_working_advice(cluster: &Cluster) {
-    let damage = "systemctl stop containerd; cd /var/lib/containerd/io.containerd.metadata.v1.bolt
-        dd if=/dev/zero of=meta.db bs=4096 seek=2 count=$(($(stat -c %s meta.db) / 4096 - 2)) conv=notrunc
-        systemctl start --no-block containerd";
-    cluster.in_node(NODE, damage);
-    let advice = "systemctl stop kubelet containerd && cd /var/lib/containerd && mkdir damaged && mv io.containerd.* damaged";
-    assert!(!named(cluster, &["worker-2: the database meta.db", advice]).contains("etcd member"));
-    cluster.in_node(NODE, advice);
-    for verb in ["kill", "boot"] {
-        cluster.lab.lab(&[verb, NODE]);
+fn probe_finds_what_no_pod_has_shown(cluster: &Cluster) {
+    let left = || cluster.typed("get jobs,pods -A -l quorate.dev/probe -o name");
+    cluster.typed("label namespace kube-system pod-security.kubernetes.io/enforce=restricted");
+    let report = cluster.quorate(&["doctor", "--probe", "--output", "json"]);
+    cluster.typed("label namespace kube-system pod-security.kubernetes.io/enforce-");
+    let report: Value = serde_json::from_slice(&report.stdout).unwrap();
+    let field = |pointer: &str| report.pointer(pointer).and_then(Value::as_str).unwrap();
+    for node in CONTROL_PLANES.iter().chain(&WORKERS) {
+        assert_eq!(field(&format!("/probe/nodes/{node}/result")), "started");
     }
-    cluster.must(&["apply"]);
+    assert!(CONTROL_PLANES.contains(&field("/behind_endpoint/cp-1")));
+    assert_eq!(left(), "");
+
+    cluster.typed("-n kube-system create quota full --hard=pods=0");
+    assert!(cluster.must(&["doctor", "--probe"]).contains("exceeded quota: full"));
+    cluster.typed("-n kube-system delete quota full");
+
+    cluster.in_node(NODE, FAILING_PLUGIN);
+    let mut killed = cluster.lab.quorate(&cluster.spec(), &["doctor", "--probe"]).spawn().unwrap();
+    let has_begun = until(Duration::from_mins(1), || left().contains("pod/").then_some(()));
+    killed.kill().unwrap();
+    killed.wait().unwrap();
+    has_begun.unwrap();
+    let found = text(&cluster.quorate(&["doctor", "--probe"]));
+    assert!(found.contains("worker-2: a new pod does not start") && found.contains("unheard-of"));
+    until(Duration::from_mins(1), || left().is_empty().then_some(())).unwrap();
+    cluster.in_node(NODE, "mv /root/portmap /opt/cni/bin");
+}
+
+fn previous_name_server_is_dropped(cluster: &Cluster) {
+    let everywhere = |script: &str| {
+        for node in CONTROL_PLANES.iter().chain(&WORKERS) {
+            cluster.in_node(node, script);
+        }
+    };
+    // The load balancer has no DNS server.
+    everywhere("cp /etc/resolv.conf /root; echo nameserver 10.77.0.10 >/etc/resolv.conf");
+    cluster.typed("-n kube-system delete pods -l k8s-app=kube-dns --now");
+    cluster
+        .typed("-n kube-system wait pods -l k8s-app=kube-dns --for=condition=Ready --timeout=2m");
+    // So far it is like an air-gapped cluster.
+    named(cluster, &["no problem found", "names outside the cluster"]);
+    everywhere("cat /root/resolv.conf >/etc/resolv.conf");
+    named(cluster, &["outside-names-unresolved"]);
+    cluster.must(&["repair", "--yes"]);
+}
+
+fn closed_host_port_is_named(cluster: &Cluster) {
+    let image = cluster.typed("-n kube-system get deployment coredns -o jsonpath={..image}");
+    cluster.kubectl(&[
+        "create",
+        "configmap",
+        "edge",
+        "--from-literal=Corefile=.:5353 {\nerrors\n}\n",
+    ]);
+    let container = json!({"name": "edge", "image": image, "args": ["-conf=/conf/Corefile"],
+        "ports": [{"containerPort": 5353, "hostPort": 15353}], "volumeMounts": [{"name": "conf", "mountPath": "/conf"}]});
+    let pod = json!({"spec": {"nodeName": NODE, "containers": [container], "volumes": [{"name": "conf", "configMap": {"name": "edge"}}]}});
+    cluster.typed(&format!("run edge --image={image} --overrides={pod}"));
+    cluster.typed("wait pod/edge --for=condition=Ready --timeout=90s");
+    assert!(await_health(cluster).is_some());
+    cluster.in_node(NODE, "iptables -t nat -F");
+    named(cluster, &["worker-2: a hostPort does not lead to the pod default/edge", ":15353"]);
+    cluster.typed("delete pod/edge configmap/edge --now");
+    cluster
+        .typed(&format!("-n kube-flannel delete pods --field-selector spec.nodeName={NODE} --now"));
+}
+
+fn quota_is_named_and_stays(cluster: &Cluster) {
+    cluster.typed("-n kube-system create quota full --hard=pods=0");
+    cluster.typed("-n kube-system delete pods -l k8s-app=kube-dns --now");
+    let command = "kubectl edit resourcequota full -n kube-system";
+    named(cluster, &[command, "1 problem found"]);
+    assert!(text(&cluster.quorate(&["repair", "--yes"])).contains(command));
+    cluster.typed("-n kube-system delete quota full");
+}
+
+/// The limit belongs to the kernel that all nodes share, so a drop-in logs the kubelet's line.
+fn lack_of_watches_is_named(cluster: &Cluster) {
+    let file = "/run/systemd/system/kubelet.service.d/watches.conf";
+    let fails = "[Service]\nExecStartPre=/bin/echo inotify_add_watch /sys/fs/cgroup: no space left on device\n\
+                 ExecStartPre=/bin/sleep 0.2\nExecStartPre=/bin/false";
+    let restart = "systemctl daemon-reload; systemctl restart --no-block kubelet";
+    cluster.in_node(NODE, &format!("install -Dm644 /dev/stdin {file} <<<'{fails}'; {restart}"));
+    assert!(!named(cluster, &["max_user_watches"]).contains("disk-full"));
+    cluster.in_node(NODE, &format!("rm {file}; {restart}"));
+}
+
+fn waiting_apply_shows_the_verdict(cluster: &Cluster) {
+    cluster.in_node(NODE, "rm /etc/cni/net.d/*flannel*");
+    cluster.typed(&format!("wait node/{NODE} --for=condition=Ready=false --timeout=2m"));
+    let mut run = Run::start(&cluster.lab, &cluster.spec(), &["apply"]);
+    assert!(run.until(|event| matches!(event, RunEvent::Note { text, .. } if text.starts_with("doctor finds on worker-2"))));
+    run.kill();
+    run.end();
+    cluster.must(&["repair", "--yes"]);
+}
+
+/// Damages the checkpoint of the CPU manager beside a tenant, and returns whether its pod has stayed.
+fn repairs_checkpoint(cluster: &Cluster, content: &str, cause: &str) -> bool {
+    cluster.typed("create deployment tenant --image=registry.k8s.io/pause:3.10 --replicas=0");
+    let pod = json!({"nodeSelector": {"kubernetes.io/hostname": NODE}, "terminationGracePeriodSeconds": 1});
+    let patch = json!({"spec": {"replicas": 1, "template": {"spec": pod}}});
+    cluster.typed(&format!("patch deployment tenant --patch={patch}"));
+    let pods = || {
+        cluster.typed("rollout status deployment/tenant --timeout=2m");
+        cluster.typed("get pods -l app=tenant -o name")
+    };
+    let before = pods();
+    let file = "/var/lib/kubelet/cpu_manager_state";
+    cluster.in_node(
+        NODE,
+        &format!("systemctl stop kubelet; printf '{content}' >{file}; systemctl start kubelet"),
+    );
+    named(cluster, &[cause, file]);
+    assert!(cluster.must(&["repair", "--yes"]).contains("/etc/quorate/cpu_manager_state"));
+    let has_stayed = pods() == before;
+    cluster.typed("delete deployment tenant --cascade=foreground");
+    has_stayed
+}
+
+fn damaged_checkpoint_is_moved_aside(cluster: &Cluster) {
+    assert!(repairs_checkpoint(cluster, "", "checkpoint-damaged"));
+}
+
+fn pinning_node_is_drained_first(cluster: &Cluster) {
+    assert!(!repairs_checkpoint(cluster, r#"{"policyName":"static","defa"#, "pinning-damaged"));
+}
+
+fn damage_database(cluster: &Cluster, node: &str, kept_pages: u8) {
+    let damage = "systemctl stop containerd; cd /var/lib/containerd/io.containerd.metadata.v1.bolt
+        dd if=/dev/zero of=meta.db bs=4096 seek=$kept count=$(($(stat -c %s meta.db) / 4096 - kept)) conv=notrunc
+        systemctl start --no-block containerd";
+    cluster.in_node(node, &format!("kept={kept_pages}; {damage}"));
+    assert!(!named(cluster, &[&format!("{node}: the database meta.db")]).contains("etcd member"));
+}
+
+/// Repairs a node, after which none of its previous processes and addresses may be left.
+fn replaces_all_pods(cluster: &Cluster, node: &str) {
+    let traces = "pgrep -x 'pause|etcd|containerd-shim'; ls /run/netns; cat /var/lib/cni/networks/*/10.* | grep -v ^eth0$; true";
+    let before = cluster.in_node(node, traces);
+    cluster.must(&["repair", "--yes"]);
+    let after = cluster.in_node(node, traces);
+    assert_eq!(before.lines().find(|previous| after.lines().any(|line| line == *previous)), None);
+    cluster.in_node(node, "ls /var/lib/containerd/damaged-*/*/meta.db");
+}
+
+fn damaged_database_is_moved_aside(cluster: &Cluster) {
+    cluster
+        .in_node(NODE, "ctr -n k8s.io images tag registry.k8s.io/pause:3.10 lab.test/only-here:1");
+    create_pod(cluster, "local", "lab.test/only-here:1 --image-pull-policy=Never");
+    cluster.typed("wait pod/local --for=condition=Ready --timeout=90s");
+    damage_database(cluster, NODE, 2);
+    let state = || cluster.in_node(NODE, "pgrep -x pause; ls /var/lib/containerd");
+    let before = state();
+    assert!(text(&cluster.quorate(&["repair", "--yes"])).contains("never pulls its image"));
+    assert_eq!(state(), before);
+    cluster.typed("delete pod/local --force");
+    replaces_all_pods(cluster, NODE);
     starts_pod(cluster);
+}
+
+/// cp-2 has another version of containerd, which keeps running after this other damage.
+fn control_plane_gets_a_new_database(cluster: &Cluster) {
+    damage_database(cluster, "cp-2", 0);
+    replaces_all_pods(cluster, "cp-2");
 }

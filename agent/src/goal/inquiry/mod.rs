@@ -1,4 +1,4 @@
-//! Answers the questions of an operator that change nothing of the cluster.
+//! Answers the questions of an operator that leave the cluster as it is.
 
 mod clients;
 mod placement;
@@ -17,7 +17,7 @@ use super::host::updated;
 use super::repair::{cordons, obstacles, replaced};
 use crate::host::{Host, HostError, Result};
 use crate::kubernetes::gates::{Reader, Reading};
-use crate::kubernetes::{all, budgets, full_name, list};
+use crate::kubernetes::{all, budgets, full_name, list, probe};
 use crate::node::drift;
 
 pub(crate) async fn answer(host: &dyn Host, inquiry: &Inquiry) -> Result<Vec<Item>> {
@@ -51,6 +51,10 @@ pub(crate) async fn answer(host: &dyn Host, inquiry: &Inquiry) -> Result<Vec<Ite
             Ok(nodes.map(|node| Item::Cordoned(Box::new(node))).collect())
         }
         Inquiry::AppliedFiles => Ok(Vec::from_iter(applied_files(host).await?)),
+        Inquiry::Probe { nodes, image, timeout_s } => {
+            let results = Box::pin(probe::run(host, nodes, image, (*timeout_s).into())).await?;
+            Ok(results.into_iter().map(|(node, result)| Item::Probed(node, result)).collect())
+        }
         _ => Err(HostError::Refused("this agent does not know the question".to_owned())),
     }
 }

@@ -6,7 +6,10 @@ use quorate_proto::goal::{Action, Component, Interruption, KubeNode, Mending};
 use quorate_proto::{ActivityKind, Drift, Finding};
 
 use super::put_back::{self, Change};
-use super::{components, dns, networks, out_of_service, replaced, system_pods, trial};
+use super::{
+    checkpoints, components, dns, networks, out_of_service, replaced, runtime_data, system_pods,
+    trial,
+};
 use crate::etcd_data::{Member, acceptance};
 use crate::goal::{Work, difference, others_serve};
 use crate::host::{Comparison, Host, HostError, Result};
@@ -121,6 +124,8 @@ async fn drifts(host: &dyn Host, on: &KubeNode, action: &Action) -> Result<Vec<D
         | Action::RestartKubeProxy
         | Action::RestartPod(_)
         | Action::RestartDns => system_pods::drifts(host, on, action).await?,
+        Action::MoveCheckpoint { after_drain } => checkpoints::drifts(host, *after_drain).await?,
+        Action::RebuildRuntime => runtime_data::drifts(host).await?,
         Action::EndAlarm => Vec::from_iter(alarm(host).await?),
         Action::AcceptData(cluster_id) => acceptance::losses(host, *cluster_id).await?,
         Action::Release(node) => Vec::from_iter(out_of_service::to_add(host, node).await?),
@@ -188,6 +193,10 @@ async fn act(host: &dyn Host, work: &Work<'_>, goal: &Mending, changes: &[Change
         | Action::RestartKubeProxy
         | Action::RestartPod(_)
         | Action::RestartDns => system_pods::restart(host, work, on, action).await,
+        Action::MoveCheckpoint { after_drain } => {
+            checkpoints::move_aside(host, work, goal, *after_drain).await
+        }
+        Action::RebuildRuntime => Box::pin(runtime_data::rebuild(host, work, goal)).await,
         Action::EndAlarm => host.end_corrupt_alarm(etcd_space::own(host).await?.0).await,
         Action::AcceptData(cluster_id) => acceptance::accept(host, *cluster_id).await,
         Action::Release(node) => out_of_service::set(host, node, true).await,

@@ -1,5 +1,6 @@
 //! The goals of `quorate repair` and `quorate node rejoin`, and the records that they need.
 
+mod checkpoints;
 mod components;
 pub(super) mod cordons;
 mod dns;
@@ -10,6 +11,7 @@ pub(super) mod obstacles;
 mod out_of_service;
 pub(super) mod put_back;
 pub(super) mod replaced;
+mod runtime_data;
 mod system_pods;
 mod trial;
 pub(super) mod vacated;

@@ -16,12 +16,13 @@ use quorate_proto::{Divergence, plain};
 use serde_json::Value;
 
 use super::etcd::{self, EtcdMetrics, whole};
-use super::servers::{Servers, readiness};
-use super::{logs, needrestart, outcomes, package_keys, runtime, updaters};
+use super::servers::{Servers, behind_endpoint, readiness};
+use super::{host_ports, identity, logs, needrestart, outcomes, package_keys, runtime, updaters};
 use crate::host::redacted;
 use crate::host::{Command, Comparison, Host, HostError, Result, within};
 use crate::kubeadm::MANIFESTS;
 use crate::kubeadm::manifest::{self, COMPONENTS};
+use crate::node::checkpoint::Checkpoint;
 use crate::node::haproxy::backends;
 use crate::node::{cni, etcd_space, facts};
 
@@ -56,11 +57,17 @@ pub(crate) async fn examine(host: &dyn Host, probes: &Probes) -> Evidence {
         served,
         ports,
         dns,
-        outcomes,
+        mut outcomes,
         missing,
         ..
     } = probed;
     evidence.missing.extend(missing);
+    let has_exited =
+        |found: &&Component| found.name == "kubelet" && found.state == RunState::Exited;
+    if let Some(kubelet) = evidence.components.iter().find(has_exited) {
+        let damaged = or_note(Checkpoint::in_log(host, &kubelet.log).await, &mut evidence.missing);
+        outcomes.machine.extend(damaged.map(Checkpoint::malfunction));
+    }
     Evidence { api_server, endpoint, etcd, diverged, served, ports, dns, outcomes, ..evidence }
 }
 
@@ -124,9 +131,22 @@ async fn probe(host: &dyn Host, probes: &Probes) -> Evidence {
     for &port in probes.ports.iter().take(Probes::MOST) {
         ports.push(host.port_state(port).map(move |state| (port, state)));
     }
-    let ((api_server, of_cluster), of_runtime, endpoint, etcd, diverged, served, ports, dns) = tokio::join!(
-        of_api(host, servers.api_server.as_deref()).boxed(),
+    let (
+        (api_server, of_cluster),
+        of_runtime,
+        of_ports,
+        behind_endpoint,
+        endpoint,
+        etcd,
+        diverged,
+        served,
+        ports,
+        dns,
+    ) = tokio::join!(
+        of_api(host, servers.api_server.as_deref(), probes.dns.as_ref()).boxed(),
         runtime::malfunctions(host).boxed(),
+        host_ports::closed(host).boxed(),
+        behind_endpoint(host, &servers).boxed(),
         readiness(host, servers.endpoint.as_deref()),
         of_etcd(host, servers.etcd),
         diverged(host).boxed(),
@@ -138,6 +158,9 @@ async fn probe(host: &dyn Host, probes: &Probes) -> Evidence {
     let diverged = or_note(diverged, &mut missing);
     let mut outcomes = Outcomes::default();
     outcomes.machine = or_note(of_runtime, &mut missing);
+    outcomes.machine.extend(or_note(of_ports, &mut missing));
+    outcomes.machine.extend(or_note(identity::lost(host).await, &mut missing));
+    outcomes.behind_endpoint = behind_endpoint;
     outcomes.cluster = of_cluster
         .map(|checks| checks.into_iter().flat_map(|found| or_note(found, &mut missing)).collect());
     Evidence {
@@ -158,6 +181,7 @@ async fn probe(host: &dyn Host, probes: &Probes) -> Evidence {
 async fn of_api(
     host: &dyn Host,
     server: Option<&str>,
+    dns: Option<&DnsProbes>,
 ) -> (Option<Readiness>, Option<Vec<Result<Vec<Malfunction>>>>) {
     let readiness = readiness(host, server).await;
     if readiness.as_ref().is_none_or(|readiness| readiness.problem.is_some()) {
@@ -168,7 +192,7 @@ async fn of_api(
         let why = "the API server is too slow to show whether pods are admitted and started";
         return (readiness, Some(vec![Err(HostError::WaitTimeout(why.to_owned()))]));
     }
-    (readiness, Some(outcomes::malfunctions(host).await))
+    (readiness, Some(outcomes::malfunctions(host, dns).await))
 }
 
 /// Compares the hashes of all members if the node's own one leads, so that each is read once.
@@ -181,6 +205,14 @@ async fn diverged(host: &dyn Host) -> Result<Vec<Divergence>> {
     }
     let late = || Err(HostError::WaitTimeout("hashing the data of etcd timed out".to_owned()));
     within(host, HASH_DEADLINE, host.etcd_divergence(Comparison::Hashes)).await.unwrap_or_else(late)
+}
+
+/// Returns the log of a service that keeps exiting; nothing for one that runs, or was stopped.
+pub(crate) async fn log_of_exit(host: &dyn Host, unit: &str) -> Result<Vec<String>> {
+    if !services(host).await?.contains(&(unit.to_owned(), RunState::Exited)) {
+        return Ok(Vec::new());
+    }
+    logs::of_service(host, unit, true).await
 }
 
 /// Returns the states of the installed services.
@@ -301,12 +333,14 @@ async fn of_dns(host: &dyn Host, probes: Option<&DnsProbes>) -> BTreeMap<IpAddr,
     let mut asked = Vec::new();
     for &server in servers.iter().take(Probes::MOST) {
         asked.push(async move {
-            let queries = [(); QUERIES].map(|()| host.resolve(name, SocketAddr::new(server, 53)));
-            let answer = match join_all(queries).await.iter().filter(|it| it.is_ok()).count() {
-                0 => DnsAnswer::Never,
-                QUERIES => DnsAnswer::Always,
-                _ => DnsAnswer::Sometimes,
-            };
+            let queries =
+                [(); QUERIES].map(|()| host.response_code(name, SocketAddr::new(server, 53)));
+            let answer =
+                match join_all(queries).await.iter().filter(|code| matches!(code, Ok(0))).count() {
+                    0 => DnsAnswer::Never,
+                    QUERIES => DnsAnswer::Always,
+                    _ => DnsAnswer::Sometimes,
+                };
             (server, answer)
         });
     }

@@ -2,6 +2,8 @@
 
 mod etcd;
 mod evidence;
+mod host_ports;
+mod identity;
 mod logs;
 mod measure;
 mod metrics;
@@ -15,8 +17,9 @@ mod servers;
 mod tests;
 mod updaters;
 
-pub(crate) use self::evidence::examine;
+pub(crate) use self::evidence::{examine, log_of_exit};
 pub(crate) use self::logs::log_of;
 pub(crate) use self::measure::measure;
 pub(crate) use self::metrics::Collector;
 pub(crate) use self::objects::objects;
+pub(crate) use self::runtime::REBUILDING;

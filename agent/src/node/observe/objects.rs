@@ -8,21 +8,19 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::ResourceExt as _;
 use kube::api::ListParams;
-use quorate_proto::Redactor;
 use quorate_proto::diagnosis::{Budget, NodeObject, Objects, PodObject, Resources};
 use quorate_proto::wire::MESSAGE_BYTES;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::host::{Host, Result};
+use crate::kubernetes::events::line;
 use crate::kubernetes::{Pages, SYSTEM, all, budgets, full_name, namespaced, nodes, pods};
 
 /// No further page is requested after this time.
 const READING_MS: u64 = 24_000;
 /// Nor after so many bytes of the reply, which must fit into a message.
 const REPLY_BYTES: usize = MESSAGE_BYTES / 4 * 3;
-/// Most characters of a message.
-const MESSAGE: usize = 400;
 /// Nearly every pod tolerates these taints, which would fill a fifth of the reply. No diagnosis
 /// places a pod on such a node.
 const OF_LOST_NODES: [&str; 2] = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
@@ -85,14 +83,8 @@ impl Reader<'_> {
     }
 }
 
-/// Returns the reason and the message of a condition or a state in one line.
-fn message(parts: [&Option<String>; 2]) -> String {
-    let line = Vec::from_iter(parts.into_iter().filter_map(Option::as_deref)).join(": ");
-    Redactor::default().text(&line).replace('\n', " ").chars().take(MESSAGE).collect()
-}
-
 pub(super) fn node(node: &Node) -> NodeObject {
-    let why = nodes::readiness(node).map(|ready| message([&ready.reason, &ready.message]));
+    let why = nodes::readiness(node).map(|ready| line([&ready.reason, &ready.message]));
     let pressures =
         nodes::conditions(node).filter(|it| it.type_.ends_with("Pressure") && it.status == "True");
     NodeObject {
@@ -125,6 +117,7 @@ pub(super) fn pod(pod: &Pod) -> Option<PodObject> {
         pod.status.iter().flat_map(|it| [&it.init_container_statuses, &it.container_statuses]);
     let is_dns = pod.metadata.namespace.as_deref() == Some(SYSTEM)
         && pod.labels().get("k8s-app").is_some_and(|app| app == "kube-dns");
+    let unscheduled = pods::unmet(pod, "PodScheduled").filter(|_| is_dns);
     let tolerations = pods::tolerations(pod).map(|it| it.key.clone().unwrap_or_default());
     Some(PodObject {
         is_dns,
@@ -140,6 +133,7 @@ pub(super) fn pod(pod: &Pod) -> Option<PodObject> {
             .flatten()
             .flatten()
             .find_map(problem)
+            .or_else(|| unscheduled.map(|condition| line([&condition.reason, &condition.message])))
             .filter(|_| !pods::is_terminating(pod)),
     })
 }
@@ -151,7 +145,7 @@ fn problem(container: &ContainerStatus) -> Option<String> {
         waiting.or_else(|| state.terminated.as_ref().map(|it| [&it.reason, &it.message]))?;
     let is_usual =
         matches!(texts[0].as_deref(), Some("ContainerCreating" | "PodInitializing" | "Completed"));
-    (!is_usual).then(|| message(texts))
+    (!is_usual).then(|| line(texts))
 }
 
 fn budget(budget: &PodDisruptionBudget) -> Budget {

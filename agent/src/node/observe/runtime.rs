@@ -3,10 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures_util::future::join;
 use quorate_proto::diagnosis::{Cause, Malfunction};
 use serde_json::Value;
 use toml_edit::{DocumentMut, Item};
 
+use super::log_of;
 use crate::host::systemd::ServiceState;
 use crate::host::{Host, Result, within};
 use crate::kubeadm::paths::KUBELET_CONF;
@@ -15,12 +17,18 @@ use crate::node::cni;
 /// The second one repeats what the imports of an administrator set in quorate's tables.
 const CONFIGS: [&str; 2] = ["/etc/containerd/config.toml", "/etc/containerd/quorate.import"];
 const PLUGINS: &str = "/opt/cni/bin";
+/// Exists while containerd's data are moved aside, and its previous containers may run.
+pub(crate) const REBUILDING: &str = "/run/quorate/rebuilding-runtime";
 /// systemd's `PATH`.
 const PROGRAMS: [&str; 4] = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin"];
 /// The kubelet gives up on the runtime much later, so the coordinator also asks the Node.
 const PATIENCE: Duration = Duration::from_secs(4);
 
 pub(super) async fn malfunctions(host: &dyn Host) -> Result<Vec<Malfunction>> {
+    if host.read(REBUILDING).await?.is_some() {
+        let message = "its repair was interrupted".to_owned();
+        return Ok(vec![Malfunction::new(Cause::RuntimeDatabaseDamaged, "containerd", message)]);
+    }
     if host.read(KUBELET_CONF).await?.is_none()
         || !ServiceState::of(host, "containerd").await?.active()
     {
@@ -43,8 +51,18 @@ pub(super) async fn malfunctions(host: &dyn Host) -> Result<Vec<Malfunction>> {
             found.push(Malfunction::new(Cause::RuntimeProgramMissing, &name, message));
         }
     }
-    if within(host, PATIENCE, host.image_names()).await.is_none() {
-        let message = format!("it has not listed its images within {} s", PATIENCE.as_secs());
+    // Its CRI can hang while its own API answers.
+    let answers = within(host, PATIENCE, join(host.image_names(), host.list_sandboxes())).await;
+    // It keeps running without the plugins that need its database.
+    if let Some((Err(_), Err(_))) = answers {
+        let cause = Cause::RuntimeDatabaseDamaged;
+        let mut log = log_of(host, "containerd", false).await?.into_iter();
+        let line = log.find(|line| Cause::in_log_of("containerd", line) == Some(cause));
+        found.extend(line.map(|line| Malfunction::new(cause, "containerd", line)));
+    }
+    if answers.is_none() {
+        let message =
+            format!("it has not listed its images and pods within {} s", PATIENCE.as_secs());
         found.push(Malfunction::new(Cause::RuntimeHangs, "containerd", message));
     }
     Ok(found)

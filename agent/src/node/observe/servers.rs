@@ -60,3 +60,12 @@ pub(super) async fn readiness(host: &dyn Host, server: Option<&str>) -> Option<R
     let problem = problem.map(|problem| Redactor::default().text(&problem));
     Some(Readiness { problem, took_ms: host.uptime_ms().saturating_sub(started_ms) })
 }
+
+/// Returns the advertised address of the API server that answers a control plane at the endpoint.
+pub(super) async fn behind_endpoint(host: &dyn Host, servers: &Servers) -> Option<String> {
+    let endpoint = servers.endpoint.clone().filter(|_| servers.api_server.is_some())?;
+    let request =
+        ApiRequest { method: ApiMethod::Get, path: "/api".to_owned(), at: ApiServer::At(endpoint) };
+    let answer = within(host, DEADLINE, host.api(&request)).await?.ok()?;
+    Some(answer.body.pointer("/serverAddressByClientCIDRs/0/serverAddress")?.as_str()?.to_owned())
+}

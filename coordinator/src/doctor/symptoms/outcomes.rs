@@ -2,12 +2,9 @@
 
 use quorate_proto::diagnosis::{Cause, Malfunction, RunState};
 
-use crate::doctor::Cluster;
 use crate::doctor::symptom::Confidence::{High, Low, Medium};
 use crate::doctor::symptom::{Part, Symptom};
-
-/// After a start, pods wait for the network plugin, and controllers for their election.
-const BOOT_MS: u64 = 120_000;
+use crate::doctor::{BOOT_MS, Cluster};
 
 /// `found` has to have the symptoms of components and pods already.
 pub(super) fn add(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
@@ -17,15 +14,7 @@ pub(super) fn add(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
     let mut all = Vec::from_iter(reports.flatten());
     all.sort_by_key(|malfunction| identity(malfunction));
     all.dedup_by_key(|malfunction| identity(malfunction));
-    for malfunction in all {
-        let symptom = of_cluster(cluster, malfunction);
-        if let Some(webhook) =
-            symptom.as_ref().filter(|symptom| symptom.cause == Cause::WebhookDown)
-        {
-            blame_for_dns(webhook, found);
-        }
-        found.extend(symptom);
-    }
+    found.extend(all.into_iter().filter_map(|malfunction| of_cluster(cluster, malfunction)));
 }
 
 fn identity(malfunction: &Malfunction) -> (&str, &str, Option<&str>) {
@@ -53,10 +42,17 @@ fn of_machines(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
                 }
                 // It may only be busy, so a repair looks twice, and leaves a node alone that works.
                 Some(cause @ Cause::RuntimeHangs) if is_not_ready => (cause, Part::Containerd, Low),
+                Some(cause @ Cause::RuntimeDatabaseDamaged) => (cause, Part::Containerd, High),
+                Some(cause @ (Cause::CheckpointDamaged | Cause::PinningDamaged)) => {
+                    (cause, Part::Kubelet, High)
+                }
+                Some(cause @ Cause::IdentityIncomplete) => (cause, Part::Agent, High),
+                Some(cause @ Cause::HostPortClosed) => (cause, Part::Addons, High),
                 _ => continue,
             };
+            let symptom = Symptom::new(cause, part, confidence, message).about(subject);
             found
-                .push(Symptom::new(cause, part, confidence, message).about(subject).on(&node.name));
+                .push(Symptom { explains_nothing: part == Part::Addons, ..symptom }.on(&node.name));
         }
     }
 }
@@ -69,31 +65,28 @@ fn of_cluster(cluster: Cluster<'_>, malfunction: &Malfunction) -> Option<Symptom
         explains_nothing: true,
         ..Symptom::new(cause, part, confidence, message).about(subject)
     };
-    if cause == Cause::ControllerIdle {
+    if [Cause::ControllerIdle, Cause::ControllerStalled].contains(&cause) {
         let mut uptimes =
             cluster.reachable().filter_map(|(_, facts)| facts.kubernetes.api_server_up_ms);
-        return uptimes.any(|up_ms| up_ms >= BOOT_MS).then(|| symptom(Part::Controllers, Low));
+        let is_certain = cause == Cause::ControllerStalled || uptimes.any(|up_ms| up_ms >= BOOT_MS);
+        return is_certain.then(|| symptom(Part::Controllers, Low));
     }
-    if cause == Cause::PodsDoNotStart {
-        let (node, facts) =
-            cluster.reachable().find(|(known, _)| Some(known.name.as_str()) == node.as_deref())?;
-        let is_booting = (1..BOOT_MS).contains(&facts.machine.up_ms);
-        let is_ready =
-            cluster.object(node.name.as_str()).is_none_or(|object| object.not_ready.is_none());
-        return (is_ready && !is_booting).then(|| symptom(Part::Node, Medium).on(&node.name));
+    if [Cause::SystemPodsRejected, Cause::QuotaExceeded].contains(&cause) {
+        // Neither a restart nor more replicas help while no pod is admitted.
+        return Some(Symptom { explains_nothing: false, ..symptom(Part::Dns, High) });
     }
-    // Kubernetes itself says so, and no cordon or pending edit is the reason.
-    Some(symptom(Part::Addons, High))
-}
-
-/// More replicas do not help CoreDNS while no pod of kube-system is admitted.
-fn blame_for_dns(webhook: &Symptom, found: &mut [Symptom]) {
-    let without_pods = found.iter_mut().filter(|symptom| symptom.cause == Cause::DnsWithoutPods);
-    for symptom in without_pods.filter(|_| webhook.evidence.contains("in kube-system ")) {
-        symptom.evidence.clone_from(&webhook.evidence);
-        symptom.remedy = Some(
-            format!("{}: {}", webhook.text(), webhook.cause.row().remedy)
-                .replace("{}", &webhook.subject),
-        );
+    let Some(node) = node else {
+        // Kubernetes itself says so, and no cordon or pending edit is the reason.
+        return Some(symptom(Part::Addons, High));
+    };
+    let (node, facts) = cluster.reachable().find(|(known, _)| known.name.as_str() == node)?;
+    if cause == Cause::OutsideNamesUnresolved {
+        return Some(symptom(Part::Dns, Low).on(&node.name));
     }
+    // A probe has had its own time.
+    let is_booting = cause != Cause::ProbeNotStarted && (1..BOOT_MS).contains(&facts.machine.up_ms);
+    let is_ready =
+        cluster.object(node.name.as_str()).is_none_or(|object| object.not_ready.is_none());
+    let confidence = if cause == Cause::LogsUnavailable { Low } else { Medium };
+    (is_ready && !is_booting).then(|| symptom(Part::Node, confidence).on(&node.name))
 }

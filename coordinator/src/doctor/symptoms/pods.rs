@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_proto::NodeName;
-use quorate_proto::diagnosis::{Cause, DnsAnswer, Objects, PodObject, Severity};
+use quorate_proto::diagnosis::{Cause, DnsAnswer, Objects, PodObject, ProbeResult, Severity};
 
 use super::components::in_log;
 use super::{connections, culprits};
@@ -20,6 +20,7 @@ pub(super) fn add(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
     nodes(cluster, objects, found);
     // Static pods are components.
     let pods = objects.pods.iter().filter(|pod| pod.is_of_system() && pod.owner != "Node");
+    let pods = pods.filter(|pod| !pod.name.contains(ProbeResult::PREFIX));
     found.extend(pods.filter_map(|pod| failing_pod(cluster, pod)));
     dns(cluster, objects, found);
 }
@@ -121,9 +122,11 @@ fn dns(cluster: Cluster<'_>, objects: &Objects, found: &mut Vec<Symptom>) {
         found.push(Symptom::new(Cause::DnsWithoutPods, Part::Dns, Medium, evidence));
     } else if pods.iter().all(|pod| !pod.is_ready) {
         let names: Vec<String> = pods.iter().map(|pod| pod.name.clone()).collect();
-        let evidence = format!("not ready: {}", first_few(&names, 2));
+        let why = pods.iter().find_map(|pod| Some(format!("; {}", pod.problem.as_ref()?)));
+        let evidence = format!("not ready: {}{}", first_few(&names, 2), why.unwrap_or_default());
         found.push(Symptom::new(Cause::DnsDown, Part::Dns, Low, evidence));
     }
+    let (service, name) = dns_query(cluster.spec);
     let mut failed = Vec::new();
     for pod in pods.iter().filter(|pod| pod.is_ready) {
         let answers = cluster
@@ -133,12 +136,9 @@ fn dns(cluster: Cluster<'_>, objects: &Objects, found: &mut Vec<Symptom>) {
             continue;
         };
         if own == DnsAnswer::Never {
-            let evidence = format!("{} is ready, but answers no query of its own node", pod.name);
-            found.push(
-                Symptom::new(Cause::SystemPodFails, Part::Dns, Low, evidence)
-                    .about("coredns")
-                    .on(host),
-            );
+            let evidence =
+                format!("{} is ready, but does not resolve {name} for its own node", pod.name);
+            found.push(Symptom::new(Cause::NamesUnresolved, Part::Dns, Low, evidence).on(host));
         } else {
             failed.extend(
                 answers.filter(|it| it.1 == DnsAnswer::Never).map(|(from, _)| [from, host]),
@@ -159,7 +159,6 @@ fn dns(cluster: Cluster<'_>, objects: &Objects, found: &mut Vec<Symptom>) {
             Symptom::new(Cause::PodNetworkBlocked, Part::PodNetwork, Medium, evidence).on(node),
         );
     }
-    let (service, _) = dns_query(cluster.spec);
     for (node, evidence) in cluster.joined().filter(|(_, it)| it.dns.len() > 1) {
         let expected = |at| if at == service { DnsAnswer::Never } else { DnsAnswer::Always };
         if evidence.dns.iter().all(|(at, answer)| *answer == expected(*at)) {

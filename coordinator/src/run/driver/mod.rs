@@ -12,6 +12,7 @@ mod observe;
 mod past;
 mod record;
 mod settled;
+mod stalls;
 #[cfg(test)]
 mod tests;
 mod waits;
@@ -32,6 +33,7 @@ use uuid::Uuid;
 
 use self::calls::Calls;
 pub(crate) use self::record::Record;
+use self::stalls::{Diagnose, Stalls};
 use crate::fleet::Fleet;
 use crate::procedure::{Procedure, Title};
 use crate::random::NoRandom;
@@ -80,10 +82,12 @@ pub async fn apply(
     view: Box<dyn View>,
 ) -> Result<Outcome, DriveError> {
     let title = request.procedure.title(&request.spec.name);
-    apply_titled(request, title, first, store, view, async { None }).await
+    apply_titled(request, title, first, store, view, async { None }, &|| Box::pin(async { None }))
+        .await
 }
 
-/// Does the same, with other texts than the procedure's. `verdict` is awaited if a step fails.
+/// Does the same, with other texts than the procedure's. `verdict` is awaited if a step fails, and
+/// `diagnose` called while the run only waits.
 pub(crate) async fn apply_titled(
     request: &Request,
     title: Title,
@@ -91,6 +95,7 @@ pub(crate) async fn apply_titled(
     store: &mut Store,
     view: Box<dyn View>,
     verdict: impl Future<Output = Option<Diagnostic>> + Send,
+    diagnose: Diagnose<'_>,
 ) -> Result<Outcome, DriveError> {
     let ours = store.newest_term()?;
     let term = next_term(ours, &first.observed, &request.run);
@@ -114,7 +119,7 @@ pub(crate) async fn apply_titled(
         started_ms,
     }));
     record.flush()?;
-    let result = carry_out(request, term, first, &mut record).await;
+    let result = carry_out(request, term, first, &mut record, Stalls::new(diagnose)).await;
     let end = result.inspect_err(|_| record.close())?;
     let diagnostics = if let RunEnd::Blocked(blocked) = &end {
         blocked.diagnostics()
@@ -142,6 +147,7 @@ async fn carry_out(
     term: Term,
     first: Assessment,
     record: &mut Record<'_>,
+    mut stalls: Stalls<'_>,
 ) -> Result<RunEnd, DriveError> {
     let Request { fleet, spec, procedure, began, .. } = request;
     let control_planes = spec.with_role(Role::ControlPlane).map(|node| node.name.clone());
@@ -173,11 +179,16 @@ async fn carry_out(
             biased;
             () = pressed(&mut interrupts) => Input::Interrupted,
             input = calls.next() => input,
+            text = stalls.verdict() => {
+                record.push(RunEvent::Note { node: None, text });
+                Input::TimePassed
+            }
             () = sleep_until(wake) => Input::TimePassed,
         };
         if next_tick <= Instant::now() {
             next_tick = Instant::now() + TICK;
             record.tick();
+            stalls.tick(record.state());
         }
         perform(machine.handle(elapsed_ms(), input, new_operation), &mut calls, record);
     }

@@ -62,6 +62,10 @@ impl<'a> Record<'a> {
         self.waiting.len()
     }
 
+    pub(super) fn state(&self) -> &RunState {
+        &self.state
+    }
+
     /// Updates elapsed times.
     pub(crate) fn tick(&mut self) {
         self.waits.log(&self.state);

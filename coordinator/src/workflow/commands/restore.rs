@@ -78,11 +78,21 @@ impl Workflow for RestoreRequest {
             return flow.run(Procedure::BringUp).await;
         };
         let plan = if whole.is_ok() { plan_of_specification(session).await? } else { None };
-        let outcome = recover(Recovery::runs(spec, &observed, plan.as_ref()), flow).await;
+        let runs = Recovery::runs(spec, &observed, plan.as_ref());
+        let outcome = recover(runs, flow).await;
         if let Some(backup) = restoration.source(spec, &observed) {
             flow.notify(Notice::Restored(backup));
         }
-        outcome
+        if !matches!(outcome, Ok(Outcome::Satisfied)) {
+            return outcome;
+        }
+        if runs != [Recovery::Specification] {
+            flow.notify(Notice::Note("probe: skipped, because cluster.yaml is not applied yet"));
+            return outcome;
+        }
+        flow.complete()?;
+        // Other data concern every node.
+        flow.probe(session, &spec.nodes.iter().map(|node| node.name.clone()).collect()).await
     }
 }
 

@@ -61,7 +61,8 @@ pub(crate) async fn run_with<E: From<WorkflowError>>(
     flow.caller.began = Instant::now();
     let outcome = flow.run(Procedure::BringUp).await;
     flow.release_lease().await;
-    Ok(outcome?)
+    let outcome = outcome?;
+    Ok(if outcome == Outcome::Satisfied { flow.probe_changed(session).await? } else { outcome })
 }
 
 async fn survey(session: &Session, observer: &dyn Observer) -> Result<(), WorkflowError> {

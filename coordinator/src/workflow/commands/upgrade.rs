@@ -111,7 +111,8 @@ impl Workflow for UpgradeRequest {
                 return Err(Problem::failed(message).hint(hint).into());
             }
         }
-        Ok(Outcome::Satisfied)
+        flow.complete()?;
+        flow.probe_changed(flow.session).await
     }
 }
 

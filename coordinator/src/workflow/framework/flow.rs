@@ -1,7 +1,9 @@
 //! An active workflow: holds the locks of the state folder, and carries out one run after the other.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use quorate_proto::{NodeName, RunId, StepId};
 use serde::Serialize;
 use tokio::sync::watch;
@@ -9,6 +11,7 @@ use tokio::time::{Instant, sleep};
 use tracing::{Instrument as _, info_span};
 use uuid::Uuid;
 
+use crate::doctor::waiting;
 use crate::plan::Plan;
 use crate::procedure::{Procedure, Title};
 use crate::run::driver::{
@@ -74,7 +77,8 @@ pub struct Flow<'a, P> {
     lock: Option<RunLock>,
     /// The newest run or, before the first one starts, that one.
     holder: LockHolder,
-    has_run: bool,
+    /// The runs that have started.
+    runs: Vec<RunId>,
     /// Excludes the commands of other state directories. `None` until it is taken.
     lease: Option<Lease>,
 }
@@ -108,7 +112,16 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
         caller: Caller<'a>,
     ) -> Self {
         let (progress, lock) = (P::default(), Some(lock));
-        Self { session, caller, progress, journal: None, lock, holder, has_run: false, lease: None }
+        Self {
+            session,
+            caller,
+            progress,
+            journal: None,
+            lock,
+            holder,
+            runs: Vec::new(),
+            lease: None,
+        }
     }
 
     pub(in crate::workflow) async fn of_request<W: Workflow<Progress = P>>(
@@ -234,7 +247,7 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
 
     /// Returns whether a run has started.
     pub(crate) fn has_run(&self) -> bool {
-        self.has_run
+        !self.runs.is_empty()
     }
 
     async fn start(
@@ -247,7 +260,7 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
         session.require_role(procedure.least_role())?;
         self.lease.iter().try_for_each(Lease::check)?;
         // The former runs may have taken longer than credentials are valid.
-        let reopened = self.has_run.then(|| session.reopened()).transpose()?;
+        let reopened = self.has_run().then(|| session.reopened()).transpose()?;
         let session = reopened.as_ref().unwrap_or(session);
         let (run, began) = self.next_run()?;
         let span = info_span!("run", %run);
@@ -284,7 +297,7 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
         });
         let first = match assessed.await {
             None => return Ok(self.interrupted()),
-            Some(Err(WorkflowError::Blocked(reasons))) if self.has_run => {
+            Some(Err(WorkflowError::Blocked(reasons))) if self.has_run() => {
                 return Err(WorkflowError::BlockedLater(reasons));
             }
             Some(first) => first?,
@@ -314,8 +327,10 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
         let verdict = Box::pin(async move {
             if is_repair { None } else { session.verdict_after_failure().await }
         });
+        let diagnose = || waiting::verdict(fleet, spec).boxed();
         let store = &mut session.paths.history()?;
-        let outcome = apply_titled(request, title, first, store, view(), verdict).await?;
+        let outcome =
+            apply_titled(request, title, first, store, view(), verdict, &diagnose).await?;
         if outcome != Outcome::Satisfied {
             return Ok(outcome);
         }
@@ -339,7 +354,7 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
     /// Stops a command that has waited for another operator, and would now undo the work of one:
     /// its user has not seen that.
     fn require_attention(&self, plan: &Plan) -> Result<(), Problem> {
-        let has_waited = !self.has_run && self.lease.as_ref().is_some_and(|it| it.has_waited);
+        let has_waited = !self.has_run() && self.lease.as_ref().is_some_and(|it| it.has_waited);
         let Some(undone) = Applied::undone_in(plan).filter(|_| has_waited) else { return Ok(()) };
         Err(Problem::blocked("cluster.yaml is outdated").unchanged().because(&undone.message).hint(
             "compare it with `quorate spec get`; to apply it nevertheless, run the same command again",
@@ -348,7 +363,7 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
 
     /// Returns the id and the start of the next run, and writes that id into the locks.
     pub(in crate::workflow) fn next_run(&mut self) -> Result<(RunId, Instant), WorkflowError> {
-        if !self.has_run {
+        if !self.has_run() {
             return Ok((self.holder.run.clone(), self.caller.began));
         }
         self.holder = new_holder();
@@ -360,7 +375,7 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
 
     /// Stores the request, before that run changes anything.
     pub(in crate::workflow) fn record_run(&mut self) -> Result<(), WorkflowError> {
-        self.has_run = true;
+        self.runs.push(self.holder.run.clone());
         let Some((journal, _)) = &mut self.journal else { return Ok(()) };
         Ok(journal.record(&self.progress, Some(&self.holder.run))?)
     }
@@ -379,10 +394,26 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
 
     /// Returns the steps that failed in the run that has just ended.
     pub fn failed_steps(&self) -> Result<Vec<StepId>, WorkflowError> {
-        let events = self.session.paths.history()?.milestones(&self.holder.run)?;
+        Ok(self.state_of(&self.holder.run)?.failed.into_iter().map(|failed| failed.step).collect())
+    }
+
+    /// Returns the nodes that have done more than wait in any run so far.
+    pub(crate) fn changed_nodes(&self) -> Result<BTreeSet<NodeName>, WorkflowError> {
+        let mut nodes = BTreeSet::new();
+        for run in &self.runs {
+            let steps = self.state_of(run)?.ended.into_iter().map(|ended| ended.step);
+            let changes =
+                steps.filter(|step| step.goal.kind().is_some_and(|kind| !kind.traits().awaited));
+            nodes.extend(changes.map(|step| step.node));
+        }
+        Ok(nodes)
+    }
+
+    fn state_of(&self, run: &RunId) -> Result<RunState, WorkflowError> {
+        let events = self.session.paths.history()?.milestones(run)?;
         let mut state = RunState::default();
         events.iter().filter_map(StoredEvent::read).for_each(|event| state.fold(&event));
-        Ok(state.failed.into_iter().map(|failed| failed.step).collect())
+        Ok(state)
     }
 
     /// Waits for the work of a person; `None` after an interruption.

@@ -7,6 +7,7 @@ pub(super) mod notice;
 pub(super) mod own_run;
 pub(super) mod precedence;
 pub(super) mod preview;
+mod probe;
 pub(super) mod roles;
 pub(super) mod selection;
 pub(super) mod session;

@@ -16,7 +16,7 @@ use super::preview::Preview;
 use super::rejoin::Progress;
 use super::treatment::{Treatment, Verdict, choose};
 use crate::doctor::prescription::{Prescription, Referral, RepairReport, Trouble};
-use crate::doctor::{Case, Confidence, Report, gather_after};
+use crate::doctor::{Case, Confidence, Report, gather_after, waiting};
 use crate::plan::{Blocked, Observed};
 use crate::run::driver::{now_ms, survey};
 use crate::workflow::{Session, WorkflowError};
@@ -62,7 +62,11 @@ impl Examination {
         let mut this =
             Self { report, observed: observed.clone(), next: None, awaited: None, texts };
         let waited = patience.map_or(Duration::ZERO, Patience::waited);
-        if let Some(operation) = diagnosis.operations.first().filter(|_| waited < OPERATIONS) {
+        // The wait of an interrupted run may be one for this very repair.
+        let is_changing = !waiting::only_waits(observed);
+        if let Some(operation) =
+            diagnosis.operations.first().filter(|_| is_changing && waited < OPERATIONS)
+        {
             this.awaited = Some(format!("an operation of another run, on {operation}"));
             this.report.not_examined.extend(this.awaited.clone());
             return Ok(this);
@@ -87,7 +91,14 @@ impl Examination {
         let is_upgrading = !baseline.is_applied && is_upgrading(spec, observed);
         let faults = cases.iter().filter(|case| {
             let is_expected = is_upgrading && case.finding.cause == Cause::PlanBlocked;
-            !is_expected && !is_of_others(&case.subject, observed)
+            let is_foreign = is_of_others(&case.subject, observed);
+            let finding = &case.finding.text;
+            if is_expected {
+                tracing::debug!(finding, "no remedy: an unfinished upgrade explains it");
+            } else if is_foreign {
+                tracing::debug!(finding, "no remedy: the workload is not quorate's");
+            }
+            !is_expected && !is_foreign
         });
         let mut is_open = false;
         for case in Vec::from_iter(faults) {
@@ -111,6 +122,7 @@ impl Examination {
         let text = &case.finding.text;
         let Some(case) = selected(case, &request.nodes) else {
             if !affects(case, &request.nodes) {
+                tracing::debug!(finding = text, "no remedy: it does not affect the selected nodes");
                 self.report.elsewhere += 1;
                 return false;
             }
@@ -144,6 +156,7 @@ impl Examination {
             Verdict::Treat(treatment) => self.prescribe(&case, treatment, patience),
             Verdict::Refer(referral) => self.refer(&case, referral, patience),
             Verdict::Tolerate => {
+                tracing::debug!(finding = text, "no remedy: nothing fails because of it");
                 self.report.tolerated.push(Trouble::of(&case));
                 return is_held;
             }
@@ -162,11 +175,16 @@ impl Examination {
         let is_unconfirmed = patience.is_none() && confidence == Confidence::Low;
         let is_early =
             matches!(means, Means::Rebuild(..)) && confidence < Confidence::High && waited < LASTS;
+        let finding = &case.finding.text;
         if is_unconfirmed || is_early {
+            tracing::debug!(finding, %remedy, ?confidence, "waiting: the finding has to last");
             self.awaited.get_or_insert_with(|| headline(case));
         } else if self.next.is_none() {
+            tracing::debug!(finding, %remedy, "next: the mildest remedy of the worst finding");
             let keys = keys(case, *remedy, nodes);
             self.next = Some((prescription, treatment, keys));
+        } else {
+            tracing::debug!(finding, %remedy, "postponed: another remedy comes first");
         }
     }
 
@@ -177,6 +195,7 @@ impl Examination {
         if !is_confirmed || (referral.may_pass && is_early) {
             self.awaited.get_or_insert_with(|| headline(case));
         }
+        tracing::debug!(finding = case.finding.text, why = referral.reason, "left to a person");
         self.report.manual.push(referral);
     }
 

@@ -339,6 +339,12 @@ impl RepairRequest {
             outcome = flow.run_in(&baseline.session, checks).await?;
         }
         if has_acted && outcome == Outcome::Satisfied {
+            outcome = flow.probe_changed(&baseline.session).await.unwrap_or_else(|error| {
+                flow.notify(Notice::Error(&error));
+                Outcome::Failed { pending: Vec::new() }
+            });
+        }
+        if has_acted && outcome == Outcome::Satisfied {
             watch(baseline, flow, self.nodes.is_empty()).await;
         }
         Ok(outcome)

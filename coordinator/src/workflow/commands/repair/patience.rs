@@ -8,7 +8,7 @@ use quorate_proto::diagnosis::Cause;
 use tokio::time::Instant;
 
 use crate::doctor::prescription::Prescription;
-use crate::doctor::{Case, Confidence};
+use crate::doctor::{BOOT_MS, Case, Confidence};
 use crate::plan::{Observed, runs_control_plane};
 
 /// An uncertain finding counts only if it is still there after this time.
@@ -17,8 +17,6 @@ const CONFIRMED: Duration = Duration::from_secs(10);
 pub(super) const SETTLES: Duration = Duration::from_secs(60);
 /// How long an uncertain cause has to last before a node is rebuilt for it.
 pub(super) const LASTS: Duration = Duration::from_secs(150);
-/// The components of a node start within this time after its boot.
-const BOOT_MS: u64 = 120_000;
 
 /// What a repair has seen and done so far.
 pub(super) struct Patience {

@@ -1,0 +1,287 @@
+//! Starts a short-lived pod on some nodes, and reports how far each gets.
+//!
+//! Each pod belongs to a Job, so it passes the controller manager and the scheduler, and Kubernetes
+//! removes it if the agent or its caller is killed.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::api::core::v1::{Event, Pod};
+use kube::ResourceExt as _;
+use kube::api::{DeleteParams, ListParams, PostParams};
+use quorate_proto::NodeName;
+use quorate_proto::diagnosis::{Cause, Malfunction, ProbeResult};
+use serde_json::{Value, json};
+
+use super::events::{self, line, quoted};
+use super::{SYSTEM, list, namespaced, pods, unless_gone};
+use crate::host::{Host, HostError, Result, redacted};
+
+/// Its value distinguishes simultaneous probes.
+const LABEL: &str = "quorate.dev/probe";
+const CONTAINER: &str = "probe";
+const PAUSE: Duration = Duration::from_millis(500);
+/// How long a Job outlives its probe, and how long the end of the pods is awaited.
+const MARGIN_S: u64 = 10;
+
+/// The result of a pod, or what the timeout would make of it.
+enum Progress {
+    Decided(ProbeResult),
+    Pending(ProbeResult),
+}
+
+pub(crate) async fn run(
+    host: &dyn Host,
+    nodes: &[NodeName],
+    image: &str,
+    timeout_s: u64,
+) -> Result<BTreeMap<NodeName, ProbeResult>> {
+    let api = namespaced::<Job>(host, SYSTEM).await?;
+    let id = format!("{:x}", host.clock_ms().await);
+    let own = ListParams::default().labels(&format!("{LABEL}={id}"));
+    let mut results = BTreeMap::new();
+    let mut jobs = Vec::new();
+    let mut rejection = None;
+    for (number, node) in nodes.iter().take(ProbeResult::MOST).enumerate() {
+        // A webhook that hangs would cost its timeout for each node.
+        if rejection.is_none() {
+            let job = job(&id, number, node, image, timeout_s);
+            match api.create(&PostParams::default(), &job).await {
+                Ok(job) => jobs.push((node, job)),
+                Err(kube::Error::Api(status)) => rejection = Some(quoted(&status.message)),
+                Err(error) => rejection = Some(redacted(&HostError::from(error))),
+            }
+        }
+        results.extend(rejection.clone().map(|why| (node.clone(), ProbeResult::Skipped { why })));
+    }
+    let followed = follow(host, &jobs, &own, timeout_s).await;
+    if let Err(error) = remove(host, &jobs, &own).await {
+        tracing::warn!(error = %redacted(&error), "the Jobs of a probe stay until their deadline");
+    }
+    results.extend(followed?);
+    Ok(results)
+}
+
+/// Returns a pod that passes the strictest level of Pod Security.
+pub(crate) fn pod(image: &str) -> Pod {
+    let pod = json!({"metadata": {"generateName": ProbeResult::PREFIX}, "spec": {"containers": [container(image)]}});
+    serde_json::from_value(pod).unwrap_or_default()
+}
+
+fn container(image: &str) -> Value {
+    let security = json!({"runAsNonRoot": true, "runAsUser": 65535, "allowPrivilegeEscalation": false,
+        "readOnlyRootFilesystem": true, "capabilities": {"drop": ["ALL"]}, "seccompProfile": {"type": "RuntimeDefault"}});
+    json!({"name": CONTAINER, "image": image, "imagePullPolicy": "IfNotPresent", "securityContext": security})
+}
+
+fn job(id: &str, number: usize, node: &NodeName, image: &str, timeout_s: u64) -> Job {
+    let term =
+        json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": [node]}]});
+    let pod = json!({
+        "containers": [container(image)],
+        "affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}}},
+        "tolerations": [{"operator": "Exists"}],
+        "enableServiceLinks": false,
+        "restartPolicy": "Never",
+        // Its object then goes without the confirmation of a kubelet, which may be the one that fails.
+        "terminationGracePeriodSeconds": 0,
+    });
+    let job = json!({
+        "metadata": {"name": format!("{}{id}-{number}", ProbeResult::PREFIX), "labels": {LABEL: id}},
+        "spec": {
+            "template": {"metadata": {"labels": {LABEL: id}}, "spec": pod},
+            "backoffLimit": 0,
+            "activeDeadlineSeconds": timeout_s + MARGIN_S,
+            "ttlSecondsAfterFinished": MARGIN_S,
+        },
+    });
+    serde_json::from_value(job).unwrap_or_default()
+}
+
+async fn follow(
+    host: &dyn Host,
+    jobs: &[(&NodeName, Job)],
+    own: &ListParams,
+    timeout_s: u64,
+) -> Result<BTreeMap<NodeName, ProbeResult>> {
+    let end_ms = host.uptime_ms() + timeout_s * 1_000;
+    let mut results = BTreeMap::new();
+    while results.len() < jobs.len() {
+        host.pause(PAUSE).await;
+        let is_last = host.uptime_ms() >= end_ms;
+        match decide(host, jobs, own, is_last, &mut results).await {
+            Err(error) if is_last => return Err(error),
+            // An API server that has just started fails some requests.
+            Err(_) | Ok(()) => {}
+        }
+    }
+    Ok(results)
+}
+
+/// Adds the results that are certain or, in the last round, all.
+async fn decide(
+    host: &dyn Host,
+    jobs: &[(&NodeName, Job)],
+    own: &ListParams,
+    is_last: bool,
+    results: &mut BTreeMap<NodeName, ProbeResult>,
+) -> Result<()> {
+    let all = list(namespaced::<Pod>(host, SYSTEM).await?, own.clone(), Some).await?;
+    for (node, job) in jobs {
+        if results.contains_key(*node) {
+            continue;
+        }
+        let is_own =
+            |pod: &&Pod| pod.owner_references().iter().any(|owner| owner.name == job.name_any());
+        let progress = match all.iter().find(is_own) {
+            Some(pod) if is_last => of_pod(pod, &events::about(host, pod).await?),
+            Some(pod) => of_pod(pod, &[]),
+            None => without_pod(&events::about(host, job).await?, is_last),
+        };
+        match progress {
+            Progress::Pending(_) if !is_last => {}
+            Progress::Pending(result) | Progress::Decided(result) => {
+                results.insert((*node).clone(), result);
+            }
+        }
+    }
+    Ok(())
+}
+
+fn without_pod(of_job: &[Event], is_last: bool) -> Progress {
+    if let Some(why) = last_warning(of_job) {
+        // The controller manager creates the account in its first seconds.
+        if why.contains("serviceaccount \"default\" not found") {
+            return Progress::Pending(failed(
+                Cause::ControllerStalled,
+                "kube-controller-manager",
+                why,
+            ));
+        }
+        return Progress::Decided(ProbeResult::Skipped { why });
+    }
+    // A drain has evicted the pod, or a queue has suspended the Job.
+    if let Some(event) = of_job.last().filter(|_| is_last) {
+        let why = format!("its Job has no pod: {}", event.reason.as_deref().unwrap_or_default());
+        return Progress::Decided(ProbeResult::Skipped { why });
+    }
+    let why = "it has created no pod for the Job of a probe".to_owned();
+    Progress::Pending(failed(Cause::ControllerStalled, "kube-controller-manager", why))
+}
+
+fn of_pod(pod: &Pod, events: &[Event]) -> Progress {
+    let skipped = |why: String| Progress::Decided(ProbeResult::Skipped { why });
+    let own = pods::containers(pod).find(|container| container.name == CONTAINER);
+    let state = own.and_then(|container| container.state.clone()).unwrap_or_default();
+    if state.running.is_some() {
+        return Progress::Decided(ProbeResult::Started);
+    }
+    let spec = pod.spec.clone().unwrap_or_default();
+    if spec.containers.len() > 1
+        || spec.init_containers.is_some()
+        || spec.runtime_class_name.is_some()
+        || spec.scheduler_name.is_some_and(|name| name != "default-scheduler")
+        || spec.containers.iter().any(|own| own.env.is_some() || own.env_from.is_some())
+        || pods::volumes(pod).any(|volume| !volume.name.starts_with("kube-api-access-"))
+    {
+        let why = "a policy has changed its pod, which has not started".to_owned();
+        return Progress::Pending(ProbeResult::Skipped { why });
+    }
+    // As it tolerates all taints, the node is full, or a policy has placed it elsewhere.
+    if let Some(condition) = pods::unmet(pod, "PodScheduled") {
+        let why = line([&condition.reason, &condition.message]);
+        if condition.reason.as_deref() == Some("SchedulerError") {
+            return Progress::Pending(failed(Cause::ControllerStalled, "kube-scheduler", why));
+        }
+        return skipped(why);
+    }
+    let Some(node) = pods::node(pod) else {
+        let why = "it has not scheduled the pod of a probe".to_owned();
+        return Progress::Pending(failed(Cause::ControllerStalled, "kube-scheduler", why));
+    };
+    let status = pod.status.clone().unwrap_or_default();
+    let why = match (status.reason.is_some(), &state.terminated, &state.waiting) {
+        (true, ..) => line([&status.reason, &status.message]),
+        (_, Some(ended), _) => line([&ended.reason, &ended.message]),
+        (_, _, Some(waiting)) => line([&waiting.reason, &waiting.message]),
+        (false, None, None) => "the kubelet has not reported on it".to_owned(),
+    };
+    // The sandbox has started from the same image, so a policy such as AlwaysPullImages wants a pull.
+    // A kubelet under pressure rejects pods on purpose, which is a finding of its own.
+    if ["ErrImage", "ImagePull", "OutOf", "Evicted", "NodeShutdown", "Preempting"]
+        .iter()
+        .any(|reason| why.starts_with(reason))
+        || pods::is_terminating(pod)
+    {
+        return skipped(why);
+    }
+    let why = last_warning(events).unwrap_or(why);
+    let result = ProbeResult::Failed(Malfunction::new(Cause::ProbeNotStarted, "", why).on(node));
+    if pods::has_ended(pod) { Progress::Decided(result) } else { Progress::Pending(result) }
+}
+
+fn failed(cause: Cause, subject: &str, message: String) -> ProbeResult {
+    ProbeResult::Failed(Malfunction::new(cause, subject, message))
+}
+
+fn last_warning(events: &[Event]) -> Option<String> {
+    // The first follows each failed sandbox, without its cause. The second is Kyverno's audit.
+    let last = events.iter().rfind(|event| {
+        event.type_.as_deref() == Some("Warning")
+            && !matches!(event.reason.as_deref(), Some("FailedKillPod" | "PolicyViolation"))
+    })?;
+    last.message.as_deref().map(quoted)
+}
+
+/// Deletes the Jobs, and waits until the garbage collector has deleted their pods.
+async fn remove(host: &dyn Host, jobs: &[(&NodeName, Job)], own: &ListParams) -> Result<()> {
+    let api = namespaced::<Job>(host, SYSTEM).await?;
+    for (_, job) in jobs {
+        unless_gone(api.delete(&job.name_any(), &DeleteParams::background()).await)?;
+    }
+    let pods = namespaced::<Pod>(host, SYSTEM).await?;
+    let end_ms = host.uptime_ms() + MARGIN_S * 1_000;
+    while host.uptime_ms() < end_ms && !pods.list(own).await?.items.is_empty() {
+        host.pause(PAUSE).await;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns whether a pod's result is final, and that result in a word.
+    fn judged(spec: &Value, status: &Value) -> (bool, String) {
+        let pod = serde_json::from_value(json!({"spec": spec, "status": status})).unwrap();
+        let progress = of_pod(&pod, &[]);
+        let (Progress::Decided(result) | Progress::Pending(result)) = &progress;
+        let result = json!(result);
+        let word = result["cause"].as_str().or_else(|| result["result"].as_str()).unwrap();
+        (matches!(progress, Progress::Decided(_)), word.to_owned())
+    }
+
+    #[test]
+    fn only_the_cluster_fails_a_probe() {
+        let placed = json!({"nodeName": "a"});
+        let injected = json!({"nodeName": "a", "initContainers": [{"name": "mesh"}]});
+        let state =
+            |state: Value| json!({"containerStatuses": [{"name": CONTAINER, "state": state}]});
+        let waiting = |reason: &str| state(json!({"waiting": {"reason": reason}}));
+        let full = json!({"conditions": [{"type": "PodScheduled", "status": "False"}]});
+        for (spec, status, is_final, word) in [
+            (&placed, state(json!({"running": {}})), true, "started"),
+            (&placed, waiting("ContainerCreating"), false, "probe-not-started"),
+            (&placed, waiting("ErrImagePull"), true, "skipped"),
+            (&placed, json!({"phase": "Failed", "reason": "OutOfpods"}), true, "skipped"),
+            (&placed, json!({"phase": "Failed", "reason": "Evicted"}), true, "skipped"),
+            (&placed, json!({"phase": "Failed", "reason": "Other"}), true, "probe-not-started"),
+            (&injected, waiting("PodInitializing"), false, "skipped"),
+            (&json!({}), full, true, "skipped"),
+            (&json!({}), json!({}), false, "controller-stalled"),
+        ] {
+            assert_eq!(judged(spec, &status), (is_final, word.to_owned()), "{status}");
+        }
+    }
+}

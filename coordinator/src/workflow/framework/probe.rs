@@ -1,0 +1,60 @@
+//! Ends a workflow with the proof that the nodes which it has changed start pods.
+
+use std::collections::BTreeSet;
+
+use quorate_proto::diagnosis::Cause;
+use quorate_proto::{NodeName, plain};
+use serde::Serialize;
+
+use crate::doctor::pod_probe::PodProbe;
+use crate::run::Outcome;
+use crate::spec::first_few;
+use crate::workflow::{Flow, Notice, Problem, Session, WorkflowError};
+
+/// After a restore or an upgrade, controllers wait for their election, and kubelets for their watches.
+const TIMEOUT_S: u16 = 120;
+
+impl<P: Default + Serialize + Send + Sync> Flow<'_, P> {
+    /// Probes the nodes that the runs of this workflow have changed.
+    ///
+    /// # Errors
+    /// If a pod does not start. One that is skipped or rejected is only reported.
+    pub(crate) async fn probe_changed(&self, session: &Session) -> Result<Outcome, WorkflowError> {
+        self.probe(session, &self.changed_nodes()?).await
+    }
+
+    /// Does the same for these nodes.
+    pub(crate) async fn probe(
+        &self,
+        session: &Session,
+        nodes: &BTreeSet<NodeName>,
+    ) -> Result<Outcome, WorkflowError> {
+        let spec = &session.loaded.spec;
+        let nodes = nodes & &spec.kubernetes_nodes().map(|node| node.name.clone()).collect();
+        if nodes.is_empty() {
+            return Ok(Outcome::Satisfied);
+        }
+        self.notify(Notice::Note(&format!(
+            "probe: starting short-lived pods, for up to {TIMEOUT_S} s"
+        )));
+        // The runs may have taken longer than credentials are valid.
+        let session = session.reopened()?;
+        let probed = Box::pin(async {
+            PodProbe::of(&*session.fleet, &session.observe().await, spec, &nodes, TIMEOUT_S).await
+        });
+        let Some(probe) = self.caller.unless_interrupted(probed).await else {
+            self.notify(Notice::Note(
+                "interrupted; the changes are complete, and `quorate doctor --probe` checks them",
+            ));
+            return Ok(super::flow::INTERRUPTED);
+        };
+        probe.lines().iter().for_each(|line| self.notify(Notice::Note(line)));
+        let Some((_, first)) = probe.failures().next() else { return Ok(Outcome::Satisfied) };
+        let failed = Vec::from_iter(probe.failures().map(|(node, _)| node.to_string()));
+        let cause = Cause::of(&first.cause).map_or("", |cause| cause.row().text);
+        let problem = Problem::failed(format!("the changes are complete, but no pod starts on {}", first_few(&failed, 4)))
+            .because(format!("{}: {}", cause.replace("{}", &first.subject), plain(&first.message)))
+            .hint("run `quorate doctor --probe`, which names the cause; this command need not be repeated");
+        Err(problem.into())
+    }
+}
