@@ -65,6 +65,10 @@ impl Checkpoint {
 
 /// Returns the usual file of a manager that has not started, whose message may name none.
 fn outdated(line: &str) -> Option<(&str, &str)> {
+    // The kubelet also asks for a drain after this failure, whatever its policy is.
+    if line.contains(FAILURE) {
+        return None;
+    }
     let managers = [
         ("start cpu manager error", "/var/lib/kubelet/cpu_manager_state"),
         ("start memory manager error", "/var/lib/kubelet/memory_manager_state"),
@@ -100,8 +104,10 @@ mod tests {
     const PATH: &str = "/var/lib/kubelet/cpu_manager_state";
 
     async fn pins(host: &FakeHost, why: &str, path: &str) -> Option<bool> {
-        let line = format!(r#"err="{FAILURE}: {why}, delete the file \"{path}\" first""#);
-        Checkpoint::in_log(host, &[line]).await.unwrap().map(|found| found.pins)
+        let line = format!(
+            r#"err="start cpu manager error: {FAILURE}: {why}, delete the file \"{path}\" first""#
+        );
+        Checkpoint::in_log(host, &[INVALID.to_owned(), line]).await.unwrap().map(|found| found.pins)
     }
 
     #[tokio::test]

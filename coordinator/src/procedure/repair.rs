@@ -244,7 +244,7 @@ fn mend(
         let goal = Mending::new(id.to_owned(), kube(&builder, &state, node), action.clone());
         let goal = Goal::Host(HostGoal::Mended(Box::new(goal)));
         if *action == (Action::MoveCheckpoint { after_drain: true }) {
-            add_drained(&mut builder, &state.primary(spec)?.name, &node.name, goal);
+            add_drained(&mut builder, &node.name, goal);
             continue;
         }
         let step = builder.add(&node.name, goal, &previous);
@@ -262,8 +262,9 @@ fn mend(
     Ok(desired)
 }
 
-/// Adds a goal of a node between its drain and its return, which the control plane `by` carries out.
-fn add_drained(builder: &mut StepsBuilder, by: &NodeName, node: &NodeName, goal: Goal) {
+/// Adds a goal of a node between its drain and its return. The node drains itself, because only
+/// it sees that its kubelet keeps exiting.
+fn add_drained(builder: &mut StepsBuilder, node: &NodeName, goal: Goal) {
     let drain = Drain {
         node: node.clone(),
         purpose: DrainPurpose::Change,
@@ -271,9 +272,9 @@ fn add_drained(builder: &mut StepsBuilder, by: &NodeName, node: &NodeName, goal:
         evictions: Evictions { timeout_s: 300, ..Evictions::DEFAULT },
         pods: Default::default(),
     };
-    let drained = builder.add(by, Goal::Cluster(ClusterGoal::NodeDrained(drain)), &[]);
+    let drained = builder.add(node, Goal::Cluster(ClusterGoal::NodeDrained(drain)), &[]);
     let changed = builder.add(node, goal, std::slice::from_ref(&drained));
-    builder.add(by, Goal::Cluster(ClusterGoal::NodeReturned(node.clone())), &[drained, changed]);
+    builder.add(node, Goal::Cluster(ClusterGoal::NodeReturned(node.clone())), &[drained, changed]);
 }
 
 /// Lets each node that has recorded the cluster record its present data instead.

@@ -18,6 +18,8 @@ use crate::host::{Host, HostError, Result};
 use crate::kubernetes::nodes::{self, FOR_CHANGE, FOR_MAINTENANCE, is_cordoned};
 use crate::kubernetes::pods;
 use crate::kubernetes::watch::Watched;
+use crate::node::drift;
+use crate::node::observe::log_of_exit;
 
 /// The least time for pods and volumes to go once they were forced.
 const MARGIN: Duration = Duration::from_secs(60);
@@ -190,7 +192,12 @@ pub(super) fn is_overdue(pod: &Pod, now_s: i64) -> bool {
 
 /// Only its kubelet confirms the end of a pod, so the drain of such a node would last until its timeout.
 pub(super) async fn is_unreachable(host: &dyn Host, node: &NodeName) -> Result<bool> {
-    Ok(object_of(host, node).await?.as_ref().is_some_and(nodes::is_unreachable))
+    if object_of(host, node).await?.as_ref().is_some_and(nodes::is_unreachable) {
+        return Ok(true);
+    }
+    // In a crash loop it renews its Lease at each start, and its node stays Ready.
+    let is_own = matches!(drift::own_node(host).await, Ok(Some(own)) if own.node == *node);
+    Ok(is_own && log_of_exit(host, "kubelet").await.is_ok_and(|log| !log.is_empty()))
 }
 
 /// Returns the text before the time in the annotation, which differs for other options.
