@@ -22,12 +22,17 @@ impl io::Write for OfThread {
     }
 }
 
-/// Requires that some work logs a line with all these parts.
-#[track_caller]
-pub(crate) fn assert_logs<T>(parts: &[&str], work: impl FnOnce() -> T) {
+/// Starts the log of the process, before a test of the command line starts its own.
+pub(crate) fn start() {
     // With a subscriber for one thread, parallel tests would disable the lines that they reach first.
     static STARTED: std::sync::Once = std::sync::Once::new();
     STARTED.call_once(|| log::init(LevelFilter::DEBUG, Time::Omitted, || OfThread));
+}
+
+/// Requires that some work logs a line with all these parts.
+#[track_caller]
+pub(crate) fn assert_logs<T>(parts: &[&str], work: impl FnOnce() -> T) {
+    start();
     tracing::callsite::rebuild_interest_cache();
     LINES.set(Some(Vec::new()));
     work();

@@ -99,6 +99,8 @@ pub fn start_log(verbosity: u8) {
         1 => LevelFilter::INFO,
         2.. => LevelFilter::DEBUG,
     };
+    #[cfg(test)]
+    crate::test_log::start();
     log::init(level, Time::Shown, || live::Stderr);
 }
 

@@ -23,9 +23,12 @@ impl SimCluster {
         });
         let authority =
             |number: u64| CaFacts::new(String::new(), Sha256::of(&number.to_be_bytes()));
+        let has_manifests = self.has_applied(name, Kind::StaticPods);
         let pods = [
             ("etcd", node.etcd_pod && !self.has_external_etcd()),
-            ("kube-apiserver", self.has_applied(name, Kind::StaticPods)),
+            ("kube-apiserver", has_manifests),
+            ("kube-controller-manager", has_manifests),
+            ("kube-scheduler", has_manifests),
         ];
         let mut facts = Facts {
             audit: None,

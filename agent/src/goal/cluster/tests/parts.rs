@@ -12,7 +12,7 @@ async fn recreated(goal: &Goal, host: &FakeHost, path: &str) -> Finding {
     let before = host.changes();
     bring_up(std::slice::from_ref(goal), host, &sample::material()).await;
     let changes = host.history().split_off(before);
-    assert!(matches!(&changes[..], [only] if only.ends_with(path)), "{path}: {changes:?}");
+    assert_eq!(changes, [format!("writing {path} in the cluster")]);
     finding
 }
 

@@ -319,7 +319,7 @@ async fn drain_awaits_only_a_kubelet_that_reports() {
     for is_lost in [false, true] {
         let (worker, goal, pod) =
             worker_with_a_pod(Evictions { timeout_s: 60, ..Evictions::DEFAULT }).await;
-        edit(&worker, &pod, |pod| pod["spec"]["terminationGracePeriodSeconds"] = 5.into());
+        make_overdue(&worker, &pod);
         let lost = is_lost.then(|| sample::node(Entry::Worker).node.to_string());
         worker.state().cluster.shared().lost.extend(lost);
         assert_eq!(apply(&goal, &worker, &sample::material()).await.is_ok(), is_lost);
@@ -331,11 +331,17 @@ async fn drain_awaits_only_a_kubelet_that_reports() {
 async fn requested_drain_of_unreachable_node_fails_early() {
     let (worker, goal, pod) = worker_with_a_pod(Evictions::DEFAULT).await;
     let Goal::Cluster(ClusterGoal::NodeDrained(drain)) = goal else { panic!() };
-    edit(&worker, &pod, |pod| pod["spec"]["terminationGracePeriodSeconds"] = 5.into());
+    make_overdue(&worker, &pod);
     worker.state().cluster.shared().lost.extend([drain.node.to_string()]);
     let goal =
         Goal::Cluster(ClusterGoal::NodeDrained(Drain { purpose: DrainPurpose::Request, ..drain }));
     let began_ms = worker.state().uptime_ms;
     apply(&goal, &worker, &sample::material()).await.unwrap_err();
-    assert!((20_000..60_000).contains(&(worker.state().uptime_ms - began_ms)));
+    assert!(worker.state().uptime_ms - began_ms < 5_000);
+}
+
+/// The clock of a fake machine stands still during a wait.
+fn make_overdue(worker: &FakeHost, pod: &str) {
+    edit(worker, pod, |pod| pod["metadata"]["deletionTimestamp"] = "1970-01-01T00:00:00Z".into());
+    worker.state().machine.clock_ms += 60_000;
 }
