@@ -11,7 +11,7 @@
   fault: swap is on again after a boot
   source: rook/rook#1632
   words: [swap]
-  must_name_cause: false
+  must_name_cause: true
   # The nodes share a kernel, so only this node's list of swap areas changes.
   provoke: |
     on_node '{ head -n 1 /proc/swaps; printf "/swap.img\tfile\t2097148\t0\t-2\n"; } >/run/areas
@@ -26,7 +26,7 @@
   fault: flannel's subnet.env is missing
   source: kubernetes/kubernetes#70202
   words: [subnet.env]
-  must_name_cause: false
+  must_name_cause: true
   provoke: |
     keep_file /run/flannel/subnet.env
     on_node 'rm /run/flannel/subnet.env'
@@ -38,7 +38,7 @@
   fault: cni0 has the address of a previous subnet
   source: inclavare-containers/inclavare-containers#1364
   words: [already has an IP address, 10.244.250.1]
-  must_name_cause: false
+  must_name_cause: true
   provoke: |
     on_node 'ip link show cni0 || ip link add cni0 type bridge
       ip -4 address flush dev cni0; ip address add 10.244.250.1/24 dev cni0'
@@ -51,7 +51,7 @@
   fault: leaked reservations fill a node's pod subnet
   source: kubernetes/kubernetes#57280
   words: [no IP addresses available, /var/lib/cni/networks]
-  must_name_cause: false
+  must_name_cause: true
   provoke: |
     on_node '. /run/flannel/subnet.env; mkdir -p /var/lib/cni/networks/cbr0; cd /var/lib/cni/networks/cbr0
       for host in {2..254}; do
@@ -79,7 +79,7 @@
   fault: resolv.conf links to a missing file
   source: kubernetes/kubernetes#103110
   words: [resolv.conf]
-  must_name_cause: false
+  must_name_cause: true
   provoke: |
     keep_file /etc/resolv.conf
     on_node 'ln -sf /run/systemd/resolve/resolv.conf /etc/resolv.conf'
@@ -91,7 +91,7 @@
   fault: an air-gapped node has lost the sandbox image
   source: rancher/rke2#1830
   words: [sandbox image, "pause:3", pause-3, pause image]
-  must_name_cause: false
+  must_name_cause: true
   provoke: |
     on_node 'for image in $(ctr -n k8s.io images list -q | grep ^registry.k8s.io/pause:); do
         ctr -n k8s.io images tag $image localhost/kept:${image##*:}; ctr -n k8s.io images remove $image
@@ -107,7 +107,7 @@
   fault: containerd and the kubelet have different cgroup drivers
   source: kubernetes-sigs/kubespray#8122
   words: [SystemdCgroup, cgroup driver, cgroup-driver, cgroupsPath, /etc/containerd/config.toml]
-  must_name_cause: false
+  must_name_cause: true
   provoke: |
     keep_file /etc/containerd/config.toml
     on_node 'sed -i "/SystemdCgroup/s/false/true/" /etc/containerd/config.toml; grep SystemdCgroup /etc/containerd/config.toml'
@@ -151,7 +151,7 @@
   fault: kube-proxy has a previous address of the API
   source: kubernetes/kubernetes#57144
   words: [10.77.0.99, kubeconfig.conf, ConfigMap kube-proxy, ConfigMap kube-system/kube-proxy, configmap/kube-proxy]
-  must_name_cause: false
+  must_name_cause: true
   provoke: |
     edit_object kube-system configmap/kube-proxy '.data["kubeconfig.conf"] |= sub("https://[0-9.]+"; "https://10.77.0.99")'
     replace_pod kube-system k8s-app=kube-proxy
@@ -193,7 +193,7 @@
   fault: a kubelet's serving certificate is not approved, so logs fail
   source: kubernetes/kubeadm#591
   words: [serverTLSBootstrap, serving certificate, CertificateSigningRequest, certificate approve, /var/lib/kubelet/config.yaml]
-  must_name_cause: false
+  must_name_cause: true
   provoke: |
     keep_file /var/lib/kubelet/config.yaml
     on_node 'sed -i -e "/^serverTLSBootstrap:/d" -e "/^kind:/a serverTLSBootstrap: true" /var/lib/kubelet/config.yaml'
