@@ -384,6 +384,14 @@ spec:
         summary: "The duty {{ $labels.duty }} of the service is overdue for {{ $labels.cluster }}"
         description: "It waits for a healthy cluster or for a person. `journalctl -u quorate-serve` shows for what."
         runbook_url: file:///usr/share/doc/quorate/MONITORING.md#alerts
+    - alert: ClusterNotHealthy
+      expr: quorate_cluster_healthy == 0
+      for: 30m
+      labels: {severity: warning}
+      annotations:
+        summary: "The service does not find {{ $labels.cluster }} healthy"
+        description: "`quorate status` prints the same judgement, with its faults."
+        runbook_url: file:///usr/share/doc/quorate/MONITORING.md#alerts
     - alert: ServiceStalled
       expr: time() - quorate_service_check_timestamp_seconds > 3 * 3600 or quorate_service_clusters == 0
       for: 15m
