@@ -64,6 +64,10 @@ pub(super) fn of(
     } else if nodes.iter().any(|node| node.drift().is_some()) {
         "run `quorate plan` to see what undoes the drift".to_owned()
     } else if let Some(fault) = health.failures().next() {
+        if matches!(fault, Fault::Node { fault: NodeFault::NotReady, .. }) {
+            // The facts do not tell a fault from the last steps of an interrupted join.
+            return format!("run `quorate verify`, then `quorate doctor`, because {fault}");
+        }
         format!("run `quorate doctor`, because {fault}")
     } else {
         "nothing to do; run `quorate verify` to check every setting, or `quorate doctor` if \
