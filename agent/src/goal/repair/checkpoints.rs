@@ -4,13 +4,16 @@ use quorate_proto::goal::{Component, Mending};
 use quorate_proto::{ActivityKind, Drift};
 
 use super::{components, replaced};
-use crate::goal::Work;
+use crate::goal::{Work, difference};
 use crate::host::{Host, HostError, Result};
 use crate::node::checkpoint::Checkpoint;
 use crate::node::observe::log_of_exit;
 
 pub(super) async fn drifts(host: &dyn Host, after_drain: bool) -> Result<Vec<Drift>> {
     let path = damaged(host, after_drain).await?;
+    if let Some(path) = &path {
+        difference::note_path(path);
+    }
     Ok(Vec::from_iter(
         path.map(|path| Drift::new(path, "rejected by the kubelet", "moved to /etc/quorate")),
     ))
