@@ -91,6 +91,10 @@ impl PodProbe {
         self.nodes.extend(nodes.iter().map(|node| (node.clone(), skipped.clone())));
     }
 
+    pub(crate) fn has_started(&self, node: &NodeName) -> bool {
+        self.nodes.get(node) == Some(&ProbeResult::Started)
+    }
+
     pub(crate) fn failures(&self) -> impl Iterator<Item = (&NodeName, &Malfunction)> {
         self.nodes.iter().filter_map(|(node, result)| {
             if let ProbeResult::Failed(malfunction) = result {
@@ -128,7 +132,7 @@ impl PodProbe {
         let is_refuted = |found: &Malfunction| {
             let node = found.node.as_deref().and_then(|node| node.parse::<NodeName>().ok());
             found.cause == Cause::PodsDoNotStart.id()
-                && node.is_some_and(|node| self.nodes.get(&node) == Some(&ProbeResult::Started))
+                && node.is_some_and(|node| self.has_started(&node))
         };
         for evidence in gathered.evidence.values_mut() {
             evidence

@@ -166,7 +166,13 @@ fn probe_finds_what_no_pod_has_shown(cluster: &Cluster) {
     let found = text(&cluster.quorate(&["doctor", "--probe"]));
     assert!(found.contains("worker-2: a new pod does not start") && found.contains("unheard-of"));
     until(Duration::from_mins(1), || left().is_empty().then_some(())).unwrap();
+
+    cluster.in_node(NODE, "sysctl net.ipv4.ip_forward=0");
+    let up = cluster.quorate(&["up", "--yes"]);
+    assert!(!up.status.success() && text(&up).contains("unheard-of"));
     cluster.in_node(NODE, "mv /root/portmap /opt/cni/bin");
+    assert!(cluster.must(&["up", "--yes"]).contains("a pod has started on 1 of 1"));
+    assert!(!cluster.must(&["up", "--yes"]).contains("probe:"));
 }
 
 fn previous_name_server_is_dropped(cluster: &Cluster) {

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use async_trait::async_trait;
 use quorate_proto::goal::Kind;
-use quorate_proto::{Diagnose as _, Diagnostic, Facts, Role as OperatorRole, Sha256, stored};
+use quorate_proto::{Diagnose as _, Diagnostic, Facts, Role as OperatorRole, Sha256};
 use serde::{Deserialize, Serialize};
 
 use crate::fetch::fetch;
@@ -14,14 +14,13 @@ use crate::plan::{Observed, Plan, backup_password};
 use crate::procedure::{BackUp, Procedure};
 use crate::run::Outcome;
 use crate::run::driver::Assessment;
-use crate::site::folder;
 use crate::spec::{ClusterSpec, Role};
 use crate::store::seconds;
 use crate::workflow::repair::{RejoinRequest, RepairRequest};
 use crate::workflow::{
     DrillRequest, Flow, HandOverRequest, Journal, MaintainRequest, Notice, Observer, Problem,
     RemoveRequest, ReplaceRequest, RestoreRequest, Session, UpgradeRequest, Workflow,
-    WorkflowError, journal,
+    WorkflowError,
 };
 
 const WITHOUT_BACKUP: &str =
@@ -287,8 +286,7 @@ fn end_requests(session: &Session) -> Result<(), WorkflowError> {
             (request.progress, request.complete, has_ended) = (serde_json::Value::Null, true, true);
         }
         if has_ended {
-            let path = state.join(journal::FOLDER).join(kind).with_extension("json");
-            folder::write_private(&path, &format!("{:#}\n", stored::document(&stored)))?;
+            stored.save()?;
         }
     }
     Ok(())

@@ -9,18 +9,27 @@ use serde::Serialize;
 use crate::doctor::pod_probe::PodProbe;
 use crate::run::Outcome;
 use crate::spec::first_few;
+use crate::workflow::storage::unprobed;
 use crate::workflow::{Flow, Notice, Problem, Session, WorkflowError};
 
 /// After a restore or an upgrade, controllers wait for their election, and kubelets for their watches.
 const TIMEOUT_S: u16 = 120;
 
 impl<P: Default + Serialize + Send + Sync> Flow<'_, P> {
-    /// Probes the nodes that the runs of this workflow have changed.
+    /// Probes the nodes that the runs of this workflow have changed, and those that an earlier one
+    /// has left without a pod. Of the latter, a `scope` that is not empty selects some.
     ///
     /// # Errors
     /// If a pod does not start. One that is skipped or rejected is only reported.
-    pub(crate) async fn probe_changed(&self, session: &Session) -> Result<Outcome, WorkflowError> {
-        self.probe(session, &self.changed_nodes()?).await
+    pub(crate) async fn probe_changed(
+        &self,
+        session: &Session,
+        scope: &BTreeSet<NodeName>,
+    ) -> Result<Outcome, WorkflowError> {
+        let mut nodes = unprobed::read(session)?;
+        nodes.retain(|node| scope.is_empty() || scope.contains(node));
+        nodes.extend(self.changed_nodes()?);
+        self.probe(session, &nodes).await
     }
 
     /// Does the same for these nodes.
@@ -34,6 +43,8 @@ impl<P: Default + Serialize + Send + Sync> Flow<'_, P> {
         if nodes.is_empty() {
             return Ok(Outcome::Satisfied);
         }
+        let mut left = unprobed::read(session)?;
+        unprobed::write(session, &(&left | &nodes))?;
         self.notify(Notice::Note(&format!(
             "probe: starting short-lived pods, for up to {TIMEOUT_S} s"
         )));
@@ -49,6 +60,9 @@ impl<P: Default + Serialize + Send + Sync> Flow<'_, P> {
             return Ok(super::flow::INTERRUPTED);
         };
         probe.lines().iter().for_each(|line| self.notify(Notice::Note(line)));
+        left.retain(|node| !probe.has_started(node));
+        left.extend(probe.failures().map(|(node, _)| node.clone()));
+        unprobed::write(&session, &left)?;
         let Some((_, first)) = probe.failures().next() else { return Ok(Outcome::Satisfied) };
         let failed = Vec::from_iter(probe.failures().map(|(node, _)| node.to_string()));
         let cause = Cause::of(&first.cause).map_or("", |cause| cause.row().text);

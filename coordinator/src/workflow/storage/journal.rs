@@ -123,10 +123,14 @@ impl Journal {
         if last.runs.is_empty() {
             return Ok(());
         }
+        self.save()
+    }
+
+    pub(in crate::workflow) fn save(&self) -> Result<(), SiteError> {
         folder::write_private(&self.path, &format!("{:#}\n", stored::document(self)))
     }
 
-    fn parse<T: DeserializeOwned>(&self, value: &Value) -> Result<T, SiteError> {
+    pub(super) fn parse<T: DeserializeOwned>(&self, value: &Value) -> Result<T, SiteError> {
         T::deserialize(value).map_err(|why| {
             SiteError::Format(FormatError::Damaged { name: self.path.display().to_string(), why })
         })

@@ -5,3 +5,4 @@ pub(super) mod journal;
 pub(super) mod other_copy;
 pub(super) mod saved_plan;
 pub(crate) mod team;
+pub(super) mod unprobed;

@@ -34,6 +34,7 @@ use crate::procedure::{Procedure, RepairWork};
 use crate::run::Outcome;
 use crate::run::driver::watch_for_drift;
 use crate::workflow::install::InstallRequest;
+use crate::workflow::storage::unprobed;
 use crate::workflow::{Flow, Notice, Observer, Problem, Session, Workflow, WorkflowError};
 
 /// The pause between two diagnoses while a remedy takes effect.
@@ -124,6 +125,10 @@ impl Workflow for RepairRequest {
             let pending =
                 pending.map(|step| format!("{}: not yet: {}", step.id.node, step.goal.done()));
             first.report.not_examined.extend(pending);
+            let unprobed = unprobed::read(session)?.into_iter();
+            let open = unprobed
+                .map(|node| format!("{node}: whether a pod starts, as none did in its last probe"));
+            first.report.not_examined.extend(open);
             first.report.verified = plan.is_complete();
         }
         Ok(RepairCourse { first, baseline })
@@ -338,11 +343,12 @@ impl RepairRequest {
         if !plan.is_complete() {
             outcome = flow.run_in(&baseline.session, checks).await?;
         }
-        if has_acted && outcome == Outcome::Satisfied {
-            outcome = flow.probe_changed(&baseline.session).await.unwrap_or_else(|error| {
-                flow.notify(Notice::Error(&error));
-                Outcome::Failed { pending: Vec::new() }
-            });
+        if outcome == Outcome::Satisfied {
+            outcome =
+                flow.probe_changed(&baseline.session, &self.nodes).await.unwrap_or_else(|error| {
+                    flow.notify(Notice::Error(&error));
+                    Outcome::Failed { pending: Vec::new() }
+                });
         }
         if has_acted && outcome == Outcome::Satisfied {
             watch(baseline, flow, self.nodes.is_empty()).await;
