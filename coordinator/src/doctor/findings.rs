@@ -12,6 +12,9 @@ use super::Case;
 use super::symptom::{Confidence, Part, Symptom};
 use crate::spec::{ClusterSpec, first_few};
 
+/// So many nodes precede the clues in the evidence, of which a terminal shows only the start.
+const BEFORE_CLUES: usize = 4;
+
 /// A cause that no other one explains, on all nodes that have it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Finding {
@@ -115,15 +118,32 @@ impl Group<'_> {
         }
     }
 
+    /// Returns a line for each node, and the clues of one.
+    fn evidence(&self) -> Vec<String> {
+        let line = |symptom: &Symptom| match &symptom.node {
+            Some(node) => format!("{node}: {}", symptom.evidence),
+            None => symptom.evidence.clone(),
+        };
+        let mut lines = Vec::from_iter(self.roots.iter().copied().map(line));
+        let mut clues = self.first.clues.clone();
+        // A warning may only coincide with a failure, so it must not hide that failure's message.
+        let is_warning = |symptom: &Symptom| symptom.cause.row().severity == Severity::Warning;
+        let failures = self.effects.iter().filter(|effect| !is_warning(effect));
+        if is_warning(self.first)
+            && let Some(failure) = failures.min_by_key(|effect| effect.part)
+        {
+            clues.push(line(failure));
+            clues.extend_from_slice(&failure.clues);
+        }
+        let further = lines.split_off(lines.len().min(BEFORE_CLUES));
+        [lines, clues, further].concat()
+    }
+
     fn finding(&self) -> Finding {
         let Self { first, roots, effects } = self;
         let (row, text) = (first.cause.row(), first.text());
         let nodes: BTreeSet<&NodeName> = roots.iter().filter_map(|it| it.node.as_ref()).collect();
         let node = nodes.first().map_or("NODE", |node| node.as_str());
-        let line = |it: &&Symptom| match &it.node {
-            Some(node) => format!("{node}: {}", it.evidence),
-            None => it.evidence.clone(),
-        };
         let mut of_effects: BTreeMap<_, Vec<String>> = BTreeMap::new();
         for it in effects.iter().filter(|effect| effect.text() != text) {
             let key = (Reverse(it.cause.row().severity), it.part, it.text());
@@ -143,7 +163,7 @@ impl Group<'_> {
             cause: first.cause,
             severity: effects.iter().map(|it| it.cause.row().severity).fold(row.severity, Ord::max),
             confidence: roots.iter().map(|it| it.confidence).fold(first.confidence, Ord::max),
-            evidence: roots.iter().map(line).collect(),
+            evidence: self.evidence(),
             remedy: remedy.replace("NODE", node).replace("{}", &first.subject),
             nodes: nodes.into_iter().cloned().collect(),
             explains: explains.collect(),

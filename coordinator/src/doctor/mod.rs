@@ -9,6 +9,7 @@ pub mod bundle;
 mod capacity;
 mod findings;
 mod gather;
+mod log_line;
 mod package_keys;
 pub(crate) mod pod_probe;
 mod practices;
@@ -111,7 +112,7 @@ impl Report {
         let report = Self {
             cluster: spec.name.clone(),
             exists: cluster.exists(),
-            is_complete: failed.clone().next().is_none(),
+            is_complete: failed.clone().next().is_none() && !cluster.lacks_outcomes(),
             findings: cases.iter().map(|it| it.finding.clone()).collect(),
             practices: practices::of(cluster),
             operations: operations.collect(),
@@ -174,6 +175,13 @@ impl<'a> Cluster<'a> {
     /// etcd work, even if their agents do not answer.
     fn is_serving(self) -> bool {
         self.examined().any(|(_, it)| it.endpoint.as_ref().is_some_and(|it| it.problem.is_none()))
+    }
+
+    /// Returns whether none of the API servers that are ready has answered all checks.
+    fn lacks_outcomes(self) -> bool {
+        let outcomes = self.examined().map(|(_, evidence)| &evidence.outcomes);
+        let mut reports = outcomes.filter(|outcomes| outcomes.cluster.is_some()).peekable();
+        reports.peek().is_some() && reports.all(|outcomes| outcomes.is_partial)
     }
 
     fn has_healthy_member(self, node: &NodeSpec) -> bool {

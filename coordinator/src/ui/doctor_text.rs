@@ -13,6 +13,8 @@ use crate::doctor::{
 
 /// Most lines of one kind below a finding or a practice. JSON has all.
 const LINES: usize = 4;
+/// The evidence of a finding also quotes logs.
+const EVIDENCE: usize = 8;
 /// Most characters of such a line.
 const WIDTH: usize = 1_100;
 /// Most findings with one cause.
@@ -90,7 +92,7 @@ fn finding(finding: &Finding, hints: &Hints) -> String {
     format!(
         "{severity}: {nodes}{} [{cause}, {confidence} confidence]\n{}{}  hint:     {}\n\n",
         plain(text),
-        lines("  evidence", evidence),
+        first_lines("  evidence", evidence, EVIDENCE),
         lines("  explains", explains),
         hints.text(&plain(remedy)),
     )
@@ -143,10 +145,14 @@ pub(super) fn cut(line: &str) -> String {
 
 /// Returns the first few lines, below each other after a label.
 fn lines(label: &str, lines: &[String]) -> String {
-    let more = lines.len().checked_sub(LINES).filter(|more| *more > 0);
+    first_lines(label, lines, LINES)
+}
+
+fn first_lines(label: &str, lines: &[String], most: usize) -> String {
+    let more = lines.len().checked_sub(most).filter(|more| *more > 0);
     let shown = lines
         .iter()
-        .take(LINES)
+        .take(most)
         .map(|it| cut(it))
         .chain(more.map(|more| format!("and {more} more")));
     let labels = std::iter::once(format!("{label}:")).chain(std::iter::repeat(String::new()));

@@ -570,8 +570,8 @@ table! {
             .repaired(&[Restart, PutBack]);
     PodNetworkBlocked "pod-network-blocked"
         => row("packets do not pass between the pods of this node and those of others",
-            "open the port of the network plugin between the nodes, for flannel UDP 8472, and \
-             read the log of its pod")
+            "open the port of the network plugin between the nodes, for flannel UDP 8472, let the \
+             firewall pass the pod subnet, and read the log of the plugin's pod")
             .repaired(&[RestartNetwork]).manual(NETWORK);
     ServicesUnreachable "services-unreachable"
         => row("the node reaches pods, but not their Service",
@@ -703,4 +703,9 @@ table! {
              PodDisruptionBudgets, move {} away on the node, run `systemctl restart kubelet`, then \
              `quorate node uncordon NODE`")
             .repaired(&[DrainAndMoveCheckpoint]);
+    RoutesMissing "routes-missing"
+        => row("the node has no route to the pods of other nodes",
+            "delete the pod of the network plugin on this node, whose successor adds them again; \
+             a restart of systemd-networkd or NetworkManager can remove routes of other programs")
+            .repaired(&[RestartNetwork]);
 }

@@ -13,6 +13,10 @@ pub struct Outcomes {
     pub machine: Vec<Malfunction>,
     /// Of the whole cluster; `None` if the node has no API server that is ready.
     pub cluster: Option<Vec<Malfunction>>,
+    /// Whether the API server has not answered some checks of the cluster.
+    pub is_partial: bool,
+    /// The rules of iptables that have dropped packets, which is no fault by itself.
+    pub dropping_rules: Vec<String>,
     /// The advertised address and port of the API server that has answered at the endpoint.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub behind_endpoint: Option<String>,

@@ -68,3 +68,47 @@ fn outcome_hides_no_node_that_is_not_ready() {
     let causes = Vec::from_iter(examined.report().findings.iter().map(|finding| finding.cause));
     assert_eq!(causes, [Cause::ControllerIdle, Cause::NodeNotReady]);
 }
+
+#[test]
+fn slow_api_servers_prove_no_health() {
+    let mut examined = Examined::healthy();
+    for plane in PLANES {
+        let outcomes = &mut examined.node(plane).outcomes;
+        outcomes.cluster = Some(Vec::new());
+        outcomes.is_partial = true;
+    }
+    assert!(!examined.report().is_healthy());
+    examined.node("cp-2").outcomes.is_partial = false;
+    assert!(examined.report().is_healthy());
+}
+
+#[test]
+fn unknown_cause_quotes_recent_errors_once() {
+    let mut examined = Examined::healthy();
+    examined.set_not_ready("worker-1");
+    let log = [
+        "1969-12-31T23:00:00+0000 w kubelet[7]: E1231 23:00:00.1 7 a.go:1] old",
+        "1969-12-31T23:59:50+0000 w kubelet[7]: E1231 23:59:50.1 7 b.go:2] forbidden, try 1",
+        "1970-01-01T00:59:51+01:00 w kubelet[7]: E1231 23:59:51.1 7 b.go:2] forbidden, try 2",
+        "1969-12-31T23:59:52+0000 w kubelet[7]: I1231 23:59:52.1 7 c.go:3] information",
+        "1969-12-31T23:59:53+0000 w kubelet[7]: E1231 23:59:53.1 7 d.go:4] Error syncing pod",
+        "1969-12-31T23:59:54+0000 w kubelet[7]: E1231 23:59:54.1 7 e.go:5] no lease",
+    ];
+    examined.set("worker-1", "kubelet", RunState::Running, &log);
+    let expected = ["no status", "kubelet logs: no lease", "kubelet logs: forbidden, try 2"];
+    let expected = expected.map(|line| format!("worker-1: {line}"));
+    assert_eq!(examined.report().findings[0].evidence, expected);
+}
+
+#[test]
+fn rules_and_routes_count_only_for_lost_packets() {
+    let mut examined = Examined::healthy();
+    let outcomes = &mut examined.node("worker-1").outcomes;
+    outcomes.dropping_rules = vec!["-A FORWARD -j DROP".to_owned()];
+    outcomes.machine = reported(Cause::RoutesMissing, "");
+    assert_eq!(examined.findings(), [""; 0]);
+    examined.node("worker-1").dns.values_mut().for_each(|answer| *answer = DnsAnswer::Never);
+    assert_eq!(examined.findings(), ["routes-missing worker-1"]);
+    examined.node("worker-1").outcomes.machine.clear();
+    assert!(examined.report().findings[0].evidence[1].ends_with("-A FORWARD -j DROP"));
+}

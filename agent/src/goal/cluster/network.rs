@@ -66,7 +66,12 @@ async fn check_applied(
     };
     let mut drifts = Vec::from_iter(missing.iter().map(drift));
     for id in workloads_of(objects) {
-        drifts.extend(rollout::check(host, &id, written(host, objects, &id).await?).await?);
+        let edit = last_edit(host, objects, &id).await?;
+        let mut outdated = rollout::check(host, &id, edit.as_ref().map(|(time, _)| *time)).await?;
+        if let Some((drift, (time, map))) = outdated.as_mut().zip(edit) {
+            drift.found = format!("{}; ConfigMap {map} was written at {time}", drift.found);
+        }
+        drifts.extend(outdated);
     }
     Ok(Finding::from_drifts(drifts))
 }
@@ -96,7 +101,8 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, manifest: &Manifest)
         config_maps::record(host, NETWORK_RECORD, record).await?;
     }
     for id in &workloads {
-        rollout::apply(host, work, id, written(host, &objects, id).await?).await?;
+        let written = last_edit(host, &objects, id).await?.map(|(time, _)| time);
+        rollout::apply(host, work, id, written).await?;
     }
     Ok(())
 }
@@ -181,13 +187,18 @@ fn short(sha256: &str) -> String {
     format!("sha256 {}", sha256.get(..12).unwrap_or(sha256))
 }
 
-/// Returns when a ConfigMap of the manifest in the namespace of a workload was last written.
-async fn written(host: &dyn Host, objects: &[DynamicObject], id: &Id) -> Result<Option<Timestamp>> {
+/// Returns the time and the name of the manifest's last written ConfigMap in a workload's namespace.
+async fn last_edit(
+    host: &dyn Host,
+    objects: &[DynamicObject],
+    id: &Id,
+) -> Result<Option<(Timestamp, String)>> {
     let mut latest = None;
     for map in objects {
         if workload(map).is_none() && map.metadata.namespace.as_ref() == Some(&id.namespace) {
             let found = like(host, map).await?.get_opt(&map.name_any()).await?;
-            latest = latest.max(found.and_then(|map| rollout::written(&map.metadata)));
+            let written = found.and_then(|map| rollout::written(&map.metadata));
+            latest = latest.max(written.map(|time| (time, map.name_any())));
         }
     }
     Ok(latest)

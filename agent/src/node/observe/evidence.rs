@@ -8,16 +8,16 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use quorate_proto::diagnosis::{
-    Component, Disk, DnsAnswer, DnsProbes, EtcdEvidence, Evidence, Link, Malfunction, ManifestFile,
-    Outcomes, Probes, Readiness, RunState,
+    Component, Disk, DnsAnswer, DnsProbes, EtcdEvidence, Evidence, Link, ManifestFile, Probes,
+    RunState,
 };
 use quorate_proto::metrics::Histogram;
 use quorate_proto::{Divergence, plain};
 use serde_json::Value;
 
 use super::etcd::{self, EtcdMetrics, whole};
-use super::servers::{Servers, behind_endpoint, readiness};
-use super::{host_ports, identity, logs, needrestart, outcomes, package_keys, runtime, updaters};
+use super::servers::{Servers, readiness};
+use super::{logs, needrestart, outcomes, package_keys, updaters};
 use crate::host::redacted;
 use crate::host::{Command, Comparison, Host, HostError, Result, within};
 use crate::kubeadm::MANIFESTS;
@@ -36,8 +36,6 @@ const OF_PODS: [&str; 3] = ["veth", "cali", "lxc"];
 const FSYNC_WINDOW: Duration = Duration::from_secs(2);
 /// A service in a crash loop is active for a moment after each automatic restart.
 const RECOVERED_MS: u64 = 3_000;
-/// With the time for outcomes, this stays below the 9 s that the coordinator waits.
-const PROMPT_MS: u64 = 1_000;
 /// Queries at each DNS server.
 const QUERIES: usize = 4;
 /// systemd, or a mount, may hang.
@@ -47,9 +45,17 @@ const HASH_DEADLINE: Duration = Duration::from_secs(5);
 
 /// Examines the node. It takes a few seconds, and some twenty short programs.
 pub(crate) async fn examine(host: &dyn Host, probes: &Probes) -> Evidence {
-    let (mut evidence, probed) =
-        tokio::join!(of_machine(host).boxed(), probe(host, probes).boxed());
-    let Evidence {
+    let (machine, mut probed) = tokio::join!(of_machine(host).boxed(), probe(host, probes).boxed());
+    let mut missing = [machine.missing, probed.missing].concat();
+    let has_exited =
+        |found: &&Component| found.name == "kubelet" && found.state == RunState::Exited;
+    if let Some(kubelet) = machine.components.iter().find(has_exited) {
+        let damaged = or_note(Checkpoint::in_log(host, &kubelet.log).await, &mut missing);
+        probed.outcomes.machine.extend(damaged.map(Checkpoint::malfunction));
+    }
+    let Evidence { api_server, endpoint, etcd, diverged, served, ports, dns, outcomes, .. } =
+        probed;
+    Evidence {
         api_server,
         endpoint,
         etcd,
@@ -57,22 +63,14 @@ pub(crate) async fn examine(host: &dyn Host, probes: &Probes) -> Evidence {
         served,
         ports,
         dns,
-        mut outcomes,
+        outcomes,
         missing,
-        ..
-    } = probed;
-    evidence.missing.extend(missing);
-    let has_exited =
-        |found: &&Component| found.name == "kubelet" && found.state == RunState::Exited;
-    if let Some(kubelet) = evidence.components.iter().find(has_exited) {
-        let damaged = or_note(Checkpoint::in_log(host, &kubelet.log).await, &mut evidence.missing);
-        outcomes.machine.extend(damaged.map(Checkpoint::malfunction));
+        ..machine
     }
-    Evidence { api_server, endpoint, etcd, diverged, served, ports, dns, outcomes, ..evidence }
 }
 
 /// Returns a part of the evidence, or notes why it is missing.
-fn or_note<T: Default>(part: Result<T>, missing: &mut Vec<String>) -> T {
+pub(super) fn or_note<T: Default>(part: Result<T>, missing: &mut Vec<String>) -> T {
     part.unwrap_or_else(|error| {
         missing.push(redacted(&error));
         T::default()
@@ -131,22 +129,8 @@ async fn probe(host: &dyn Host, probes: &Probes) -> Evidence {
     for &port in probes.ports.iter().take(Probes::MOST) {
         ports.push(host.port_state(port).map(move |state| (port, state)));
     }
-    let (
-        (api_server, of_cluster),
-        of_runtime,
-        of_ports,
-        behind_endpoint,
-        endpoint,
-        etcd,
-        diverged,
-        served,
-        ports,
-        dns,
-    ) = tokio::join!(
-        of_api(host, servers.api_server.as_deref(), probes.dns.as_ref()).boxed(),
-        runtime::malfunctions(host).boxed(),
-        host_ports::closed(host).boxed(),
-        behind_endpoint(host, &servers).boxed(),
+    let ((api_server, outcomes), endpoint, etcd, diverged, served, ports, dns) = tokio::join!(
+        outcomes::of(host, &servers, probes.dns.as_ref(), &mut missing).boxed(),
         readiness(host, servers.endpoint.as_deref()),
         of_etcd(host, servers.etcd),
         diverged(host).boxed(),
@@ -156,13 +140,6 @@ async fn probe(host: &dyn Host, probes: &Probes) -> Evidence {
     );
     let (served, ports) = (or_note(served, &mut missing), ports.into_iter().collect());
     let diverged = or_note(diverged, &mut missing);
-    let mut outcomes = Outcomes::default();
-    outcomes.machine = or_note(of_runtime, &mut missing);
-    outcomes.machine.extend(or_note(of_ports, &mut missing));
-    outcomes.machine.extend(or_note(identity::lost(host).await, &mut missing));
-    outcomes.behind_endpoint = behind_endpoint;
-    outcomes.cluster = of_cluster
-        .map(|checks| checks.into_iter().flat_map(|found| or_note(found, &mut missing)).collect());
     Evidence {
         api_server,
         endpoint,
@@ -175,24 +152,6 @@ async fn probe(host: &dyn Host, probes: &Probes) -> Evidence {
         missing,
         ..Evidence::default()
     }
-}
-
-/// Returns the readiness of the node's API server and, if it is ready, what the cluster fails to do.
-async fn of_api(
-    host: &dyn Host,
-    server: Option<&str>,
-    dns: Option<&DnsProbes>,
-) -> (Option<Readiness>, Option<Vec<Result<Vec<Malfunction>>>>) {
-    let readiness = readiness(host, server).await;
-    if readiness.as_ref().is_none_or(|readiness| readiness.problem.is_some()) {
-        return (readiness, None);
-    }
-    // After a slow answer, further requests could cost all evidence its deadline.
-    if readiness.as_ref().is_some_and(|readiness| readiness.took_ms > PROMPT_MS) {
-        let why = "the API server is too slow to show whether pods are admitted and started";
-        return (readiness, Some(vec![Err(HostError::WaitTimeout(why.to_owned()))]));
-    }
-    (readiness, Some(outcomes::malfunctions(host, dns).await))
 }
 
 /// Compares the hashes of all members if the node's own one leads, so that each is read once.

@@ -11,6 +11,7 @@ mod needrestart;
 mod objects;
 mod outcomes;
 mod package_keys;
+mod packets;
 mod runtime;
 mod servers;
 #[cfg(test)]

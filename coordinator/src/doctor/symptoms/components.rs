@@ -3,6 +3,7 @@
 use quorate_proto::diagnosis::{Cause, Component, Evidence, RunState};
 
 use crate::doctor::Cluster;
+use crate::doctor::log_line::LogLine;
 use crate::doctor::symptom::Confidence::{High, Medium};
 use crate::doctor::symptom::{Part, Symptom};
 use crate::spec::{ClusterSpec, NodeSpec, Role};
@@ -107,14 +108,6 @@ pub(super) fn in_log<'a>(
     })
 }
 
-/// Returns a line of a log without what the journal, the runtime and klog put before it.
 fn quoted(line: &str) -> String {
-    let after = |line: &'_ str, end: &str| line.split_once(end).map_or(line, |it| it.1).to_owned();
-    let of_pod = line.contains(" stderr F ") || line.contains(" stdout F ");
-    let message = after(line, if of_pod { " F " } else { "]: " });
-    let is_klog = message
-        .split(' ')
-        .take_while(|it| !it.starts_with('"'))
-        .any(|it| it.contains(".go:") && it.ends_with(']'));
-    format!("its log has: {}", if is_klog { after(&message, "] ") } else { message })
+    format!("its log has: {}", LogLine::of(line).message)
 }

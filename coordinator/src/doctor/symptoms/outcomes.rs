@@ -6,6 +6,24 @@ use crate::doctor::symptom::Confidence::{High, Low, Medium};
 use crate::doctor::symptom::{Part, Symptom};
 use crate::doctor::{BOOT_MS, Cluster};
 
+/// Messages about sandboxes, each with the work of a person.
+const HINTS: [(&str, &str); 3] = [
+    (
+        "already has an IP address different from",
+        "the bridge has a previous pod subnet: run `quorate node drain NODE`, reboot the node, then \
+         run `quorate node uncordon NODE`",
+    ),
+    (
+        "no IP addresses available in range set",
+        "run `quorate node drain NODE`, stop the node's kubelet, move its reservations in \
+         /var/lib/cni/networks away, reboot it, then run `quorate node uncordon NODE`",
+    ),
+    (
+        "resolv.conf: no such file",
+        "restore that file on the node, or start the resolver that writes it",
+    ),
+];
+
 /// `found` has to have the symptoms of components and pods already.
 pub(super) fn add(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
     of_machines(cluster, found);
@@ -23,10 +41,13 @@ fn identity(malfunction: &Malfunction) -> (&str, &str, Option<&str>) {
 
 fn of_machines(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
     for (node, evidence) in cluster.joined() {
-        let is_foreign = |symptom: &Symptom| {
-            symptom.cause == Cause::CniForeign && symptom.node.as_ref() == Some(&node.name)
-        };
-        let has_foreign_network = found.iter().any(is_foreign);
+        let own = found.iter().filter(|symptom| symptom.node.as_ref() == Some(&node.name));
+        let own =
+            own.filter(|symptom| (Part::Containerd..=Part::PodNetwork).contains(&symptom.part));
+        let causes = Vec::from_iter(own.map(|symptom| symptom.cause));
+        let has_foreign_network = causes.contains(&Cause::CniForeign);
+        // A network plugin that does not run, or does not reach the API, adds no routes.
+        let is_blocked = causes == [Cause::PodNetworkBlocked];
         let is_not_ready =
             cluster.object(node.name.as_str()).is_some_and(|object| object.not_ready.is_some());
         let kubelet = evidence.components.iter().find(|component| component.name == "kubelet");
@@ -46,6 +67,8 @@ fn of_machines(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
                 Some(cause @ (Cause::CheckpointDamaged | Cause::PinningDamaged)) => {
                     (cause, Part::Kubelet, High)
                 }
+                // The only node of a cluster needs none.
+                Some(cause @ Cause::RoutesMissing) if is_blocked => (cause, Part::PodNetwork, High),
                 Some(cause @ Cause::IdentityIncomplete) => (cause, Part::Agent, High),
                 Some(cause @ Cause::HostPortClosed) => (cause, Part::Addons, High),
                 _ => continue,
@@ -88,5 +111,14 @@ fn of_cluster(cluster: Cluster<'_>, malfunction: &Malfunction) -> Option<Symptom
     let is_ready =
         cluster.object(node.name.as_str()).is_none_or(|object| object.not_ready.is_none());
     let confidence = if cause == Cause::LogsUnavailable { Low } else { Medium };
-    (is_ready && !is_booting).then(|| symptom(Part::Node, confidence).on(&node.name))
+    (is_ready && !is_booting).then(|| by_message(symptom(Part::Node, confidence)).on(&node.name))
+}
+
+/// Gives a failed sandbox the cause or the hint that its message shows.
+fn by_message(symptom: Symptom) -> Symptom {
+    if symptom.evidence.contains("flannel/subnet.env: no such file") {
+        return Symptom { cause: Cause::CniMissing, ..symptom };
+    }
+    let hint = HINTS.iter().find(|(text, _)| symptom.evidence.contains(text));
+    Symptom { remedy: hint.map(|(_, hint)| (*hint).to_owned()), ..symptom }
 }

@@ -67,7 +67,7 @@
   fault: a node's firewall blocks forwarded packets
   source: flannel-io/flannel#2055
   words: [forward chain, chain forward, -A FORWARD, forwarded packets, forwarded traffic, hook forward]
-  must_name_cause: false
+  must_name_cause: true
   provoke: |
     start_tenant
     tenant_answers
@@ -122,7 +122,7 @@
   fault: a kubelet starts without its client certificate
   source: kubernetes/kubernetes#53288
   words: [kubelet-client, client certificate, "kubelet's certificate", certificate of the kubelet]
-  must_name_cause: false
+  must_name_cause: true
   provoke: |
     on_node 'mkdir /root/kept.d; mv /var/lib/kubelet/pki/kubelet-client-* /root/kept.d'
     restart kubelet
@@ -135,7 +135,7 @@
   fault: a node's host name has changed
   source: ionos-cloud/cluster-api-provider-proxmox#289
   words: [hostname, host name, host-name, vm-4711]
-  must_name_cause: false
+  must_name_cause: true
   # As in the report, the kubelet takes its name from the host.
   provoke: |
     keep_file /var/lib/kubelet/kubeadm-flags.env
@@ -165,7 +165,7 @@
   fault: CoreDNS may not list EndpointSlices
   source: coredns/coredns#5495
   words: ["system:coredns", ClusterRole, forbidden, RBAC]
-  must_name_cause: false
+  must_name_cause: true
   provoke: |
     edit_object default clusterrole/system:coredns '.rules |= map(select(.apiGroups != ["discovery.k8s.io"]))'
     replace_dns
@@ -179,7 +179,7 @@
   fault: a restart of the network has removed flannel's routes
   source: flannel-io/flannel#1070
   words: [flannel.1, missing route, route is missing, routes are missing, has no route, routes-missing, route-missing]
-  must_name_cause: false
+  must_name_cause: true
   provoke: |
     start_tenant
     tenant_answers
@@ -209,7 +209,7 @@
   fault: flannel's network does not contain the nodes' pod subnets
   source: flannel-io/flannel#1983
   words: [10.244.128.0, net-conf.json, kube-flannel-cfg, flannel net config]
-  must_name_cause: false
+  must_name_cause: true
   provoke: |
     edit_object kube-flannel configmap/kube-flannel-cfg '.data["net-conf.json"] |= sub("10.244.0.0/16"; "10.244.128.0/17")'
     replace_pod kube-flannel app=flannel

@@ -1,5 +1,7 @@
 //! Whether the API admits pods.
 
+use std::time::Duration;
+
 use k8s_openapi::api::admissionregistration::v1::{
     MutatingWebhookConfiguration, RuleWithOperations, ValidatingWebhookConfiguration,
     WebhookClientConfig,
@@ -9,13 +11,14 @@ use kube::ResourceExt as _;
 use kube::api::{ListParams, PostParams};
 use quorate_proto::diagnosis::{Cause, Malfunction};
 
-use super::READING;
 use crate::host::{Host, HostError, Result, within};
 use crate::kubernetes::events::quoted;
 use crate::kubernetes::{SYSTEM, all, list, namespaced, probe};
 
+const READING: Duration = Duration::from_secs(5);
+
 /// Finds a webhook that keeps pods out because it cannot be called. One that rejects a pod works.
-pub(super) async fn dead_webhooks(host: &dyn Host) -> Result<Vec<Malfunction>> {
+pub(super) async fn dead_webhooks(host: &dyn Host, is_api_slow: bool) -> Result<Vec<Malfunction>> {
     let webhooks = webhooks(host).await?;
     let dry_run = PostParams { dry_run: true, ..PostParams::default() };
     // Many webhooks leave kube-system out.
@@ -29,6 +32,10 @@ pub(super) async fn dead_webhooks(host: &dyn Host) -> Result<Vec<Malfunction>> {
                     (quoted(&status.message), failed.collect())
                 }
                 Some(_) => continue,
+                None if is_api_slow => {
+                    let why = "whether pods are admitted, as the API server is slow";
+                    return Err(HostError::WaitTimeout(why.to_owned()));
+                }
                 // Its timeout would have let the pod pass, so the others may be healthy.
                 None if webhooks
                     .iter()

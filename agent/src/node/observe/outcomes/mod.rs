@@ -1,4 +1,4 @@
-//! Whether the cluster does its job, as far as its API shows. All requests are reads or dry runs.
+//! Whether the cluster does its job, and the node its part. All requests are reads or dry runs.
 
 mod admission;
 mod kubelets;
@@ -14,42 +14,103 @@ use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::kube_aggregator::pkg::apis::apiregistration::v1::APIService;
 use kube::ResourceExt as _;
 use kube::api::ListParams;
-use quorate_proto::diagnosis::{Cause, DnsProbes, Malfunction};
+use quorate_proto::diagnosis::{Cause, DnsProbes, Malfunction, Outcomes, Readiness};
 
+use super::evidence::or_note;
+use super::servers::{Servers, behind_endpoint, readiness};
+use super::{host_ports, identity, packets, runtime};
 use crate::host::{Host, HostError, Result, within};
 use crate::kubeadm::manifest;
 use crate::kubernetes::events::quoted;
 use crate::kubernetes::{SYSTEM, all, list, namespaced};
 
-const READING: Duration = Duration::from_secs(5);
 /// The coordinator waits 9 s for all evidence, and the API server 10 s for a webhook.
-const LONGEST: Duration = Duration::from_secs(7);
+const ALL: Duration = Duration::from_millis(7_500);
+/// With a slower /readyz, a late admission does not show that a webhook hangs.
+const PROMPT: Duration = Duration::from_secs(1);
 /// A leader renews its Lease every 2 s, and loses it after 15 s.
 const LEADERLESS_S: i64 = 90;
 
-/// Returns the result of each check. One that hangs does not hide the others.
-pub(super) async fn malfunctions(
+/// Returns the readiness of the node's API server, and the work that the node and its cluster fail to
+/// do. `missing` receives what could not be examined.
+pub(super) async fn of(
+    host: &dyn Host,
+    servers: &Servers,
+    dns: Option<&DnsProbes>,
+    missing: &mut Vec<String>,
+) -> (Option<Readiness>, Outcomes) {
+    let of_api = async {
+        let readiness = readiness(host, servers.api_server.as_deref()).await;
+        let Some(Readiness { problem: None, took_ms }) = readiness else {
+            return (readiness, Outcomes::default());
+        };
+        (readiness, of_cluster(host, dns, Duration::from_millis(took_ms), missing).await)
+    };
+    let ((readiness, mut outcomes), of_runtime, of_ports, routes, rules, server) = tokio::join!(
+        of_api.boxed(),
+        runtime::malfunctions(host).boxed(),
+        host_ports::closed(host).boxed(),
+        packets::missing_routes(host).boxed(),
+        packets::dropping_rules(host).boxed(),
+        behind_endpoint(host, servers).boxed(),
+    );
+    outcomes.machine = or_note(of_runtime, missing);
+    outcomes.machine.extend(or_note(of_ports, missing));
+    outcomes.machine.extend(or_note(identity::lost(host).await, missing));
+    outcomes.machine.extend(routes);
+    outcomes.dropping_rules = rules;
+    outcomes.behind_endpoint = server;
+    (readiness, outcomes)
+}
+
+/// Runs the checks of the cluster. One that hangs does not hide the others.
+async fn of_cluster(
     host: &dyn Host,
     dns: Option<&DnsProbes>,
-) -> Vec<Result<Vec<Malfunction>>> {
+    latency: Duration,
+    missing: &mut Vec<String>,
+) -> Outcomes {
     let now_s = host.clock_s().await;
+    let deadline = ALL.saturating_sub(latency);
     let checks = [
-        ("the admission of a pod", LONGEST, admission::dead_webhooks(host).boxed()),
-        ("the list of APIServices", READING, discovery(host).boxed()),
-        ("the Leases of the controllers", READING, leaders(host, now_s).boxed()),
-        ("the list of pending pods", READING, sandboxes::failing(host, now_s).boxed()),
-        ("the list of system workloads", READING, workloads::rejected(host).boxed()),
-        ("a call of the kubelets", LONGEST, kubelets::unreachable(host).boxed()),
-        ("a query for an outside name", LONGEST, names::unresolved(host, dns).boxed()),
+        (
+            "the admission of a pod",
+            Awaits::Others,
+            admission::dead_webhooks(host, latency > PROMPT).boxed(),
+        ),
+        ("the list of APIServices", Awaits::Api, discovery(host).boxed()),
+        ("the Leases of the controllers", Awaits::Api, leaders(host, now_s).boxed()),
+        ("the list of pending pods", Awaits::Api, sandboxes::failing(host, now_s).boxed()),
+        ("the list of system workloads", Awaits::Api, workloads::rejected(host).boxed()),
+        ("a call of the kubelets", Awaits::Others, kubelets::unreachable(host).boxed()),
+        ("a query for an outside name", Awaits::Others, names::unresolved(host, dns).boxed()),
     ];
     let mut bounded = Vec::new();
-    for (what, deadline, check) in checks {
-        let late = move || {
-            HostError::WaitTimeout(format!("{what} took more than {} s", deadline.as_secs()))
-        };
-        bounded.push(within(host, deadline, check).map(move |result| result.ok_or_else(late)?));
+    for (what, awaits, check) in checks {
+        let late =
+            HostError::WaitTimeout(format!("{what} took more than {} s", deadline.as_secs()));
+        bounded.push(
+            within(host, deadline, check).map(move |result| (result.unwrap_or(Err(late)), awaits)),
+        );
     }
-    join_all(bounded).await
+    let mut outcomes = Outcomes::default();
+    let mut found = Vec::new();
+    for (result, awaits) in join_all(bounded).await {
+        let is_unanswered =
+            matches!(result, Err(HostError::WaitTimeout(_) | HostError::Unreachable { .. }));
+        outcomes.is_partial |= is_unanswered && awaits == Awaits::Api;
+        found.extend(or_note(result, missing));
+    }
+    outcomes.cluster = Some(found);
+    outcomes
+}
+
+/// The servers that can delay a check.
+#[derive(Clone, Copy, PartialEq)]
+enum Awaits {
+    Api,
+    /// Also webhooks, kubelets or upstream name servers.
+    Others,
 }
 
 async fn discovery(host: &dyn Host) -> Result<Vec<Malfunction>> {
