@@ -8,6 +8,7 @@ use super::{Command, Host, HostError, Result, shared};
 
 /// systemd's own timeout for the start of a service is 90 s.
 const DEADLINE: Duration = Duration::from_secs(100);
+const ENABLED: &str = "UnitFileState=enabled";
 
 /// The units that the checks of most nodes read. One query returns all of them.
 const USUAL: [&str; 7] = [
@@ -60,7 +61,26 @@ async fn properties(host: &dyn Host, unit: &str) -> Result<String> {
     let shown = shared::once(command.line(), host.output_of(&command)).await?;
     // systemctl keeps the order of its arguments, and also prints a unit that does not exist.
     let own = shown.split("\n\n").nth(position.unwrap_or_default()).map(str::to_owned);
-    own.ok_or_else(|| HostError::unreachable("systemd", format!("its answer lacks {unit}")))
+    let own =
+        own.ok_or_else(|| HostError::unreachable("systemd", format!("its answer lacks {unit}")))?;
+    if own.lines().any(|line| line == ENABLED) && has_lost_link(host, unit).await? {
+        return Ok(own.replace(ENABLED, "UnitFileState=disabled"));
+    }
+    Ok(own)
+}
+
+/// Returns whether the link that enables a unit is gone. `show` notices that only after a reload.
+async fn has_lost_link(host: &dyn Host, unit: &str) -> Result<bool> {
+    let mut links = Vec::new();
+    for target in ["multi-user", "timers"] {
+        links.extend(host.list(&format!("/etc/systemd/system/{target}.target.wants")).await?);
+    }
+    // The usual case needs no further program.
+    if links.is_empty() || links.iter().any(|link| link == unit) {
+        return Ok(false);
+    }
+    let state = host.run(&Command::new("systemctl", &["is-enabled", "--", unit])).await?.stdout;
+    Ok(state.trim() == "disabled")
 }
 
 /// The state of a service, from `systemctl show`.
