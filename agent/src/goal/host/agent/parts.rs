@@ -27,6 +27,7 @@ macro_rules! packaged {
 const FRONT_END: Part = packaged!("quorate-agent.service");
 const EXECUTOR: Part = packaged!("quorate-executor.service");
 const FENCE: Part = packaged!("quorate-fence.service");
+const USERS: Part = packaged!("/usr/lib/sysusers.d/quorate-agent.conf", "quorate-agent.sysusers");
 const OF_ALL_NODES: [Part; 8] = [
     (PROGRAM, None),
     FRONT_END,
@@ -34,7 +35,7 @@ const OF_ALL_NODES: [Part; 8] = [
     packaged!("quorate-executor.socket"),
     packaged!("quorate-backup.service"),
     packaged!("quorate-backup.timer"),
-    packaged!("/usr/lib/sysusers.d/quorate-agent.conf", "quorate-agent.sysusers"),
+    USERS,
     packaged!("/usr/lib/tmpfiles.d/quorate-agent.conf", "quorate-agent.tmpfiles"),
 ];
 
@@ -65,8 +66,7 @@ pub(in crate::goal::host) async fn restore(
 async fn lost(host: &dyn Host, fences: bool) -> Result<Vec<Part>> {
     let mut directories = Directories::default();
     let mut lost = Vec::new();
-    // An agent that was installed by hand has its files elsewhere.
-    if !directories.has(host, FRONT_END.0).await? && !directories.has(host, EXECUTOR.0).await? {
+    if !is_packaged(host, &mut directories).await? {
         return Ok(lost);
     }
     for part in [OF_ALL_NODES.as_slice(), fences.then_some(FENCE).as_slice()].concat() {
@@ -75,6 +75,14 @@ async fn lost(host: &dyn Host, fences: bool) -> Result<Vec<Part>> {
         }
     }
     Ok(lost)
+}
+
+/// An agent that was installed by hand has its units elsewhere.
+async fn is_packaged(host: &dyn Host, directories: &mut Directories) -> Result<bool> {
+    Ok(directories.has(host, FRONT_END.0).await?
+        || directories.has(host, EXECUTOR.0).await?
+        || (directories.has(host, USERS.0).await?
+            && !directories.has(host, "/etc/systemd/system/quorate-agent.service").await?))
 }
 
 /// Returns the path at which the kernel keeps the executor's program, also after its deletion.
