@@ -40,7 +40,7 @@ pub(super) async fn check(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
             return Ok(refused);
         }
         let found = addon.drifts(&id);
-        if found.is_empty() && id == Id::kube_proxy() {
+        if found.is_empty() {
             drifts.extend(rollout::check(host, &id, written(host, &id).await?).await?);
         }
         drifts.extend(found);
@@ -54,10 +54,7 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> 
             phase::init(host, work, node, &format!("addon {}", id.name)).await?;
         }
         Addon::read(host, node, &id).await?.write(host, work, &id).await?;
-        // CoreDNS reloads its configuration, and its Deployment replaces its pods.
-        if id == Id::kube_proxy() {
-            rollout::apply(host, work, &id, written(host, &id).await?).await?;
-        }
+        rollout::apply(host, work, &id, written(host, &id).await?).await?;
     }
     Ok(())
 }
@@ -90,6 +87,10 @@ async fn is_new(host: &dyn Host, id: &Id) -> Result<bool> {
 }
 
 async fn written(host: &dyn Host, id: &Id) -> Result<Option<Timestamp>> {
+    // CoreDNS reloads its configuration.
+    if *id == Id::coredns() {
+        return Ok(None);
+    }
     Ok(config_maps::get(host, &id.name).await?.and_then(|map| rollout::written(&map.metadata)))
 }
 

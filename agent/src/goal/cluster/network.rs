@@ -60,8 +60,8 @@ async fn check_applied(
         return Ok(Finding::Refused { why });
     }
     let drift = |id: &ObjectId| Drift {
-        // The pods restart for a ConfigMap that is newer than they are.
-        in_use: has_pods && id.kind == "ConfigMap",
+        // The pods restart for these if they are newer.
+        in_use: has_pods && ["ConfigMap", "ServiceAccount"].contains(&id.kind.as_str()),
         ..Drift::new(id.to_string(), "missing", "present")
     };
     let mut drifts = Vec::from_iter(missing.iter().map(drift));

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Pod, ServiceAccount};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ManagedFieldsEntry, OwnerReference};
 use kube::ResourceExt as _;
 use kube::api::{ListParams, ObjectMeta, PostParams};
@@ -31,6 +31,8 @@ const TIMEOUT: Duration = Duration::from_secs(180);
 const STABLE_AFTER: Duration = Duration::from_secs(3);
 /// How often new pods may fail after they were ready, before any further one is replaced.
 const MAX_RELAPSES: usize = 5;
+/// The kubelet renews the token of a pod within this time.
+const TOKEN_S: i64 = 3_600;
 
 /// Returns when the data of a ConfigMap were written. Labels and annotations do not count.
 pub(super) fn written(config_map: &ObjectMeta) -> Option<Timestamp> {
@@ -42,7 +44,8 @@ pub(super) fn written(config_map: &ObjectMeta) -> Option<Timestamp> {
     managers.filter_map(|manager| Some(manager.time.as_ref()?.0)).max()
 }
 
-/// Returns the difference if pods have an older template, or started before `written`.
+/// Returns the difference if pods have an older template, or started before `written`, or have the
+/// token of a deleted ServiceAccount.
 pub(super) async fn check(
     host: &dyn Host,
     id: &Id,
@@ -65,7 +68,8 @@ pub(super) async fn apply(
     if first.strategy == Strategy::OfController && !first.is_rolling() {
         require_admission(host, id).await?;
         // As `kubectl rollout restart`, and a repetition changes nothing.
-        let restart = json!({"quorate.dev/configured-at": written.map(|time| time.to_string())});
+        let restart =
+            json!({"quorate.dev/configured-at": first.written.map(|time| time.to_string())});
         id.patch(host, json!({"spec": {"template": {"metadata": {"annotations": restart}}}}))
             .await?;
     }
@@ -132,11 +136,26 @@ pub(super) async fn require_admission(host: &dyn Host, id: &Id) -> Result<()> {
     }
 }
 
+/// Returns when the ServiceAccount of a workload was created, if that was recently and after the
+/// workload. The API rejects the tokens of older pods, which have the previous account's UID.
+async fn new_account(host: &dyn Host, id: &Id, workload: &Workload) -> Result<Option<Timestamp>> {
+    let pod = workload.template.spec.as_ref();
+    let Some(name) = pod.and_then(|pod| pod.service_account_name.as_ref()) else { return Ok(None) };
+    let accounts = namespaced::<ServiceAccount>(host, &id.namespace).await?;
+    let created = accounts.get_opt(name).await?.and_then(|account| account.creation_timestamp());
+    let created =
+        created.filter(|created| Some(created) > workload.metadata.creation_timestamp.as_ref());
+    let now_s = host.clock_s().await;
+    Ok(created.map(|created| created.0).filter(|created| now_s - created.as_second() < TOKEN_S))
+}
+
 /// The pods of a workload at one moment.
 struct Rollout {
     strategy: Strategy,
     stable_after: Duration,
     selection: ListParams,
+    /// Pods that have started earlier are outdated.
+    written: Option<Timestamp>,
     /// The controller has not finished with the current template.
     is_updating: bool,
     /// The number of pods that the controller has not created.
@@ -164,6 +183,7 @@ impl Rollout {
         let selector = Selector::try_from(workload.selector.clone()).ok();
         let Some(selector) = selector.filter(|it| !it.selects_all()) else { return Ok(None) };
         let selection = ListParams::default().labels_from(&selector);
+        let written = written.max(new_account(host, id, &workload).await?);
         let mut created = 0;
         let member = |pod: Pod| {
             // Ended pods count: those of a node that was shut down are not replaced.
@@ -181,6 +201,7 @@ impl Rollout {
             strategy: workload.strategy,
             stable_after: STABLE_AFTER.max(Duration::from_secs(workload.min_ready_s.into())),
             selection,
+            written,
             is_updating: !workload.is_observed || workload.updated < workload.desired,
             missing: workload.desired.saturating_sub(created),
             lost: created - pods.len(),

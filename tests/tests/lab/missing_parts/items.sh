@@ -121,7 +121,15 @@ restore_file() {
 
 in_namespace() { kubectl --namespace "${1/#-/default}" "${@:2}"; }
 copy_of() { echo "$KEPT/$1_${2//\//_}.json"; }
-exists_object() { in_namespace "$1" get "$2" -o name; }
+with_account() { in_namespace "$1" "${@:3}" pods --field-selector "spec.serviceAccountName=${2#*/}"; }
+
+# An account has only returned with its pods, whose tokens are bound to its UID.
+exists_object() {
+    local created
+    created=$(in_namespace "$1" get "$2" -o 'jsonpath={.metadata.creationTimestamp}') || return
+    [[ $2 != serviceaccount/* ]] || with_account "$@" get -o json |
+        jq -e --arg created "$created" 'all(.items[].metadata; .deletionTimestamp or .creationTimestamp >= $created)'
+}
 
 keep_object() {
     in_namespace "$1" get "$2" -o json --show-managed-fields |
@@ -142,15 +150,14 @@ remove_object() {
     in_namespace "$1" delete "$2" --cascade="$cascade" --timeout=120s
 }
 
-recreate() { exists_object "$@" 2>/dev/null || kubectl create -f "$(copy_of "$@")"; }
+recreate() { in_namespace "$1" get "$2" -o name 2>/dev/null || kubectl create -f "$(copy_of "$@")"; }
 
 restore_object() {
     local name
     recreate "$@"
     case $2 in
     namespace/*) while read -r name; do recreate "${2#*/}" "$name"; done <"$KEPT/content" ;;
-    # The tokens of running pods are bound to the UID of the deleted account.
-    serviceaccount/*) in_namespace "$1" delete pod --field-selector "spec.serviceAccountName=${2#*/}" --grace-period=1 --timeout=60s ;;
+    serviceaccount/*) exists_object "$@" || with_account "$@" delete --grace-period=1 --timeout=60s ;;
     esac
 }
 

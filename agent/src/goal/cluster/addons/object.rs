@@ -68,7 +68,12 @@ impl Object {
     pub(super) fn drifts(&self) -> Vec<Drift> {
         match &self.existing {
             Some((_, merged)) => merged.drifts(&self.title).map(Drift::in_use).collect(),
-            None => vec![Drift::new(&self.title, "missing", "present")],
+            None => vec![Drift {
+                // The pods restart for a new one.
+                in_use: self.title.starts_with("ServiceAccount ")
+                    || self.title == "ConfigMap kube-proxy",
+                ..Drift::new(&self.title, "missing", "present")
+            }],
         }
     }
 
