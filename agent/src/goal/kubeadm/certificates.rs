@@ -178,8 +178,13 @@ async fn flaws(host: &dyn Host, node: &KubeNode) -> Result<Vec<Flaw>> {
             Some(cross) => Some(cross.clone()),
             None => host.read(&format!("{PKI}/{}.crt", leaf.authority)).await?,
         };
+        let lack = if certificate.is_some() {
+            format!("without {}.key", leaf.name)
+        } else {
+            "missing".to_owned()
+        };
         let (Some(certificate), Some(key)) = (certificate, key.filter(|key| is_pem(key))) else {
-            flaws.push(Flaw { leaf, text: "missing".to_owned(), expires: false });
+            flaws.push(Flaw { leaf, text: lack, expires: false });
             continue;
         };
         let wanted = pki::Wanted {
