@@ -1,12 +1,14 @@
 //! Every procedure of day 2 on a cluster with tenants, under an observer.
 
 use std::process::Output;
+use std::time::Duration;
 
 use quorate_tests::lab::{FIRST, NEXT_MINOR, text};
 
 use crate::cluster::{Cluster, WORKERS};
 use crate::observer::observe;
 use crate::parts::{Part, selected};
+use crate::reports::await_findings;
 
 const PARTS: [Part; 7] = [
     ("registration", deleted_node_returns),
@@ -26,8 +28,15 @@ fn tenants_are_not_harmed_by_any_procedure() {
     let play = selected(PARTS);
     let cluster = Cluster::continued(Cluster::lived_in);
     play(&cluster);
+    has_no_false_alarm(&cluster);
     cluster.must(&["verify"]);
     cluster.has_edits();
+}
+
+/// doctor names the broken add-on that the tenants have in kube-system, and nothing else.
+fn has_no_false_alarm(cluster: &Cluster) {
+    let findings = await_findings(cluster, &[], Duration::ZERO);
+    assert!(matches!(&findings[..], [only] if only.to_string().contains("kube-system/broken-")));
 }
 
 /// Runs a command under the observer, and returns its output.

@@ -143,6 +143,7 @@ fn expect(cluster: &Cluster, object: &str, path: &str, wanted: &str) {
 }
 
 fn cluster_is_hardened(cluster: &Cluster) {
+    assert!(cluster.must(&["doctor", "--probe"]).contains("a pod has started on 5 of 5"));
     for node in CONTROL_PLANES {
         let arguments = cluster.arguments(node, "kube-apiserver");
         for flag in
