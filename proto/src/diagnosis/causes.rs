@@ -708,4 +708,35 @@ table! {
             "delete the pod of the network plugin on this node, whose successor adds them again; \
              a restart of systemd-networkd or NetworkManager can remove routes of other programs")
             .repaired(&[RestartNetwork]);
+    ServiceRouteMissing "service-route-missing"
+        => row("the node has no route for the addresses of Services",
+            "give it a default route, or one for the Service subnet: the kernel needs it before \
+             kube-proxy translates an address")
+            .manual(NETWORK);
+    PodResolverDown "pod-resolver-down"
+        => row("the name server that the kubelet gives to pods does not answer",
+            "start that server, or correct the setting, usually in /etc/default/kubelet, \
+             /etc/sysconfig/kubelet or cluster.yaml; pods keep the address of their start")
+            .manual(INTENDED);
+    DnsNotSelected "dns-not-selected"
+        => row("the Service kube-dns selects no pod",
+            "set its selector to `k8s-app: kube-dns` with `kubectl -n kube-system edit service \
+             kube-dns`")
+            .severity(Critical)
+            .manual(INTENDED);
+    NamespaceStuck "namespace-stuck"
+        => row("the namespace {} cannot be deleted, because a webhook does not answer",
+            "start the webhook that the message names, or install its operator again; the deletion \
+             then continues")
+            .manual(OF_OTHERS);
+    StartupTaintLeft "startup-taint-left"
+        => row("no ordinary pod is scheduled on the node, which still has the taint {}",
+            "install or repair the cloud controller manager or the network plugin, which removes \
+             that taint")
+            .manual(OF_OTHERS);
+    SharedKeysDiffer "shared-keys-differ"
+        => row("the control planes have different files {}, so some API servers reject valid clients",
+            "keep a copy of it and its key, copy both from a control plane that works, and restart \
+             this one with `quorate node maintain NODE --reboot`")
+            .manual(INTENDED);
 }

@@ -75,7 +75,14 @@ impl Cause {
 
     /// Returns whether it is about an object of others, which by itself fails no run.
     pub fn is_of_others(self) -> bool {
-        matches!(self, Self::WebhookDown | Self::ApiServiceDown | Self::HostPortClosed)
+        matches!(
+            self,
+            Self::WebhookDown
+                | Self::ApiServiceDown
+                | Self::HostPortClosed
+                | Self::NamespaceStuck
+                | Self::StartupTaintLeft
+        )
     }
 
     /// Returns whether it ends a component at its start. The lines of others may be old, or effects.

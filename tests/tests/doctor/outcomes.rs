@@ -112,3 +112,33 @@ fn rules_and_routes_count_only_for_lost_packets() {
     examined.node("worker-1").outcomes.machine.clear();
     assert!(examined.report().findings[0].evidence[1].ends_with("-A FORWARD -j DROP"));
 }
+
+#[test]
+fn only_a_taint_of_the_start_is_a_finding() {
+    let mut examined = Examined::healthy();
+    let nodes = &mut examined.gathered.objects.as_mut().unwrap().nodes;
+    nodes[0].taints = vec!["node.cloudprovider.kubernetes.io/uninitialized".to_owned()];
+    nodes[1].taints = vec!["dedicated".to_owned()];
+    assert_eq!(examined.findings(), ["startup-taint-left cp-1"]);
+    facts_mut(&mut examined.gathered.survey.observed, "cp-1").machine.up_ms = 30_000;
+    assert_eq!(examined.findings(), [""; 0], "it is booting");
+}
+
+#[test]
+fn control_plane_with_another_key_is_named() {
+    let mut examined = Examined::healthy();
+    for (plane, digest) in PLANES.into_iter().zip(["a", "b", "a"]) {
+        examined.node(plane).outcomes.shared_keys.insert("sa.pub".to_owned(), digest.to_owned());
+    }
+    assert_eq!(examined.findings(), ["shared-keys-differ cp-2"]);
+}
+
+#[test]
+fn empty_service_explains_all_nodes_without_dns() {
+    let mut examined = Examined::healthy();
+    for node in PLANES {
+        examined.node(node).dns.insert(DNS_SERVICE.into(), DnsAnswer::Never);
+        examined.node(node).outcomes.cluster = Some(reported(Cause::DnsNotSelected, ""));
+    }
+    assert_eq!(examined.findings(), ["dns-not-selected"]);
+}

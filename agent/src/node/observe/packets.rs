@@ -1,10 +1,10 @@
-//! The state of the node that can explain lost packets: its firewall rules, and its routes to pods.
+//! The state of the node that can explain lost packets: its firewall rules, and its routes.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_proto::diagnosis::{Cause, Malfunction};
+use quorate_proto::diagnosis::{Cause, DnsProbes, Malfunction};
 
 use crate::host::{Command, Host};
 use crate::kubernetes::events::quoted;
@@ -67,6 +67,18 @@ pub(super) async fn missing_routes(host: &dyn Host) -> Option<Malfunction> {
     let message = quoted(&format!("`ip route show root {network}` lists only its own pods"));
     (routes(host, network).await? == own)
         .then(|| Malfunction::new(Cause::RoutesMissing, "", message))
+}
+
+/// Reports a node without a route to the Service of DNS, which is the last server of the probes.
+pub(super) async fn missing_service_route(
+    host: &dyn Host,
+    probes: Option<&DnsProbes>,
+) -> Option<Malfunction> {
+    let service = probes?.servers.last()?.to_string();
+    let get = Command::new("ip", &["route", "get", &service]).within(DEADLINE);
+    let error = host.run(&get).await.ok()?.stderr;
+    let message = format!("`ip route get {service}` prints: {}", quoted(error.trim()));
+    error.contains("unreachable").then(|| Malfunction::new(Cause::ServiceRouteMissing, "", message))
 }
 
 async fn routes(host: &dyn Host, subnet: &str) -> Option<String> {

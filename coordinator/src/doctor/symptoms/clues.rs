@@ -15,8 +15,10 @@ use crate::spec::first_few;
 const LINES: usize = 3;
 /// Clients repeat a failed request within a minute.
 const RECENT_S: i64 = 120;
-/// A healthy kubelet logs these, unless they are about a pod of the system.
-const USUAL: [&str; 9] = [
+/// A healthy kubelet or kube-proxy logs these, unless they are about a pod of the system.
+const USUAL: [&str; 11] = [
+    "Error removing ipset",
+    "Could not get ipvs family",
     "Nameserver limits exceeded",
     "Error syncing pod",
     "PullImage from image service",
@@ -84,7 +86,8 @@ fn errors<'a>(
     evidence: &'a Evidence,
     now_s: i64,
 ) -> Vec<(&'a str, LogLine<'a>)> {
-    if symptom.confidence == Confidence::High {
+    // The kubelet would only repeat the message of a sandbox.
+    if symptom.confidence == Confidence::High || symptom.evidence.contains("pod sandbox") {
         return Vec::new();
     }
     let is_responsible = |name: &str| {

@@ -1,10 +1,11 @@
 //! Work that the cluster does not do, whether or not a cause is known.
 
-use quorate_proto::diagnosis::{Cause, Malfunction, RunState};
+use quorate_proto::diagnosis::{Cause, DnsAnswer, Malfunction, RunState};
 
 use crate::doctor::symptom::Confidence::{High, Low, Medium};
 use crate::doctor::symptom::{Part, Symptom};
-use crate::doctor::{BOOT_MS, Cluster};
+use crate::doctor::{BOOT_MS, Cluster, dns_query, majority};
+use crate::spec::{NodeSpec, Role};
 
 /// Messages about sandboxes, each with the work of a person.
 const HINTS: [(&str, &str); 3] = [
@@ -24,9 +25,18 @@ const HINTS: [(&str, &str); 3] = [
     ),
 ];
 
+/// A controller removes these taints once it has prepared a node. The probe tolerates them.
+const OF_STARTUP: [&str; 3] = [
+    "node.cloudprovider.kubernetes.io/uninitialized",
+    "node.kubernetes.io/network-unavailable",
+    "node.cilium.io/agent-not-ready",
+];
+
 /// `found` has to have the symptoms of components and pods already.
 pub(super) fn add(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
     of_machines(cluster, found);
+    startup_taints(cluster, found);
+    shared_keys(cluster, found);
     // All API servers show the same, unless one cannot reach a webhook or an aggregated API.
     let reports = cluster.examined().filter_map(|(_, evidence)| evidence.outcomes.cluster.as_ref());
     let mut all = Vec::from_iter(reports.flatten());
@@ -39,15 +49,54 @@ fn identity(malfunction: &Malfunction) -> (&str, &str, Option<&str>) {
     (&malfunction.cause, &malfunction.subject, malfunction.node.as_deref())
 }
 
+fn is_booting(cluster: Cluster<'_>, node: &NodeSpec) -> bool {
+    cluster
+        .observed
+        .facts(&node.name)
+        .is_some_and(|facts| (1..BOOT_MS).contains(&facts.machine.up_ms))
+}
+
+fn startup_taints(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
+    let objects = cluster.gathered.objects.iter().flat_map(|objects| &objects.nodes);
+    for object in objects.filter(|object| object.not_ready.is_none()) {
+        let Some(key) = object.taints.iter().find(|key| OF_STARTUP.contains(&key.as_str())) else {
+            continue;
+        };
+        let node = cluster.spec.nodes.iter().find(|node| node.name.as_str() == object.name);
+        if let Some(node) = node.filter(|node| !is_booting(cluster, node)) {
+            let symptom = Symptom::new(Cause::StartupTaintLeft, Part::Addons, High, "it is Ready");
+            found.push(Symptom { explains_nothing: true, ..symptom }.about(key).on(&node.name));
+        }
+    }
+}
+
+fn shared_keys(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
+    let planes = cluster.joined().filter(|(node, _)| node.roles.contains(&Role::ControlPlane));
+    for (node, evidence) in planes.clone() {
+        for (path, digest) in &evidence.outcomes.shared_keys {
+            let all = planes.clone().filter_map(|(_, other)| other.outcomes.shared_keys.get(path));
+            if majority(all) != Some(digest) {
+                let evidence = "no majority of them has this node's content";
+                let symptom =
+                    Symptom::new(Cause::SharedKeysDiffer, Part::Controllers, High, evidence);
+                found
+                    .push(Symptom { explains_nothing: true, ..symptom }.about(path).on(&node.name));
+            }
+        }
+    }
+}
+
 fn of_machines(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
     for (node, evidence) in cluster.joined() {
         let own = found.iter().filter(|symptom| symptom.node.as_ref() == Some(&node.name));
+        let lacks_services = own.clone().any(|symptom| symptom.cause == Cause::ServicesUnreachable);
         let own =
             own.filter(|symptom| (Part::Containerd..=Part::PodNetwork).contains(&symptom.part));
         let causes = Vec::from_iter(own.map(|symptom| symptom.cause));
         let has_foreign_network = causes.contains(&Cause::CniForeign);
         // A network plugin that does not run, or does not reach the API, adds no routes.
         let is_blocked = causes == [Cause::PodNetworkBlocked];
+        let at_service = evidence.dns.get(&dns_query(cluster.spec).0);
         let is_not_ready =
             cluster.object(node.name.as_str()).is_some_and(|object| object.not_ready.is_some());
         let kubelet = evidence.components.iter().find(|component| component.name == "kubelet");
@@ -69,6 +118,15 @@ fn of_machines(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
                 }
                 // The only node of a cluster needs none.
                 Some(cause @ Cause::RoutesMissing) if is_blocked => (cause, Part::PodNetwork, High),
+                // With eBPF or IPVS, Services work without a route.
+                Some(cause @ Cause::ServiceRouteMissing) if lacks_services => {
+                    (cause, Part::Dns, High)
+                }
+                Some(cause @ Cause::PodResolverDown)
+                    if at_service == Some(&DnsAnswer::Always) && !is_booting(cluster, node) =>
+                {
+                    (cause, Part::Dns, Low)
+                }
                 Some(cause @ Cause::IdentityIncomplete) => (cause, Part::Agent, High),
                 Some(cause @ Cause::HostPortClosed) => (cause, Part::Addons, High),
                 _ => continue,
@@ -94,20 +152,20 @@ fn of_cluster(cluster: Cluster<'_>, malfunction: &Malfunction) -> Option<Symptom
         let is_certain = cause == Cause::ControllerStalled || uptimes.any(|up_ms| up_ms >= BOOT_MS);
         return is_certain.then(|| symptom(Part::Controllers, Low));
     }
-    if [Cause::SystemPodsRejected, Cause::QuotaExceeded].contains(&cause) {
-        // Neither a restart nor more replicas help while no pod is admitted.
+    if [Cause::SystemPodsRejected, Cause::QuotaExceeded, Cause::DnsNotSelected].contains(&cause) {
+        // Neither a restart nor more replicas help while no pod is admitted or selected.
         return Some(Symptom { explains_nothing: false, ..symptom(Part::Dns, High) });
     }
     let Some(node) = node else {
         // Kubernetes itself says so, and no cordon or pending edit is the reason.
         return Some(symptom(Part::Addons, High));
     };
-    let (node, facts) = cluster.reachable().find(|(known, _)| known.name.as_str() == node)?;
+    let (node, _) = cluster.reachable().find(|(known, _)| known.name.as_str() == node)?;
     if cause == Cause::OutsideNamesUnresolved {
         return Some(symptom(Part::Dns, Low).on(&node.name));
     }
     // A probe has had its own time.
-    let is_booting = cause != Cause::ProbeNotStarted && (1..BOOT_MS).contains(&facts.machine.up_ms);
+    let is_booting = cause != Cause::ProbeNotStarted && is_booting(cluster, node);
     let is_ready =
         cluster.object(node.name.as_str()).is_none_or(|object| object.not_ready.is_none());
     let confidence = if cause == Cause::LogsUnavailable { Low } else { Medium };

@@ -1,4 +1,4 @@
-//! Whether the API admits pods.
+//! Whether the API admits pods, and the deletion of namespaces.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use k8s_openapi::api::admissionregistration::v1::{
     MutatingWebhookConfiguration, RuleWithOperations, ValidatingWebhookConfiguration,
     WebhookClientConfig,
 };
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Namespace, Pod};
 use kube::ResourceExt as _;
 use kube::api::{ListParams, PostParams};
 use quorate_proto::diagnosis::{Cause, Malfunction};
@@ -61,6 +61,19 @@ pub(super) async fn dead_webhooks(host: &dyn Host, is_api_slow: bool) -> Result<
         }
     }
     Ok(Vec::new())
+}
+
+/// Finds the namespaces whose deletion waits for a webhook. Finalizers are their tenants' matter.
+pub(super) async fn stuck_namespaces(host: &dyn Host) -> Result<Vec<Malfunction>> {
+    let stuck = |namespace: Namespace| {
+        let conditions = namespace.status.as_ref()?.conditions.iter().flatten();
+        let message =
+            conditions.filter_map(|condition| condition.message.as_deref()).find(|message| {
+                message.contains("conversion webhook") || message.contains("failed calling webhook")
+            })?;
+        Some(Malfunction::new(Cause::NamespaceStuck, &namespace.name_any(), quoted(message)))
+    };
+    list(all(host).await?, ListParams::default().fields("status.phase=Terminating"), stuck).await
 }
 
 fn undecided(webhooks: &[Webhook]) -> HostError {

@@ -3,9 +3,11 @@
 mod admission;
 mod kubelets;
 mod names;
+mod resolver;
 mod sandboxes;
 mod workloads;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
@@ -14,13 +16,14 @@ use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::kube_aggregator::pkg::apis::apiregistration::v1::APIService;
 use kube::ResourceExt as _;
 use kube::api::ListParams;
+use quorate_proto::Sha256;
 use quorate_proto::diagnosis::{Cause, DnsProbes, Malfunction, Outcomes, Readiness};
 
 use super::evidence::or_note;
 use super::servers::{Servers, behind_endpoint, readiness};
 use super::{host_ports, identity, packets, runtime};
 use crate::host::{Host, HostError, Result, within};
-use crate::kubeadm::manifest;
+use crate::kubeadm::{PKI, manifest};
 use crate::kubernetes::events::quoted;
 use crate::kubernetes::{SYSTEM, all, list, namespaced};
 
@@ -46,10 +49,21 @@ pub(super) async fn of(
         };
         (readiness, of_cluster(host, dns, Duration::from_millis(took_ms), missing).await)
     };
-    let ((readiness, mut outcomes), of_runtime, of_ports, routes, rules, server) = tokio::join!(
+    let (
+        (readiness, mut outcomes),
+        of_runtime,
+        of_ports,
+        of_resolver,
+        to_services,
+        routes,
+        rules,
+        server,
+    ) = tokio::join!(
         of_api.boxed(),
         runtime::malfunctions(host).boxed(),
         host_ports::closed(host).boxed(),
+        resolver::of_kubelet(host, dns).boxed(),
+        packets::missing_service_route(host, dns).boxed(),
         packets::missing_routes(host).boxed(),
         packets::dropping_rules(host).boxed(),
         behind_endpoint(host, servers).boxed(),
@@ -57,7 +71,9 @@ pub(super) async fn of(
     outcomes.machine = or_note(of_runtime, missing);
     outcomes.machine.extend(or_note(of_ports, missing));
     outcomes.machine.extend(or_note(identity::lost(host).await, missing));
-    outcomes.machine.extend(routes);
+    outcomes.machine.extend(or_note(of_resolver, missing));
+    outcomes.machine.extend(routes.into_iter().chain(to_services));
+    outcomes.shared_keys = or_note(shared_keys(host).await, missing);
     outcomes.dropping_rules = rules;
     outcomes.behind_endpoint = server;
     (readiness, outcomes)
@@ -82,6 +98,8 @@ async fn of_cluster(
         ("the Leases of the controllers", Awaits::Api, leaders(host, now_s).boxed()),
         ("the list of pending pods", Awaits::Api, sandboxes::failing(host, now_s).boxed()),
         ("the list of system workloads", Awaits::Api, workloads::rejected(host).boxed()),
+        ("the list of namespaces", Awaits::Api, admission::stuck_namespaces(host).boxed()),
+        ("the Service kube-dns", Awaits::Api, resolver::unselected(host).boxed()),
         ("a call of the kubelets", Awaits::Others, kubelets::unreachable(host).boxed()),
         ("a query for an outside name", Awaits::Others, names::unresolved(host, dns).boxed()),
     ];
@@ -111,6 +129,18 @@ enum Awaits {
     Api,
     /// Also webhooks, kubelets or upstream name servers.
     Others,
+}
+
+/// Returns the digests of the files with which the API server verifies pods and aggregated requests.
+async fn shared_keys(host: &dyn Host) -> Result<BTreeMap<String, String>> {
+    let mut digests = BTreeMap::new();
+    for path in ["sa.pub", "front-proxy-ca.crt"].map(|file| format!("{PKI}/{file}")) {
+        let Some(mut content) = host.read(&path).await? else { continue };
+        // A copy by hand may have other line ends.
+        content.retain(|byte| !byte.is_ascii_whitespace());
+        digests.insert(path, format!("{:.12}", Sha256::of(&content).as_str()));
+    }
+    Ok(digests)
 }
 
 async fn discovery(host: &dyn Host) -> Result<Vec<Malfunction>> {

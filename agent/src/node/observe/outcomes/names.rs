@@ -102,7 +102,7 @@ async fn answering_server(host: &dyn Host, name: &str) -> Result<Option<IpAddr>>
     Ok(servers.into_iter().zip(answered).find_map(|(server, answers)| answers.then_some(server)))
 }
 
-async fn answers(host: &dyn Host, server: IpAddr, name: &str) -> bool {
+pub(super) async fn answers(host: &dyn Host, server: IpAddr, name: &str) -> bool {
     matches!(host.response_code(name, SocketAddr::new(server, 53)).await, Ok(NOERROR | NXDOMAIN))
 }
 
