@@ -19,9 +19,9 @@ use crate::host::{Command, Host, Result, within};
 use crate::kubeadm::external_etcd;
 use crate::kubeadm::kubeconfig::Kubeconfig;
 use crate::kubeadm::{
-    ADMIN_CONF, CA_KEY, ETCD_CA, ETCD_CA_KEY, ETCD_CLIENT, ETCD_CONFIG, ETCD_ISSUED, ETCD_SERVER,
-    KUBELET_CONF, KUBELET_CONFIG, KUBELET_FLAGS, KUBELET_PEM, MANIFESTS, SUPER_ADMIN_CONF,
-    additions, etcd_folder, kubelet_flags, manifest, pki, transfer,
+    ADMIN_CONF, CA_KEY, CONTROLLER_MANAGER_CONF, ETCD_CA, ETCD_CA_KEY, ETCD_CLIENT, ETCD_CONFIG,
+    ETCD_ISSUED, ETCD_SERVER, KUBELET_CONF, KUBELET_CONFIG, KUBELET_FLAGS, KUBELET_PEM, MANIFESTS,
+    SUPER_ADMIN_CONF, additions, etcd_folder, kubelet_flags, manifest, pki, transfer,
 };
 use crate::kubernetes::{nodes, workloads};
 use crate::node::balancers;
@@ -163,7 +163,8 @@ async fn in_force(host: &dyn Host, etcd_data: bool, kubelet: &Value) -> Result<I
 /// On a control plane, kubelet.conf has the API server of the node. Its admin.conf may be missing
 /// while it is replaced.
 pub(crate) async fn endpoint(host: &dyn Host) -> Result<Option<String>> {
-    let is_control_plane = host.read(CA_KEY).await?.is_some();
+    let is_control_plane =
+        host.read(CA_KEY).await?.is_some() || host.read(CONTROLLER_MANAGER_CONF).await?.is_some();
     let path = if is_control_plane { ADMIN_CONF } else { KUBELET_CONF };
     let Some(content) = host.read(path).await? else { return Ok(None) };
     let server = Kubeconfig::parse(&content).map(|config| config.server).ok();

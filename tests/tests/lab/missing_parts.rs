@@ -49,8 +49,8 @@ impl Item {
         output.status.success()
     }
 
-    fn is_named_by(&self, finding: &Value) -> bool {
-        finding.to_string().contains(self.name.rsplit('/').next().unwrap())
+    fn is_named_by(&self, text: &str) -> bool {
+        text.contains(self.name.rsplit('/').next().unwrap())
     }
 }
 
@@ -80,7 +80,8 @@ impl<'a> Trial<'a> {
 
     /// Returns whether there are findings, of which none names the item.
     fn is_ambiguous(&self) -> bool {
-        let is_named = self.findings.iter().any(|finding| self.item.is_named_by(finding));
+        let is_named =
+            self.findings.iter().any(|finding| self.item.is_named_by(&finding.to_string()));
         !is_named && !self.findings.is_empty()
     }
 
@@ -91,7 +92,7 @@ impl<'a> Trial<'a> {
             Err("FAILED")
         } else if self.is_restored {
             Ok("restored")
-        } else if repair.has_advice {
+        } else if repair.has_advice && self.item.is_named_by(&repair.output) {
             Ok("by a person")
         } else {
             Err("STILL MISSING")
@@ -113,6 +114,7 @@ impl<'a> Trial<'a> {
 struct Repair {
     has_succeeded: bool,
     has_advice: bool,
+    output: String,
     took: Duration,
 }
 
@@ -121,7 +123,12 @@ impl Repair {
         let began = Instant::now();
         let output = cluster.quorate(&["repair", "--yes"]);
         let has_advice = text(&output).contains("needs a person: ");
-        Self { has_succeeded: output.status.success(), has_advice, took: began.elapsed() }
+        Self {
+            has_succeeded: output.status.success(),
+            has_advice,
+            output: text(&output),
+            took: began.elapsed(),
+        }
     }
 }
 
