@@ -19,6 +19,8 @@ const ETCD_VERSION: &str = "spec.etcd.external.version";
 pub(crate) const VERSIONS: [&str; 2] = [VERSION, ETCD_VERSION];
 /// The field that `quorate endpoint change` changes.
 pub(crate) const ENDPOINT: &str = "spec.endpoint";
+/// The reason of an edit that was made on workers, and not in cluster.yaml.
+const OF_WORKERS: &str = "the control planes agree with cluster.yaml";
 
 /// A field whose value in cluster.yaml differs from the one in use.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -45,6 +47,9 @@ impl Diagnose for Edit {
         let Self { field, in_force, nodes, specified, class, why } = self;
         let back = format!("set it back to {in_force}");
         let (why, hint) = match class {
+            _ if *why == OF_WORKERS => {
+                (OF_WORKERS.to_owned(), by_hand(field).unwrap_or_default().to_owned())
+            }
             Class::Fixed => (
                 format!("it cannot change once a cluster is initialised ({why})"),
                 format!("{back}, or create a new cluster with {specified}"),
@@ -75,6 +80,38 @@ fn moved(field: &str, nodes: &[NodeName]) -> Option<String> {
         "if the machine has moved, run `quorate node rejoin {node}`, which keeps the labels and \
          taints that `quorate node remove {node}` deletes"
     ))
+}
+
+/// Returns how workers get the value that the rest of the cluster has.
+fn by_hand(field: &str) -> Option<&'static str> {
+    match field {
+        ENDPOINT => Some(
+            "run `quorate endpoint change` if that was interrupted; otherwise correct `server` in \
+             /etc/kubernetes/kubelet.conf there, and restart the kubelet",
+        ),
+        "spec.network.dnsDomain" | "spec.containerd.systemdCgroup" => {
+            Some("correct /var/lib/kubelet/config.yaml there, and restart the kubelet")
+        }
+        _ => None,
+    }
+}
+
+/// Marks the edits of workers alone. Their value in cluster.yaml would break all other nodes.
+fn blame_workers(edits: &mut [Edit], spec: &ClusterSpec, observed: &Observed) {
+    let planes = Vec::from_iter(spec.with_role(Role::ControlPlane).map(|node| &node.name));
+    let mut used =
+        planes.iter().filter_map(|node| Some(&observed.facts(node)?.kubernetes.in_force));
+    if !used.any(|used| used.endpoint.is_some() && used.kubelet_node.is_some()) {
+        return;
+    }
+    let of_planes =
+        edits.iter().filter(|edit| edit.nodes.iter().any(|node| planes.contains(&node)));
+    let of_planes = Vec::from_iter(of_planes.map(|edit| edit.field));
+    for edit in edits {
+        if by_hand(edit.field).is_some() && !of_planes.contains(&edit.field) {
+            edit.why = OF_WORKERS;
+        }
+    }
 }
 
 /// Returns the command that changes a field.
@@ -118,6 +155,7 @@ pub(crate) fn check(
             }
         }
     }
+    blame_workers(&mut edits, spec, observed);
     if edits.is_empty() { Ok(()) } else { Err(Blocked::Edited(edits)) }
 }
 

@@ -266,3 +266,12 @@ fn changed_version_needs_an_upgrade() {
     insta::assert_snapshot!(edit);
     assert_eq!(check(&spec(&text), &running(), &[VERSION]), Ok(()));
 }
+
+#[test]
+fn address_of_one_kubelet_is_not_advised() {
+    let mut observed = running();
+    let worker = observed.nodes.get_mut(&"worker-1".parse::<NodeName>().unwrap()).unwrap();
+    worker.as_mut().unwrap().facts.kubernetes.in_force.endpoint = Some("10.0.0.99:6443".to_owned());
+    let hints = check(&spec(SPEC), &observed, &[]).unwrap_err().diagnostic().hints;
+    assert!(matches!(&hints[..], [only] if !only.text.contains("10.0.0.99")), "{hints:?}");
+}
