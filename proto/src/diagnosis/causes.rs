@@ -416,7 +416,7 @@ table! {
             "run `quorate certs renew`, or `quorate apply` for that of a kubelet")
             .repaired(&[Settings, Renew]);
     ForeignAuthority "foreign-authority"
-        => row("the node has the certificate authority of another cluster",
+        => row("the node has no certificate authority, or that of another cluster",
             "copy /etc/kubernetes/pki/ca.crt from a control plane; if the node belongs to another \
              cluster, remove it from cluster.yaml")
             .repaired(&[PutBack]).manual(INTENDED);

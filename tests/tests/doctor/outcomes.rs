@@ -142,3 +142,10 @@ fn empty_service_explains_all_nodes_without_dns() {
     }
     assert_eq!(examined.findings(), ["dns-not-selected"]);
 }
+
+#[test]
+fn lost_authority_is_named() {
+    let mut examined = Examined::healthy();
+    facts_mut(&mut examined.gathered.survey.observed, "worker-1").kubernetes.ca = None;
+    assert_eq!(examined.findings(), ["foreign-authority worker-1"]);
+}

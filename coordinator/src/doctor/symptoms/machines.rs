@@ -111,6 +111,11 @@ fn certificates(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
         }
     }
     for (node, facts) in cluster.reachable() {
+        if facts.kubernetes.kubelet_conf && facts.kubernetes.ca.is_none() {
+            let evidence = "/etc/kubernetes/pki/ca.crt is missing or invalid";
+            let symptom = Symptom::new(Cause::ForeignAuthority, Part::Certificates, High, evidence);
+            found.push(symptom.on(&node.name));
+        }
         let files = facts.kubernetes.certificates.iter().map(|it| (it.path.clone(), it.expires_s));
         let served =
             cluster.gathered.evidence.get(&node.name).into_iter().flat_map(|it| &it.served);
