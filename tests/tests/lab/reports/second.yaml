@@ -4,8 +4,9 @@
   fault: a kubelet gives pods a wrong DNS address
   source: kubernetes/release#188
   words: [cluster-dns=, clusterDNS, 10.96.0.53, /etc/default/kubelet]
-  must_name_cause: false
+  must_name_cause: true
   provoke: |
+    await_boot
     keep_file /etc/default/kubelet
     on_node 'echo KUBELET_EXTRA_ARGS=--cluster-dns=10.96.0.53 >/etc/default/kubelet'
     restart kubelet
@@ -19,7 +20,7 @@
   fault: a kubelet reports an unreachable address
   source: kubernetes/kubernetes#61170
   words: [node-ip, InternalIP, 10.244.251.1, /etc/default/kubelet]
-  must_name_cause: false
+  must_name_cause: true
   provoke: |
     keep_file /etc/default/kubelet
     on_node 'ip link add host1 type bridge; ip address add 10.244.251.1/32 dev host1; ip link set host1 up
@@ -36,7 +37,7 @@
   fault: a node has lost its default route
   source: flannel-io/flannel#1353
   words: [default route, default-route, default gateway, network is unreachable]
-  must_name_cause: false
+  must_name_cause: true
   provoke: |
     on_node 'curl -ksS -m 3 https://10.96.0.1/livez; ip -4 route delete default'
   proof: |
@@ -47,7 +48,7 @@
   fault: CoreDNS exceeds its memory limit
   source: kubernetes/kubernetes#92380
   words: [OOMKilled, OOM-killed, out of memory, out-of-memory, memory limit]
-  must_name_cause: false
+  must_name_cause: true
   provoke: |
     edit_object kube-system deployment/coredns \
       '.spec.strategy = {type: "Recreate"} | .spec.template.spec.containers[0].resources = {limits: {memory: "6Mi"}}'
@@ -77,7 +78,7 @@
   fault: a file system of a Ready node has become read-only
   source: kubernetes/kubernetes#99126
   words: [read-only]
-  must_name_cause: false
+  must_name_cause: true
   provoke: |
     on_node 'mount --bind -o ro /var/log/pods /var/log/pods'
     create_tenant
@@ -88,7 +89,7 @@
   fault: a dead conversion webhook blocks the deletion of a namespace
   source: kubernetes/kubernetes#118357
   words: [conversion webhook, widgets.example.org]
-  must_name_cause: false
+  must_name_cause: true
   provoke: |
     kubectl create namespace parts
     kubectl create -f - <<YAML
@@ -117,7 +118,7 @@
   fault: the Service kube-dns selects no pods
   source: kubernetes/kubernetes#72826
   words: [selector, no endpoints, selects no, "Service kube-dns: content differs"]
-  must_name_cause: false
+  must_name_cause: true
   provoke: |
     edit_object kube-system service/kube-dns '.spec.selector = {"k8s-app": "coredns"}'
   proof: kubectl -n kube-system get endpoints kube-dns | grep '<none>'
@@ -127,7 +128,7 @@
   fault: an updated runc does not match libseccomp
   source: lockc-project/lockc#178
   words: [undefined symbol, runc did not terminate, sbin/runc, program runc, package runc]
-  must_name_cause: false
+  must_name_cause: true
   # A script stands in for the program. Saved clusters share /usr, so it is not written in place.
   provoke: |
     on_node 'mv /usr/sbin/runc /root/kept; cat >/usr/sbin/runc; chmod 755 /usr/sbin/runc' <<SCRIPT
@@ -143,7 +144,7 @@
   fault: the CNI configuration is newer than the plugins
   source: k0sproject/k0s#1776
   words: [incompatible CNI versions, cniVersion, 10-flannel.conflist]
-  must_name_cause: false
+  must_name_cause: true
   provoke: |
     keep_file /etc/cni/net.d/10-flannel.conflist
     on_node 'sed -i "s/0\.3\.1/1.1.0/" /etc/cni/net.d/10-flannel.conflist'
@@ -158,8 +159,9 @@
   fault: all nodes keep the taint of a missing cloud controller
   source: kubernetes/cloud-provider-openstack#2200
   words: [uninitialized, untolerated taint]
-  must_name_cause: false
+  must_name_cause: true
   provoke: |
+    await_boot
     kubectl taint nodes --all node.cloudprovider.kubernetes.io/uninitialized=true:NoSchedule
     create_tenant
   proof: tenant_event 'untolerated taint'
@@ -169,7 +171,7 @@
   fault: one API server verifies ServiceAccount tokens with another key
   source: kubernetes/kubernetes#110035
   words: [sa.pub, sa.key, service account key, service-account-key, invalid bearer token]
-  must_name_cause: false
+  must_name_cause: true
   provoke: |
     NODE=cp-3
     keep_file /etc/kubernetes/pki/sa.pub
@@ -187,7 +189,7 @@
   fault: an API server reaches kubelets through a proxy
   source: kubernetes/kubeadm#211
   words: [proxyconnect, HTTPS_PROXY, NO_PROXY, kube-apiserver.yaml]
-  must_name_cause: false
+  must_name_cause: true
   # The old API server would take up to a minute to end.
   provoke: |
     NODE=cp-3
@@ -205,7 +207,7 @@
   fault: the schedulers have lost their permissions
   source: kubernetes/kubernetes#119967
   words: ["system:kube-scheduler", forbidden, RBAC, ClusterRole]
-  must_name_cause: false
+  must_name_cause: true
   provoke: |
     edit_object default clusterrolebinding/system:kube-scheduler '.subjects = []'
     sleep 1
@@ -218,7 +220,7 @@
   fault: a kubelet has the address of a control plane that is gone
   source: kubernetes/kubeadm#1955
   words: [10.77.0.99, /kubelet.conf]
-  must_name_cause: false
+  must_name_cause: true
   provoke: |
     keep_file /etc/kubernetes/kubelet.conf
     on_node 'sed -i -E "s,https://[0-9.]+,https://10.77.0.99," /etc/kubernetes/kubelet.conf'

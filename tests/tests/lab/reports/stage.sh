@@ -20,6 +20,8 @@ edit_object() {
 }
 restore_object() { kubectl replace -f "$KEPT/object.json"; }
 
+# doctor gives some parts of a node two minutes after its boot.
+await_boot() { while (($(on_node 'ps -o etimes= -p 1') < 120)); do sleep 2; done; }
 restart() { on_node "systemctl restart $1"; }
 kubelet_logs() { on_node "journalctl -u kubelet -o cat --since @$(<"$KEPT/began")" | grep -iE -m 1 "$1"; }
 
