@@ -89,7 +89,11 @@ fn by_hand(field: &str) -> Option<&'static str> {
             "run `quorate endpoint change` if that was interrupted; otherwise correct `server` in \
              /etc/kubernetes/kubelet.conf there, and restart the kubelet",
         ),
-        "spec.network.dnsDomain" | "spec.containerd.systemdCgroup" => {
+        "spec.containerd.systemdCgroup" => Some(
+            "another driver stops all pods: drain the node, set it for both the kubelet and \
+             containerd, and reboot",
+        ),
+        "spec.network.dnsDomain" => {
             Some("correct /var/lib/kubelet/config.yaml there, and restart the kubelet")
         }
         _ => None,
