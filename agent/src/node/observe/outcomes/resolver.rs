@@ -45,8 +45,15 @@ async fn setting(host: &dyn Host) -> Result<(&'static str, String)> {
     // A pod can have a process with this name, too.
     let processes = host.processes("kubelet").await?;
     let [kubelet] = processes.as_slice() else { return Ok(Default::default()) };
-    if let Some(values) = manifest::process_args(kubelet).get("cluster-dns") {
+    let args = manifest::process_args(kubelet);
+    if let Some(values) = args.get("cluster-dns") {
         return Ok(("argument --cluster-dns", values.replace(' ', ",")));
+    }
+    // Other files may override the one of kubeadm.
+    if args.contains_key("config-dir")
+        || args.get("config").is_none_or(|path| path != KUBELET_CONFIG)
+    {
+        return Ok(Default::default());
     }
     let config = manifest::yaml(&host.read(KUBELET_CONFIG).await?.unwrap_or_default());
     let values = config.get("clusterDNS").and_then(Value::as_array).into_iter().flatten();
