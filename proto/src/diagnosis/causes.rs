@@ -716,7 +716,8 @@ table! {
     PodResolverDown "pod-resolver-down"
         => row("the name server that the kubelet gives to pods does not answer",
             "start that server, or correct the setting, usually in /etc/default/kubelet, \
-             /etc/sysconfig/kubelet or cluster.yaml; pods keep the address of their start")
+             /etc/sysconfig/kubelet, /var/lib/kubelet/config.yaml or cluster.yaml; \
+             pods keep the address of their start")
             .manual(INTENDED);
     DnsNotSelected "dns-not-selected"
         => row("the Service kube-dns selects no pod",
@@ -736,7 +737,8 @@ table! {
             .manual(OF_OTHERS);
     SharedKeysDiffer "shared-keys-differ"
         => row("the control planes have different files {}, so some API servers reject valid clients",
-            "keep a copy of it and its key, copy both from a control plane that works, and restart \
-             this one with `quorate node maintain NODE --reboot`")
+            "find out which API servers work; on the others, keep a copy of the file and its key, \
+             fetch both from one that works, run `quorate apply`, and restart the API server, the \
+             controller manager, and pods whose tokens are rejected")
             .manual(INTENDED);
 }

@@ -19,8 +19,8 @@ pub struct Outcomes {
     pub is_partial: bool,
     /// The rules of iptables that have dropped packets, which is no fault by itself.
     pub dropping_rules: Vec<String>,
-    /// The start of the digest of each public file that all API servers need alike, by its path.
-    pub shared_keys: BTreeMap<String, String>,
+    /// Short digests of the public keys in each file that all API servers need, by its path.
+    pub shared_keys: BTreeMap<String, Vec<String>>,
     /// The advertised address and port of the API server that has answered at the endpoint.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub behind_endpoint: Option<String>,

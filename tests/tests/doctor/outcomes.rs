@@ -127,8 +127,9 @@ fn only_a_taint_of_the_start_is_a_finding() {
 #[test]
 fn control_plane_with_another_key_is_named() {
     let mut examined = Examined::healthy();
-    for (plane, digest) in PLANES.into_iter().zip(["a", "b", "a"]) {
-        examined.node(plane).outcomes.shared_keys.insert("sa.pub".to_owned(), digest.to_owned());
+    for (plane, keys) in PLANES.into_iter().zip(["a", "b", "c a"]) {
+        let keys = keys.split(' ').map(str::to_owned).collect();
+        examined.node(plane).outcomes.shared_keys.insert("sa.pub".to_owned(), keys);
     }
     assert_eq!(examined.findings(), ["shared-keys-differ cp-2"]);
 }

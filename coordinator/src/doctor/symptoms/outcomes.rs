@@ -4,7 +4,7 @@ use quorate_proto::diagnosis::{Cause, DnsAnswer, Malfunction, RunState};
 
 use crate::doctor::symptom::Confidence::{High, Low, Medium};
 use crate::doctor::symptom::{Part, Symptom};
-use crate::doctor::{BOOT_MS, Cluster, dns_query, majority};
+use crate::doctor::{BOOT_MS, Cluster, dns_query};
 use crate::spec::{NodeSpec, Role};
 
 /// Messages about sandboxes, each with the work of a person.
@@ -73,10 +73,12 @@ fn startup_taints(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
 fn shared_keys(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
     let planes = cluster.joined().filter(|(node, _)| node.roles.contains(&Role::ControlPlane));
     for (node, evidence) in planes.clone() {
-        for (path, digest) in &evidence.outcomes.shared_keys {
+        for (path, own) in &evidence.outcomes.shared_keys {
             let all = planes.clone().filter_map(|(_, other)| other.outcomes.shared_keys.get(path));
-            if majority(all) != Some(digest) {
-                let evidence = "no majority of them has this node's content";
+            // During a rotation, some files have two keys.
+            let agreeing = all.clone().filter(|keys| keys.iter().any(|key| own.contains(key)));
+            if agreeing.count() * 2 <= all.count() {
+                let evidence = "no majority of them has a key of this node's file";
                 let symptom =
                     Symptom::new(Cause::SharedKeysDiffer, Part::Controllers, High, evidence);
                 found

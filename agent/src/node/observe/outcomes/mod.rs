@@ -23,7 +23,7 @@ use super::evidence::or_note;
 use super::servers::{Servers, behind_endpoint, readiness};
 use super::{host_ports, identity, packets, runtime};
 use crate::host::{Host, HostError, Result, within};
-use crate::kubeadm::{PKI, manifest};
+use crate::kubeadm::{PKI, manifest, pki};
 use crate::kubernetes::events::quoted;
 use crate::kubernetes::{SYSTEM, all, list, namespaced};
 
@@ -131,14 +131,20 @@ enum Awaits {
     Others,
 }
 
-/// Returns the digests of the files with which the API server verifies pods and aggregated requests.
-async fn shared_keys(host: &dyn Host) -> Result<BTreeMap<String, String>> {
+/// Returns the digests of the keys with which the API server verifies pods and aggregated requests.
+async fn shared_keys(host: &dyn Host) -> Result<BTreeMap<String, Vec<String>>> {
+    const BEGIN: &str = "-----BEGIN ";
+    // An extended certificate keeps its key, and a copy by hand may have other line ends.
+    let digest = |block: &str| {
+        let of_text = |_| Sha256::of(String::from_iter(block.split_whitespace()).as_bytes());
+        let digest = pki::authority(&format!("{BEGIN}{block}")).map_or_else(of_text, |ca| ca.spki);
+        format!("{:.12}", digest.as_str())
+    };
     let mut digests = BTreeMap::new();
     for path in ["sa.pub", "front-proxy-ca.crt"].map(|file| format!("{PKI}/{file}")) {
-        let Some(mut content) = host.read(&path).await? else { continue };
-        // A copy by hand may have other line ends.
-        content.retain(|byte| !byte.is_ascii_whitespace());
-        digests.insert(path, format!("{:.12}", Sha256::of(&content).as_str()));
+        if let Some(text) = host.text(&path).await?.filter(|text| text.contains(BEGIN)) {
+            digests.insert(path, text.split(BEGIN).skip(1).map(digest).collect());
+        }
     }
     Ok(digests)
 }
