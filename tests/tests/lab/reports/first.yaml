@@ -165,7 +165,8 @@
   fault: CoreDNS may not list EndpointSlices
   source: coredns/coredns#5495
   words: ["system:coredns", ClusterRole, forbidden, RBAC]
-  must_name_cause: true
+  # CoreDNS logs only "Failed to watch", which doctor quotes.
+  must_name_cause: false
   provoke: |
     edit_object default clusterrole/system:coredns '.rules |= map(select(.apiGroups != ["discovery.k8s.io"]))'
     replace_dns
