@@ -15,6 +15,9 @@ use crate::spec::{ClusterSpec, first_few};
 /// So many nodes precede the clues in the evidence, of which a terminal shows only the start.
 const BEFORE_CLUES: usize = 4;
 
+/// Reads the logs for a symptom. A finding needs those of two at most, however many nodes have it.
+type Clues<'a> = &'a dyn Fn(&Symptom) -> Vec<String>;
+
 /// A cause that no other one explains, on all nodes that have it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Finding {
@@ -36,11 +39,11 @@ pub struct Finding {
 
 /// Returns the causes, worst first.
 pub(super) fn of(spec: &ClusterSpec, symptoms: &[Symptom]) -> Vec<Finding> {
-    cases(spec, symptoms).into_iter().map(|case| case.finding).collect()
+    cases(spec, symptoms, &|_| Vec::new()).into_iter().map(|case| case.finding).collect()
 }
 
-/// Returns the same with their subjects.
-pub(super) fn cases(spec: &ClusterSpec, symptoms: &[Symptom]) -> Vec<Case> {
+/// Returns the same with their subjects and clues.
+pub(super) fn cases(spec: &ClusterSpec, symptoms: &[Symptom], clues: Clues<'_>) -> Vec<Case> {
     let causes: Vec<Option<usize>> =
         symptoms.iter().map(|it| cause_of(it, symptoms, spec)).collect();
     let mut groups: BTreeMap<(String, bool), Group<'_>> = BTreeMap::new();
@@ -48,7 +51,7 @@ pub(super) fn cases(spec: &ClusterSpec, symptoms: &[Symptom]) -> Vec<Case> {
         // A symptom explains only later parts or less certain symptoms, so this ends.
         let chain = std::iter::successors(Some(at), |at| causes.get(*at).copied().flatten());
         let Some(root) = chain.last().and_then(|root| symptoms.get(root)) else { continue };
-        let new = || Group { first: root, roots: Vec::new(), effects: Vec::new() };
+        let new = || Group { first: root, roots: Vec::new(), effects: Vec::new(), clues };
         let group = groups.entry((root.text(), root.explains_nothing)).or_insert_with(new);
         if std::ptr::eq(root, symptom) { &mut group.roots } else { &mut group.effects }
             .push(symptom);
@@ -103,6 +106,7 @@ struct Group<'a> {
     first: &'a Symptom,
     roots: Vec<&'a Symptom>,
     effects: Vec<&'a Symptom>,
+    clues: Clues<'a>,
 }
 
 impl Group<'_> {
@@ -125,7 +129,7 @@ impl Group<'_> {
             None => symptom.evidence.clone(),
         };
         let mut lines = Vec::from_iter(self.roots.iter().copied().map(line));
-        let mut clues = self.first.clues.clone();
+        let mut clues = (self.clues)(self.first);
         // A warning may only coincide with a failure, so it must not hide that failure's message.
         let is_warning = |symptom: &Symptom| symptom.cause.row().severity == Severity::Warning;
         let failures = self.effects.iter().filter(|effect| !is_warning(effect));
@@ -133,14 +137,14 @@ impl Group<'_> {
             && let Some(failure) = failures.min_by_key(|effect| effect.part)
         {
             clues.push(line(failure));
-            clues.extend_from_slice(&failure.clues);
+            clues.extend((self.clues)(failure));
         }
         let further = lines.split_off(lines.len().min(BEFORE_CLUES));
         [lines, clues, further].concat()
     }
 
     fn finding(&self) -> Finding {
-        let Self { first, roots, effects } = self;
+        let Self { first, roots, effects, .. } = self;
         let (row, text) = (first.cause.row(), first.text());
         let nodes: BTreeSet<&NodeName> = roots.iter().filter_map(|it| it.node.as_ref()).collect();
         let node = nodes.first().map_or("NODE", |node| node.as_str());

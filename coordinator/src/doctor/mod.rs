@@ -7,6 +7,7 @@
 
 pub mod bundle;
 mod capacity;
+mod clues;
 mod findings;
 mod gather;
 mod log_line;
@@ -107,8 +108,9 @@ impl Report {
         let failed =
             gathered.failed_calls.iter().chain(survey.into_iter().flat_map(|it| &it.failed_calls));
         let skipped = survey.into_iter().flat_map(|it| &it.skipped);
-        let cases =
-            verdict::with_remedy_of_etcd(findings::cases(spec, &symptoms::of(cluster)), cluster);
+        let clues = |symptom: &_| clues::of(cluster, symptom);
+        let cases = findings::cases(spec, &symptoms::of(cluster), &clues);
+        let cases = verdict::with_remedy_of_etcd(cases, cluster);
         let report = Self {
             cluster: spec.name.clone(),
             exists: cluster.exists(),

@@ -18,8 +18,6 @@ pub(super) struct Symptom {
     pub(super) confidence: Confidence,
     /// What was observed, in one line.
     pub(super) evidence: String,
-    /// Further lines that may show the cause, each with its node.
-    pub(super) clues: Vec<String>,
     /// Replaces the remedy of the cause.
     pub(super) remedy: Option<String>,
     /// Whether it must not hide another fault, such as a pod on which no node depends: that may be
@@ -111,17 +109,7 @@ impl Symptom {
     ) -> Self {
         let (subject, evidence) = (String::new(), evidence.into());
         let (node, remedy) = (None, None);
-        Self {
-            cause,
-            subject,
-            node,
-            part,
-            confidence,
-            evidence,
-            clues: Vec::new(),
-            remedy,
-            explains_nothing: false,
-        }
+        Self { cause, subject, node, part, confidence, evidence, remedy, explains_nothing: false }
     }
 
     pub(super) fn on(self, node: &NodeName) -> Self {

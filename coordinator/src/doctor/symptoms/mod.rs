@@ -1,6 +1,5 @@
 //! Lists everything that is wrong, without deciding what is a cause. One file for each topic.
 
-mod clues;
 mod components;
 mod endpoint;
 mod etcd;
@@ -33,9 +32,6 @@ pub(super) fn of(cluster: Cluster<'_>) -> Vec<Symptom> {
     }
     settings::add(cluster, &mut symptoms);
     survey::add(cluster, &mut symptoms);
-    for symptom in &mut symptoms {
-        clues::add(cluster, symptom);
-    }
     symptoms
 }
 

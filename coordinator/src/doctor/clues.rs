@@ -1,4 +1,4 @@
-//! Adds to a symptom without a certain cause what a person would read next: the recent errors of the
+//! Finds for a symptom without a certain cause what a person would read next: the recent errors of the
 //! responsible program, and the firewall rules that drop packets. Clues decide nothing.
 
 use std::collections::BTreeSet;
@@ -57,7 +57,8 @@ const OF_LOST_PACKETS: [Cause; 7] = [
     Cause::VirtualIpSplit,
 ];
 
-pub(super) fn add(cluster: Cluster<'_>, symptom: &mut Symptom) {
+/// Returns the lines that may show the cause of a symptom, each with its node.
+pub(super) fn of(cluster: Cluster<'_>, symptom: &Symptom) -> Vec<String> {
     let all = &cluster.gathered.evidence;
     let nodes: Vec<(&NodeName, &Evidence)> = match &symptom.node {
         Some(node) => all.get_key_value(node).into_iter().collect(),
@@ -77,7 +78,7 @@ pub(super) fn add(cluster: Cluster<'_>, symptom: &mut Symptom) {
             }
         }
     }
-    symptom.clues = clues;
+    clues
 }
 
 /// Returns the errors of the programs that are responsible for a symptom, the newest first.
