@@ -73,7 +73,8 @@ async fn properties(host: &dyn Host, unit: &str) -> Result<String> {
 async fn has_lost_link(host: &dyn Host, unit: &str) -> Result<bool> {
     let mut links = Vec::new();
     for target in ["multi-user", "timers"] {
-        links.extend(host.list(&format!("/etc/systemd/system/{target}.target.wants")).await?);
+        let directory = format!("/etc/systemd/system/{target}.target.wants");
+        links.extend(shared::once(directory.clone(), host.list(&directory)).await?);
     }
     // The usual case needs no further program.
     if links.is_empty() || links.iter().any(|link| link == unit) {
