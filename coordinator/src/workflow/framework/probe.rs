@@ -17,17 +17,17 @@ const TIMEOUT_S: u16 = 120;
 
 impl<P: Default + Serialize + Send + Sync> Flow<'_, P> {
     /// Probes the nodes that the runs of this workflow have changed, and those that an earlier one
-    /// has left without a pod. Of the latter, a `scope` that is not empty selects some.
+    /// has left without a pod. Of the latter, a `scope` selects some.
     ///
     /// # Errors
     /// If a pod does not start. One that is skipped or rejected is only reported.
     pub(crate) async fn probe_changed(
         &self,
         session: &Session,
-        scope: &BTreeSet<NodeName>,
+        scope: Option<&BTreeSet<NodeName>>,
     ) -> Result<Outcome, WorkflowError> {
         let mut nodes = unprobed::read(session)?;
-        nodes.retain(|node| scope.is_empty() || scope.contains(node));
+        nodes.retain(|node| scope.is_none_or(|scope| scope.contains(node)));
         nodes.extend(self.changed_nodes()?);
         self.probe(session, &nodes).await
     }

@@ -344,11 +344,11 @@ impl RepairRequest {
             outcome = flow.run_in(&baseline.session, checks).await?;
         }
         if outcome == Outcome::Satisfied {
-            outcome =
-                flow.probe_changed(&baseline.session, &self.nodes).await.unwrap_or_else(|error| {
-                    flow.notify(Notice::Error(&error));
-                    Outcome::Failed { pending: Vec::new() }
-                });
+            let scope = Some(&self.nodes).filter(|nodes| !nodes.is_empty());
+            outcome = flow.probe_changed(&baseline.session, scope).await.unwrap_or_else(|error| {
+                flow.notify(Notice::Error(&error));
+                Outcome::Failed { pending: Vec::new() }
+            });
         }
         if has_acted && outcome == Outcome::Satisfied {
             watch(baseline, flow, self.nodes.is_empty()).await;
