@@ -88,11 +88,11 @@ impl<'a> Trial<'a> {
     fn row(&self, repair: &Repair) -> (bool, String) {
         let result = if !self.is_valid {
             Err("NOT REMOVED OR NOT PUT BACK")
-        } else if !repair.has_succeeded && !repair.has_advice {
+        } else if !repair.has_succeeded && !repair.has_advice() {
             Err("FAILED")
         } else if self.is_restored {
             Ok("restored")
-        } else if repair.has_advice && self.item.is_named_by(&repair.output) {
+        } else if repair.has_advice() && self.item.is_named_by(&repair.output) {
             Ok("by a person")
         } else {
             Err("STILL MISSING")
@@ -113,19 +113,20 @@ impl<'a> Trial<'a> {
 /// One run of `quorate repair`.
 struct Repair {
     has_succeeded: bool,
-    has_advice: bool,
     output: String,
     took: Duration,
 }
 
 impl Repair {
+    fn has_advice(&self) -> bool {
+        self.output.contains("needs a person: ")
+    }
+
     fn of(cluster: &Cluster) -> Self {
         let began = Instant::now();
         let output = cluster.quorate(&["repair", "--yes"]);
-        let has_advice = text(&output).contains("needs a person: ");
         Self {
             has_succeeded: output.status.success(),
-            has_advice,
             output: text(&output),
             took: began.elapsed(),
         }
