@@ -18,7 +18,8 @@ const SECOND_PLANE: &str = "cp-2";
 const JOINER: &str = "cp-3";
 const WORKER: &str = "worker-2";
 
-pub(super) const SECOND: Nodes<'_> = &["lb-1", INIT_PLANE, SECOND_PLANE];
+/// The cluster that a third control plane joins.
+pub const SECOND: Nodes<'_> = &["lb-1", INIT_PLANE, SECOND_PLANE];
 pub(super) const THIRD: Nodes<'_> = &["lb-1", INIT_PLANE, SECOND_PLANE, JOINER];
 const ALL: Nodes<'_> = &["lb-1", INIT_PLANE, SECOND_PLANE, JOINER, "worker-1", WORKER];
 const WITHOUT_WORKER: Nodes<'_> = &["lb-1", INIT_PLANE, SECOND_PLANE, JOINER, "worker-1"];
@@ -81,11 +82,11 @@ fn parts() -> Vec<(&'static str, Part)> {
         ("etcd-join", first_starts()),
         ("early-join", early_join()),
         ("node", everywhere(Fault::Node)),
+        ("day-2", day_2()),
     ];
-    let strikes = strikes::ALL.iter().map(|(name, strike)| (*name, Part::Strike(*strike)));
+    let strikes = strikes::STRIKES.iter().map(|(name, strike)| (*name, Part::Strike(*strike)));
     let journeys = journeys.into_iter().map(|(name, journey)| (name, Part::Journey(journey)));
-    // The last one, since its nodes have newer packages.
-    journeys.chain(strikes).chain([("day-2", Part::Journey(day_2()))]).collect()
+    journeys.chain(strikes).collect()
 }
 
 /// Parts of the matrix, or some of their points.
@@ -97,26 +98,10 @@ pub struct Selection {
 const POINTS_IN_TURN: usize = 12;
 
 impl Selection {
-    /// Returns the whole matrix.
-    pub fn all() -> Self {
-        Self { parts: parts() }
-    }
-
-    /// Returns the parts with these names.
-    ///
-    /// # Errors
-    /// If a name is unknown: returns it.
-    pub fn named(names: &[String]) -> Result<Self, &str> {
-        let known: Vec<_> = parts().iter().map(|(name, _)| *name).collect();
-        match names.iter().find(|name| !known.contains(&name.as_str())) {
-            Some(unknown) => Err(unknown),
-            None => {
-                let is_wanted = |name: &str| names.iter().any(|wanted| wanted == name);
-                Ok(Self {
-                    parts: parts().into_iter().filter(|(name, _)| is_wanted(name)).collect(),
-                })
-            }
-        }
+    /// Returns each journey as a selection of its own, with its name.
+    pub fn journeys() -> impl Iterator<Item = (&'static str, Self)> {
+        let journeys = parts().into_iter().filter(|(_, part)| matches!(part, Part::Journey(_)));
+        journeys.map(|(name, part)| (name, Self { parts: vec![(name, part)] }))
     }
 
     /// Returns 12 points, selected by a number. All points are in the selection of some number.
@@ -134,11 +119,6 @@ impl Selection {
             journey.keep(POINTS_IN_TURN - short.1.points(), number);
         }
         Self { parts: vec![(name, long), short] }
-    }
-
-    /// Returns the names of the parts.
-    pub fn names(&self) -> Vec<&'static str> {
-        self.parts.iter().map(|(name, _)| *name).collect()
     }
 
     /// Returns a line for each point.
@@ -326,20 +306,20 @@ fn life(
 mod tests {
     use std::collections::BTreeSet;
 
-    use super::Selection;
+    use super::{Selection, parts};
 
     #[test]
     fn selection_in_turn_has_12_points_in_2_clusters() {
         for number in 0..2_000 {
             let selection = Selection::in_turn(number);
-            assert_eq!((selection.points().len(), selection.names().len()), (12, 2), "{number}");
+            assert_eq!((selection.points().len(), selection.parts.len()), (12, 2), "{number}");
         }
     }
 
     #[test]
     fn every_point_has_its_turn() {
         let selected = (0..2_000).flat_map(|number| Selection::in_turn(number).points());
-        let all = Selection::all().points();
+        let all = Selection { parts: parts() }.points();
         assert_eq!(selected.collect::<BTreeSet<_>>(), all.into_iter().collect());
     }
 }

@@ -1,6 +1,6 @@
 //! Faults other than a killed program: partitions, a full disk, wrong clocks, two coordinators,
-//! machines that are permanently lost. Each starts with its own cluster and ends with a complete
-//! one.
+//! machines that are permanently lost. Each hits a control plane that joins, and ends with a
+//! complete cluster, which no further test can use.
 
 use std::path::Path;
 use std::process::Command;
@@ -16,9 +16,10 @@ use super::table::Row;
 use super::watch::Watch;
 
 /// Plays one fault.
-pub(super) type Strike = fn(&Lab, &mut dyn FnMut(&str)) -> Row;
+pub type Strike = fn(&Lab, &mut dyn FnMut(&str)) -> Row;
 
-pub(super) const ALL: &[(&str, Strike)] = &[
+/// All of them, with their names in the catalogue.
+pub const STRIKES: &[(&str, Strike)] = &[
     ("cut-both", |lab, report| partition(lab, report, "both directions", &[])),
     ("cut-in", |lab, report| partition(lab, report, "towards the node", &["in"])),
     ("cut-out", |lab, report| partition(lab, report, "from the node", &["out"])),
@@ -49,7 +50,7 @@ struct Scene<'a> {
 }
 
 impl<'a> Scene<'a> {
-    /// Creates a cluster with these nodes.
+    /// Creates a cluster with these nodes, or adds them to the running one.
     fn new(
         lab: &'a Lab,
         report: &'a mut dyn FnMut(&str),
@@ -109,6 +110,11 @@ fn complete(lab: &Lab, spec: &Path, row: &mut Row, report: &mut dyn FnMut(&str))
     }
 }
 
+/// Runs a script in a node. It has to succeed, or the test would pass without its fault.
+fn must(lab: &Lab, node: &str, script: &str) {
+    lab.lab(&["exec", node, "--", "sh", "-c", script]);
+}
+
 fn partition(lab: &Lab, report: &mut dyn FnMut(&str), how: &str, direction: &[&str]) -> Row {
     let fault = format!("cut off for 60 s, {how}");
     let moment = Moment::FirstStart { node: "cp-3" };
@@ -130,10 +136,9 @@ fn load_balancer_down(lab: &Lab, report: &mut dyn FnMut(&str)) -> Row {
     let spec = lab.specify(THIRD);
     let mut run = scene.start(&spec);
     scene.await_moment(&mut run, moment);
-    lab.in_node("lb-1", &["systemctl", "kill", "-s", "KILL", "haproxy"]);
-    lab.in_node("lb-1", &["systemctl", "stop", "haproxy"]);
+    must(lab, "lb-1", "pkill -KILL -x haproxy && systemctl stop haproxy");
     std::thread::sleep(Duration::from_secs(10));
-    lab.in_node("lb-1", &["systemctl", "start", "haproxy"]);
+    must(lab, "lb-1", "systemctl start haproxy");
     scene.note(&run.end());
     scene.finish(&spec)
 }
@@ -147,13 +152,11 @@ fn leader_killed(lab: &Lab, report: &mut dyn FnMut(&str)) -> Row {
     scene.await_moment(&mut run, moment);
     let leader = ["cp-1", "cp-2", "cp-3"].into_iter().find(|node| lab.leads_etcd(node));
     match leader {
-        Some(node) => drop(lab.in_node(node, &["pkill", "-KILL", "-x", "etcd"])),
+        Some(node) => must(lab, node, "pkill -KILL -x etcd"),
         None => scene.row.failed = Some("etcd has no leader".to_owned()),
     }
     scene.note(&run.end());
-    let row = scene.finish(&spec);
-    lab.lab(&["unjoin", "cp-4"]);
-    row
+    scene.finish(&spec)
 }
 
 /// Fills only etcd's folder, because the nodes of the lab share the disk of their machine.
@@ -161,18 +164,14 @@ fn disk_full(lab: &Lab, report: &mut dyn FnMut(&str)) -> Row {
     let at = "cp-3: /var/lib/etcd, from before the join until a run has failed";
     let mut scene = Scene::new(lab, report, SECOND, "disk full", at);
     let spec = lab.specify(THIRD);
-    let mount = ["mount", "-t", "tmpfs", "-o", "size=32m", "tmpfs", "/var/lib/etcd"];
-    lab.in_node("cp-3", &mount);
+    must(lab, "cp-3", "mount --mkdir -t tmpfs -o size=32m,mode=700 tmpfs /var/lib/etcd");
     let end = scene.start(&spec).end();
     if end.code == Some(0) {
         scene.row.failed = Some("the disk was not full".to_owned());
     }
     scene.note(&end);
-    lab.in_node("cp-3", &["mount", "-o", "remount,size=2g", "/var/lib/etcd"]);
-    let row = scene.finish(&spec);
-    lab.lab(&["unjoin", "cp-3"]);
-    lab.in_node("cp-3", &["umount", "-l", "/var/lib/etcd"]);
-    row
+    must(lab, "cp-3", "mount -o remount,size=20g /var/lib/etcd");
+    scene.finish(&spec)
 }
 
 /// Changes the clock of the agent only, because the node shares its machine's clock.
@@ -260,9 +259,5 @@ fn never_again(lab: &Lab, report: &mut dyn FnMut(&str), phase: &'static str) -> 
     scene.note(&blocked);
     let removed = Run::start(lab, &spec, &["node", "remove", "cp-3"]).end();
     scene.note(&removed);
-    let row = scene.finish(&spec);
-    lab.lab(&["unjoin", "cp-4"]);
-    lab.lab(&["boot", "cp-3"]);
-    lab.lab(&["unjoin", "cp-3"]);
-    row
+    scene.finish(&spec)
 }

@@ -1,8 +1,8 @@
 //! The crash matrix: each of its parts, and twelve points that a seed selects.
 
-use quorate_tests::lab::Selection;
+use quorate_tests::lab::{SECOND, STRIKES, Selection, Table};
 
-use crate::cluster::lab;
+use crate::cluster::{Cluster, lab};
 use crate::parts::{seed, selected};
 
 #[test]
@@ -14,9 +14,17 @@ fn points_of_a_seed_pass() {
 #[test]
 #[ignore = "two hours: make crash-matrix"]
 fn part_of_the_matrix_passes() {
-    let names = Selection::all().names();
-    let name = selected(names.into_iter().map(|name| (name, name.to_owned())));
-    play(Selection::named(&[name]).unwrap());
+    play(selected(Selection::journeys()));
+}
+
+#[test]
+#[ignore = "needs the lab"]
+fn join_completes_after_a_strike() {
+    let strike = selected(STRIKES.iter().copied());
+    let cluster = Cluster::saved_of(SECOND, &["cp-3"], &[]);
+    let table = Table { rows: vec![strike(&cluster.lab, &mut |line| println!("  {line}"))] };
+    println!("{table}");
+    assert_eq!(table.failed(), 0, "see the table");
 }
 
 fn play(selection: Selection) {
