@@ -1,7 +1,7 @@
 """Plays a selection: decides which entry gets new nodes, and collects the outcomes."""
 
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from .catalogue import Entry
 from .launch import Nodes, Outcome
@@ -50,6 +50,9 @@ class Session:
                 self.resumes = False
             continues = previous is not None and previous.table == entry.table
             outcome = self.nodes.play(entry, continues)
+            if continues:
+                # The budget allows one cluster for a test, so a further one is the part's own time.
+                outcome = replace(outcome, start_seconds=None)
             self._conclude(entry, outcome)
             if outcome.failure and self.keeps:
                 return

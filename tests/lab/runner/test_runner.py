@@ -148,6 +148,7 @@ class Playing(WithDirectory):
         progress = Progress(self.directory, plan, state)
         session = Session(nodes, progress, record, **options)
         session.play(plan)
+        self.starts = [outcome.start_seconds for _, outcome in session.outcomes]
         self.summary = report.summary(plan, session.outcomes)[-1]
         return " ".join(nodes.events)
 
@@ -156,6 +157,10 @@ class Playing(WithDirectory):
         self.assertEqual(
             events, "down up restore down data/power +data/vote +data/data down"
         )
+
+    def test_further_cluster_counts_for_its_part(self):
+        self.play(chosen("data"), FakeNodes())
+        self.assertEqual(self.starts, [5, None, None])
 
     def test_failure_hides_no_later_part(self):
         events = self.play(chosen("data", "team"), FakeNodes(["data/power", "team/a"]))
