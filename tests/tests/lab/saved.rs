@@ -106,7 +106,9 @@ impl Cluster {
         self.lab.lab(&["down"]);
         self.lab.lab(&["load", name, agent.to_str().unwrap()]);
         // Plans are blocked while etcd or the API servers are starting.
-        let mut planes = self.nodes().into_iter().filter(|node| node.starts_with("cp-"));
+        let has_manifest = ["test", "-e", "/etc/kubernetes/manifests/kube-apiserver.yaml"];
+        let is_plane = |node: &String| self.lab.in_node(node, &has_manifest).status.success();
+        let mut planes = self.nodes().into_iter().filter(is_plane);
         if !planes.all(|node| self.awaits_api_server(&node)) {
             return false;
         }
