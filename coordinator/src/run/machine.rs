@@ -10,16 +10,16 @@ mod refresh;
 mod round;
 mod survey;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub use effect::{Call, Effect, Goals, Input, OperationRequest, Turn};
-use quorate_proto::{NodeName, OperationId, RunId, StepId, Term};
+use quorate_proto::{Diagnostic, NodeName, OperationId, RunId, StepId, Term};
 pub use refresh::{Planner, Refresh, RefreshResult, Target};
 pub use survey::{Assessment, Checks, Survey};
 
 use self::round::{Round, RoundEnd};
-use crate::plan::{Blocked, Observed, Plan, stop_each_once};
+use crate::plan::{Blocked, Observed, Plan, Warning, stop_each_once};
 use crate::run::engine;
 use crate::run::{Outcome, PlannedStep, RunEvent};
 
@@ -33,6 +33,9 @@ pub struct Machine {
     interrupted: bool,
     /// The number of calls so far.
     calls: u64,
+    /// The nodes that reject a signed claim for their clock. Their facts, which show that reason,
+    /// are only in the first assessment.
+    unclaimable: BTreeMap<NodeName, Diagnostic>,
 }
 
 #[derive(Debug, Clone)]
@@ -98,11 +101,21 @@ impl Machine {
         let mut turn = Turn::new(now_ms, 0, &mut no_operation);
         let (progress, interrupted) = (Progress::default(), false);
         let phase = Phase::Finished(RunEnd::Satisfied);
-        let mut machine = Self { target, term, phase, progress, interrupted, calls: 0 };
+        let unclaimable = first
+            .plan
+            .warnings
+            .iter()
+            .filter_map(Warning::withheld)
+            .filter(|(_, why)| why.kind == Blocked::CLOCK_OF_NODE);
+        let unclaimable = unclaimable.map(|(node, why)| (node.clone(), why.clone())).collect();
+        let mut machine =
+            Self { target, term, phase, progress, interrupted, calls: 0, unclaimable };
         if first.plan.is_complete() {
             machine.assessed(first, BTreeSet::new(), &mut turn);
         } else {
-            machine.refresh(survey::answering(&first.observed), &mut turn);
+            let mut expected = survey::answering(&first.observed);
+            expected.retain(|node| !machine.unclaimable.contains_key(node));
+            machine.refresh(expected, &mut turn);
         }
         machine.calls = turn.calls;
         (machine, turn.effects)
@@ -189,8 +202,12 @@ impl Machine {
         let unreachable = survey::unreachable(&observed, |_| true);
         let (pending, blocked) = (planned(&plan), blocked_steps(&plan));
         turn.record(RunEvent::Planned { pending, blocked: blocked.clone(), unreachable });
+        self.unclaimable.retain(|node, _| observed.facts(node).is_none());
+        let is_idle = plan.steps.is_empty() && plan.under_way.is_empty();
         let end = if plan.is_complete() {
             Some(RunEnd::Satisfied)
+        } else if is_idle && !self.unclaimable.is_empty() {
+            Some(RunEnd::Blocked(Blocked::Withheld(self.unclaimable.values().cloned().collect())))
         } else if !self.progress.is_made(&plan) {
             let pending = plan.steps.iter().map(|pending| pending.step.id.clone()).collect();
             Some(RunEnd::Stalled { pending, blocked })

@@ -10,6 +10,11 @@ pub(in crate::plan) const CLOCKS_APART: &str = "clocks-apart";
 const START_MEMBERS: &str =
     "check that they reach each other at port 2380, and run `quorate apply`, which starts them";
 
+impl Blocked {
+    /// The kind of the diagnostic of [`Self::ClockOfNode`].
+    pub(crate) const CLOCK_OF_NODE: &str = "clock-of-node";
+}
+
 impl Diagnose for Blocked {
     fn diagnostic(&self) -> Diagnostic {
         match self {
@@ -384,7 +389,7 @@ impl Diagnose for Blocked {
             .on(ahead)
             .hint("synchronise both clocks, for example with `systemctl enable --now chrony`"),
             Self::ClockOfNode { node, apart_s, limit_s } => Diagnostic::new(
-                "clock-of-node",
+                Self::CLOCK_OF_NODE,
                 format!(
                     "the clocks of {node} and this machine differ by {apart_s} s, but signed \
                      commands tolerate {limit_s} s"

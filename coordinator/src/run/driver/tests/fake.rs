@@ -64,10 +64,15 @@ struct FakeNode {
     check_fault: Option<Fault>,
     applied: Vec<String>,
     offer_left: bool,
+    /// If its clock is an hour ahead, every signed command has expired.
+    is_ahead: bool,
 }
 
 impl FakeNode {
     fn admit(&mut self, name: &NodeName, term: &Term) -> Result<(), FleetError> {
+        if self.is_ahead {
+            return Err(FleetError::Refused { node: name.clone(), why: "expired".to_owned() });
+        }
         if !term.obeyed_after(&self.term) {
             return Err(FleetError::Superseded { node: name.clone(), term: self.term.clone() });
         }
@@ -100,6 +105,10 @@ impl FakeFleet {
 
     pub(super) fn fault(&self, name: &str, goal: &str, faults: &[Fault]) {
         self.with(name, |node| node.faults.insert(goal.to_owned(), faults.to_vec()));
+    }
+
+    pub(super) fn advance_clock(&self, name: &str) {
+        self.with(name, |node| node.is_ahead = true);
     }
 
     pub(super) fn set_unreachable(&self, name: &str, unreachable: bool) {
@@ -332,7 +341,7 @@ impl Fleet for FakeFleet {
             capabilities: [].into(),
             machine: Machine {
                 machine_id: format!("machine of {name}"),
-                clock_ms: now_ms(),
+                clock_ms: now_ms() + u64::from(fake.is_ahead) * 3_600_000,
                 cpus: 4,
                 memory_mib: 8_000,
                 disk_free_mib: 50_000,

@@ -472,3 +472,15 @@ async fn second_interrupt_exits_immediately() {
     site.press_at.clear();
     assert_eq!(site.apply().await, Outcome::Satisfied);
 }
+
+#[tokio::test(start_paused = true)]
+async fn clock_that_rejects_the_claim_is_named() {
+    let site = Site::new();
+    assert_eq!(site.apply().await, Outcome::Satisfied);
+    site.fleet.advance_clock("worker-1");
+    site.fleet.forget("cp-2", "swap-off");
+    let outcome = site.apply().await;
+    let Outcome::Blocked { reasons } = &outcome else { panic!("{outcome:?}") };
+    assert!(matches!(&reasons[..], [reason] if reason.contains("clock")), "{reasons:?}");
+    assert!(site.seen(|event| matches!(event, RunEvent::Dispatched { .. })) > 0);
+}
