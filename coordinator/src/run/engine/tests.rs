@@ -18,6 +18,7 @@ pub(in crate::run) fn plan(lines: &[&str]) -> Plan {
             "bootstrap-token-deleted" => {
                 Goal::Cluster(ClusterGoal::BootstrapTokenDeleted(primary()))
             }
+            "addons" => Goal::Cluster(ClusterGoal::Addons(primary())),
             "node-returned" => Goal::Cluster(ClusterGoal::NodeReturned(id(step).node)),
             "bootstrap-token" => Goal::Cluster(ClusterGoal::BootstrapToken(Offer {
                 on: primary(),

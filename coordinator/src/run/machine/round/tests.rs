@@ -1,5 +1,7 @@
 //! Times of a round that are too long for the simulation.
 
+use quorate_proto::{Activity, ActivityKind};
+
 use super::*;
 use crate::run::engine::tests::plan;
 use crate::run::machine::Effect;
@@ -35,4 +37,29 @@ fn started_steps(minutes: u64) -> Vec<String> {
 fn no_join_starts_late_in_the_life_of_its_token() {
     assert_eq!(started_steps(89), ["cp-1/bootstrap-token", "a/j", "b/j"]);
     assert_eq!(started_steps(90), ["cp-1/bootstrap-token", "a/j"]);
+}
+
+/// Returns the minute in which a round abandons a step that reports activities for an hour.
+fn minute_of_timeout(step: &str) -> Option<u64> {
+    let mut plan = plan(&[step]);
+    plan.steps[0].step.deadline_s = 600;
+    let answering = [plan.steps[0].step.id.node.clone()].into();
+    let mut new_operation = || OperationId("1".to_owned());
+    let mut turn = Turn::new(0, 0, &mut new_operation);
+    let (mut round, _) = Round::start(Arc::new(plan), Term::default(), answering, &mut turn);
+    let call = *round.callers.keys().next().unwrap();
+    (1..200).find(|minute| {
+        turn.now_ms = minute * 60_000;
+        if *minute <= 60 {
+            let event = Event::Activity(Activity { kind: ActivityKind::Own, text: String::new() });
+            round.handle(Input::Event { call, event }, &mut turn);
+        }
+        round.handle(Input::TimePassed, &mut turn).is_some()
+    })
+}
+
+#[test]
+fn deadline_of_a_rollout_follows_its_progress() {
+    assert_eq!(minute_of_timeout("cp-1/addons"), Some(90));
+    assert_eq!(minute_of_timeout("cp-1/swap-off"), Some(30));
 }
