@@ -159,11 +159,12 @@ impl UpgradeArgs {
         Ok(if rehearsed == Exit::Success { exit } else { rehearsed })
     }
 
-    /// Shows the plan, how long its restarts took before, and what etcd tolerates meanwhile.
+    /// Shows the plan, how long it will take, and what etcd tolerates meanwhile.
     async fn show(&self, session: &Session, procedure: &Procedure) -> Result<Exit, CliError> {
         let assessed = session.assess(procedure).await?;
         if !self.cluster.output.is_structured() {
             let took_ms = UpgradeRequest::former_durations(session)?;
+            ui::print(&plan_text::window(&session.loaded.spec, &assessed.plan, &took_ms));
             ui::print(&plan_text::outlook(&assessed.plan, &assessed.observed, &took_ms));
         }
         let defaults = &session.loaded.defaults;

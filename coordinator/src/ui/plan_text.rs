@@ -3,6 +3,7 @@
 
 mod grouped;
 mod markdown;
+mod window;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::mem::discriminant;
@@ -11,6 +12,7 @@ use quorate_proto::{Diagnose as _, Diagnostic, Drift, Finding, NodeName, StepId}
 
 pub use self::grouped::commands;
 pub use self::markdown::{failure, markdown};
+pub(crate) use self::window::window;
 use super::hints::{self, Hints};
 use super::lists::few;
 use super::{blocked, duration, plural};
