@@ -100,8 +100,11 @@ impl Capability {
         Self::new("gate-evidence", "0.4.0", "gates that open only on evidence");
     /// Also starts the pods of a probe.
     pub const OUTCOMES: Self = Self::new("outcomes", "0.4.0", "the outcomes of `quorate doctor`");
+    /// Restarts kube-proxy and the network plugin on several workers at a time.
+    pub const WAVES: Self = Self::new("waves", "0.4.0", "rollouts of DaemonSets in waves");
 
     const ALL: &[Self] = &[
+        Self::WAVES,
         Self::OUTCOMES,
         Self::GATE_EVIDENCE,
         Self::REPAIR_TRIALS,
@@ -163,6 +166,7 @@ impl Capability {
 
     fn of_kind(kind: Kind) -> Option<Self> {
         const ADDED: &[(Capability, &[Kind])] = &[
+            (Capability::WAVES, &[Kind::WaveSize]),
             (Capability::DOWNLOADS, &[Kind::PackagesDownloaded]),
             (
                 Capability::TRANSFER,

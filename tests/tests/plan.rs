@@ -556,3 +556,21 @@ fn dns_check_follows_dns_installation() {
         plan.steps.iter().find(|pending| pending.step.goal.kind() == Kind::ClusterDns).unwrap();
     assert_eq!(dns.step.after, [StepId { node: name("cp-1"), goal: Kind::Addons.into() }]);
 }
+
+#[test]
+fn unknown_wave_size_is_recorded_before_a_rollout() {
+    let (mut world, _) = running_cluster(1, 0);
+    let observed = observe_all(&mut world);
+    let desired = Procedure::BringUp.desired_steps(&world.spec, &observed).unwrap();
+    let restart = Drift::new("image", "previous", "new").in_use();
+    let plan = planned(&desired, &observed, |step| {
+        if step.goal.kind() == Kind::Addons {
+            Finding::Drifted(vec![restart.clone()])
+        } else if step.goal.kind() == Kind::WaveSize {
+            Finding::Unknown { why: "timed out".to_owned() }
+        } else {
+            Finding::Satisfied
+        }
+    });
+    assert!(plan.steps.iter().any(|pending| pending.step.goal.kind() == Kind::WaveSize));
+}

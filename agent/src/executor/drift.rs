@@ -33,10 +33,6 @@ async fn set_record(host: &dyn Host, drifted: Vec<String>) -> Result<DriftRecord
 pub async fn watch(host: &dyn Host, goals: &[Goal]) -> Result<()> {
     let is_record = |goal: &Goal| goal.traits().lifetime == Lifetime::Record;
     let (records, goals): (Vec<Goal>, Vec<Goal>) = goals.iter().cloned().partition(is_record);
-    let progress = Progress::new(mpsc::unbounded_channel().0);
-    for record in &records {
-        goal::of(record).apply(host, &Work { progress: &progress, material: None }).await?;
-    }
     let text = serde_json::to_vec(&goals).unwrap_or_default();
     if host.read(WATCHED).await?.is_none_or(|former| former != text) {
         host.write(WATCHED, &text, 0o600).await?;
@@ -50,7 +46,14 @@ pub async fn watch(host: &dyn Host, goals: &[Goal]) -> Result<()> {
     if let Err(error) = Box::pin(goal::protect_images(host, &goals)).await {
         tracing::warn!("the next run pins the imported images: {}", in_one_line(&error));
     }
-    Ok(())
+    // One needs the API, whose failure must cost neither the goals nor the other records.
+    let progress = Progress::new(mpsc::unbounded_channel().0);
+    let work = Work { progress: &progress, material: None };
+    let mut result = Ok(());
+    for record in &records {
+        result = result.and(goal::of(record).apply(host, &work).await);
+    }
+    result
 }
 
 /// Replaces a watched goal by the one with the same ID that an operation applies. Its run may end

@@ -15,6 +15,8 @@ use crate::host::{Host, Result};
 
 /// The ConfigMap with the name of the network's manifest, its digest, and its workloads.
 pub(crate) const NETWORK_RECORD: &str = "quorate-network";
+/// The annotation of a DaemonSet that has `OnDelete` only while quorate replaces its pods.
+pub(crate) const HELD: &str = "quorate.dev/rolling-out";
 /// The Deployment that creates Calico's DaemonSet.
 pub(crate) const CALICO_OPERATOR: &str = "tigera-operator";
 /// Parts of the names of DaemonSets that only add to the configuration of a network plugin.
@@ -114,6 +116,10 @@ impl fmt::Display for Id {
 pub(crate) enum Strategy {
     /// By the administrator: a DaemonSet with `OnDelete`, or a paused Deployment.
     Manual,
+    /// A DaemonSet has Kubernetes' default of one pod at a time, so quorate may choose the pace.
+    Default,
+    /// The same, while quorate keeps the controller from replacing pods.
+    Held,
     /// A DaemonSet deletes so many pods at a time, and creates their successors afterwards.
     MaxUnavailable(usize),
     /// In a way that only its controller can follow: with a surge, or by ReplicaSets.
@@ -142,6 +148,11 @@ pub(crate) struct Workload {
     pub is_overdue: bool,
 }
 
+/// Returns whether a workload has the annotation [`HELD`].
+pub(crate) fn has_hold(workload: &ObjectMeta) -> bool {
+    workload.annotations.as_ref().is_some_and(|annotations| annotations.contains_key(HELD))
+}
+
 /// The API omits a number that is zero.
 fn count(number: impl Into<Option<i32>>) -> usize {
     number.into().and_then(|number| number.try_into().ok()).unwrap_or(0)
@@ -152,7 +163,9 @@ impl From<DaemonSet> for Workload {
         let (spec, status) = (spec.unwrap_or_default(), status.unwrap_or_default());
         let desired = count(status.desired_number_scheduled);
         let update = spec.update_strategy.unwrap_or_default();
-        let most = match update.rolling_update.and_then(|rolling| rolling.max_unavailable) {
+        let given = update.rolling_update.and_then(|rolling| rolling.max_unavailable);
+        let is_default = matches!(given, None | Some(IntOrString::Int(1)));
+        let most = match given {
             Some(IntOrString::Int(most)) => count(most),
             Some(IntOrString::String(percent)) => {
                 (count(percent.trim_end_matches('%').parse().ok()) * desired).div_ceil(100)
@@ -160,7 +173,9 @@ impl From<DaemonSet> for Workload {
             None => 1,
         };
         let strategy = match (update.type_.as_deref(), most) {
+            (Some("OnDelete"), _) if has_hold(&metadata) => Strategy::Held,
             (Some("OnDelete"), _) => Strategy::Manual,
+            _ if is_default => Strategy::Default,
             (_, 0) => Strategy::OfController,
             (_, most) => Strategy::MaxUnavailable(most),
         };

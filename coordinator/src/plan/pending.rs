@@ -209,6 +209,8 @@ fn decide_transient(desired: &DesiredSteps, decisions: &mut [Decision]) {
         lasting.filter(|(_, decision)| is_it(decision)).flat_map(|(step, _)| &step.after).collect()
     };
     let of_pending = needed_by(Decision::is_pending);
+    let of_restarts =
+        needed_by(|decision| matches!(decision, Decision::Pending(found) if found.is_in_use()));
     let of_blocked = needed_by(|decision| matches!(decision, Decision::Blocked(_)));
     for (at, step) in steps().filter(|(_, step)| is_for_others(step)) {
         // A blocked step is shown only together with the blocked steps that need it.
@@ -221,9 +223,15 @@ fn decide_transient(desired: &DesiredSteps, decisions: &mut [Decision]) {
     }
     let changes =
         steps().any(|(at, it)| !it.transient && !it.goal.is_awaited() && is_pending(decisions, at));
-    for (at, step) in steps().filter(|(_, step)| step.goal.traits().lifetime == Lifetime::Record) {
-        let is_needed =
-            changes && matches!(decisions.get(at), Some(Decision::Pending(Finding::Drifted(_))));
+    for (at, step) in steps().filter(|(_, step)| is_record(step)) {
+        let is_needed = match decisions.get(at) {
+            Some(Decision::Pending(Finding::Drifted(_))) => changes,
+            // The cluster may still have a larger size, which the rollout would use.
+            Some(Decision::Pending(Finding::Unknown { .. })) => {
+                step.goal.kind() == Kind::WaveSize && of_restarts.contains(&step.id)
+            }
+            _ => false,
+        };
         if let Some(decision) = decisions.get_mut(at).filter(|_| !is_needed) {
             debug!(step = %step.id, "skipped: there is no change to record");
             *decision = Decision::Satisfied;
@@ -240,6 +248,10 @@ fn decide_transient(desired: &DesiredSteps, decisions: &mut [Decision]) {
             *decision = Decision::Satisfied;
         }
     }
+}
+
+fn is_record(step: &Step) -> bool {
+    step.goal.traits().lifetime == Lifetime::Record
 }
 
 /// Returns the steps whose check was refused, with each reason.
@@ -290,7 +302,10 @@ fn check_determined(
     for ((step, before), decision) in desired.steps.iter().zip(edges).zip(decisions) {
         let changes = |at: usize| {
             decisions.get(at).is_some_and(Decision::is_pending)
-                && desired.steps.get(at).is_some_and(|step| !step.goal.is_precaution())
+                && desired
+                    .steps
+                    .get(at)
+                    .is_some_and(|step| !step.goal.is_precaution() && !is_record(step))
         };
         let may_change = before.iter().any(|at| awaits.get(*at) == Some(&true) || changes(*at))
             || under_way.contains_key(&step.id.node);

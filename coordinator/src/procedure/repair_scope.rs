@@ -11,8 +11,14 @@ use crate::plan::{Blocked, ClusterState, DesiredSteps, Observed, Step, VERSIONS}
 use crate::spec::ClusterSpec;
 
 /// The objects of the cluster that belong to no add-on of cluster.yaml.
-const OF_CLUSTER: [Kind; 5] =
-    [Kind::ClusterConfig, Kind::JoinAccess, Kind::Addons, Kind::Network, Kind::NodeLabels];
+const OF_CLUSTER: [Kind; 6] = [
+    Kind::ClusterConfig,
+    Kind::JoinAccess,
+    Kind::WaveSize,
+    Kind::Addons,
+    Kind::Network,
+    Kind::NodeLabels,
+];
 
 /// What a new etcd member needs. None of these changes the kubelet or the API server.
 const OF_MEMBER: [Kind; 13] = [

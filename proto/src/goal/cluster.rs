@@ -61,6 +61,8 @@ pub enum ClusterGoal {
     /// Only on request of a person.
     AddonRemoved(AddonRemoval),
     GatesOpen(Gates),
+    /// The cluster records on how many workers at a time kube-proxy and the network plugin restart.
+    WaveSize(usize),
 }
 
 /// Nodes can join with the join material of the operation.

@@ -552,6 +552,10 @@ table! {
             => text("granting nodes access to join", "nodes have access to join")
                 .by_hand("kubectl -n kube-public get configmap cluster-info -o yaml")
                 .with(Material::Token);
+        WaveSize "wave-size"
+            => text("recording maxUnavailable", "maxUnavailable is recorded")
+                .by_hand("kubectl -n kube-system get configmap quorate-updates -o yaml")
+                .within_s(60).lives(Lifetime::Record);
         Addons "addons"
             => text("installing CoreDNS and kube-proxy", "CoreDNS and kube-proxy are installed")
                 .by_hand("kubectl -n kube-system get deployment,daemonset")

@@ -126,6 +126,7 @@ impl SimCluster {
             Goal::Cluster(ClusterGoal::KubeletServing(kubelet)) => {
                 self.has_applied(&kubelet.node, kind)
             }
+            Goal::Cluster(ClusterGoal::WaveSize(1)) => true,
             Goal::Cluster(_) => self.once.contains(&kind),
         }
     }

@@ -73,5 +73,6 @@ mod trust;
 mod upgrade;
 mod upgrade_chain;
 mod upkeep;
+mod waves;
 mod web;
 mod wrong_data;

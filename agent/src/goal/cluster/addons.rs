@@ -13,13 +13,13 @@ use std::collections::BTreeMap;
 
 use futures_util::future::try_join_all;
 use jiff::Timestamp;
-use quorate_proto::goal::KubeNode;
+use quorate_proto::goal::{KubeNode, Patch};
 use quorate_proto::{ActivityKind, Drift, Finding, Version, stored};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use self::object::Object;
-use super::rollout;
+use super::rollout::{self, Pace};
 use crate::goal::Work;
 use crate::host::{Host, HostError, Result};
 use crate::kubeadm::{phase, render};
@@ -53,10 +53,30 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> 
         if is_new(host, &id).await? {
             phase::init(host, work, node, &format!("addon {}", id.name)).await?;
         }
-        Addon::read(host, node, &id).await?.write(host, work, &id).await?;
-        rollout::apply(host, work, &id, written(host, &id).await?).await?;
+        let pace = pace(node);
+        let mut addon = Addon::read(host, node, &id).await?;
+        if addon.conflicts().is_empty() && addon.changes("DaemonSet ") {
+            rollout::prepare(host, work, &id, pace).await?;
+            // That may have changed the DaemonSet.
+            addon = Addon::read(host, node, &id).await?;
+        } else if addon.changed().next().is_some() {
+            rollout::require_admission(host, &id).await?;
+        }
+        addon.write(host, work, &id).await?;
+        rollout::apply(host, work, &id, written(host, &id).await?, pace).await?;
     }
     Ok(())
+}
+
+fn pace(node: &KubeNode) -> Pace {
+    let has_strategy = |patch: &Patch| {
+        patch.target == Patch::KUBE_PROXY && patch.content.contains("updateStrategy")
+    };
+    if node.cluster.custom.patches.iter().any(has_strategy) {
+        Pace::OfWorkload
+    } else {
+        Pace::OfCluster
+    }
 }
 
 /// Gives the add-ons that match the specification a record if they have none, without a change.
@@ -144,15 +164,19 @@ impl Addon {
         vec![Drift::new(&id.name, found, wanted).in_use()]
     }
 
+    fn changed(&self) -> impl Iterator<Item = &Object> {
+        self.objects.iter().filter(|object| !object.drifts().is_empty())
+    }
+
+    fn changes(&self, kind: &str) -> bool {
+        self.changed().any(|object| object.title.starts_with(kind))
+    }
+
     async fn write(self, host: &dyn Host, work: &Work<'_>, id: &Id) -> Result<()> {
         if let Some(why) = self.conflicts().into_iter().next() {
             return Err(HostError::Refused(why));
         }
-        let changed = Vec::from_iter(self.objects.iter().filter(|it| !it.drifts().is_empty()));
-        if !changed.is_empty() {
-            rollout::require_admission(host, id).await?;
-        }
-        for object in changed {
+        for object in Vec::from_iter(self.changed()) {
             work.progress.doing(ActivityKind::Own, format!("writing {}", object.title));
             object.write(host).await?;
         }

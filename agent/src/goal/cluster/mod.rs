@@ -31,6 +31,7 @@ pub(super) mod system_pods;
 #[cfg(test)]
 pub(super) mod tests;
 mod volumes;
+mod wave_size;
 
 use quorate_proto::goal::ClusterGoal;
 
@@ -64,4 +65,5 @@ modules!(ClusterGoal {
     ClusterGoal::KubeletRequests(kubelets) => kubelet_requests(kubelets),
     ClusterGoal::KubeletServing(kubelet) => kubelet_serving(kubelet),
     ClusterGoal::GatesOpen(goal) => gates(goal),
+    ClusterGoal::WaveSize(workers) => wave_size(*workers),
 });

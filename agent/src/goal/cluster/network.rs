@@ -13,7 +13,7 @@ use quorate_proto::goal::{Manifest, ObjectId};
 use quorate_proto::{Drift, Finding, Sha256};
 use serde_json::{Value, json};
 
-use super::rollout;
+use super::rollout::{self, Pace};
 use crate::goal::Work;
 use crate::goal::addon::plugin_edits;
 use crate::goal::merge::{self, Owner};
@@ -89,7 +89,7 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, manifest: &Manifest)
         source(manifest).apply(host, work, &due).await?;
     } else {
         for id in &workloads {
-            rollout::require_admission(host, id).await?;
+            rollout::prepare(host, work, id, pace(&objects, id)).await?;
         }
         source(manifest).apply(host, work, &due).await?;
         let paths = Vec::from_iter(workloads.iter().map(Id::path)).join(",");
@@ -102,9 +102,15 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, manifest: &Manifest)
     }
     for id in &workloads {
         let written = last_edit(host, &objects, id).await?.map(|(time, _)| time);
-        rollout::apply(host, work, id, written).await?;
+        rollout::apply(host, work, id, written, pace(&objects, id)).await?;
     }
     Ok(())
+}
+
+fn pace(objects: &[DynamicObject], id: &Id) -> Pace {
+    let own = objects.iter().find(|object| workload(object).as_ref() == Some(id));
+    let strategy = own.and_then(|object| object.data.pointer("/spec/updateStrategy"));
+    if strategy.is_some() { Pace::OfWorkload } else { Pace::OfCluster }
 }
 
 /// Returns the fields that an object of the manifest changes. Every role may send any manifest for a

@@ -1,38 +1,37 @@
-//! Replaces the pods of a workload that run with an older template or configuration, by the
-//! workload's own strategy.
+//! Replaces the pods of a workload that run with an older template or configuration.
 //!
-//! Its controller does that where it can. quorate evicts pods of a DaemonSet itself, as many at a
-//! time as `maxUnavailable` allows, in two cases. Nodes that are down use up that limit, and the
-//! controller would wait for them. And without a readiness probe, the controller would give all
-//! nodes a configuration with which the pods exit.
+//! A DaemonSet with the default strategy follows `updates.maxUnavailable`, and any other workload
+//! its own strategy. The controller replaces the pods where it can. quorate does in three cases: for
+//! waves of several workers; if nodes that are down use up the controller's limit; and for a new
+//! configuration, which without a readiness probe would reach all nodes although its pods exit.
 
-use std::collections::BTreeSet;
+mod hold;
+mod state;
+mod waves;
+
 use std::time::Duration;
 
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::{Pod, ServiceAccount};
+use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ManagedFieldsEntry, OwnerReference};
-use kube::ResourceExt as _;
-use kube::api::{ListParams, ObjectMeta, PostParams};
-use kube::core::Selector;
+use kube::api::{DeleteParams, ObjectMeta, PostParams};
 use quorate_proto::{ActivityKind, Drift, Finding};
 use serde_json::json;
 
-use crate::goal::{Work, wait};
+use self::state::Rollout;
+use self::waves::Waves;
+use super::wave_size;
+use crate::goal::Work;
+use crate::goal::wait::{self, Timeout};
 use crate::host::{Host, HostError, Result};
 use crate::kubernetes::watch::Watched;
 use crate::kubernetes::workloads::{Id, Strategy, Workload};
-use crate::kubernetes::{list, namespaced, nodes, pods};
+use crate::kubernetes::{namespaced, pods, unless_gone};
 
 /// A new pod is ready in seconds.
 const TIMEOUT: Duration = Duration::from_secs(180);
-/// A container that rejects its configuration exits in a second. Without a readiness probe, its pod
-/// is ready until then.
-const STABLE_AFTER: Duration = Duration::from_secs(3);
 /// How often new pods may fail after they were ready, before any further one is replaced.
 const MAX_RELAPSES: usize = 5;
-/// The kubelet renews the token of a pod within this time.
-const TOKEN_S: i64 = 3_600;
 
 /// Returns when the data of a ConfigMap were written. Labels and annotations do not count.
 pub(super) fn written(config_map: &ObjectMeta) -> Option<Timestamp> {
@@ -51,9 +50,43 @@ pub(super) async fn check(
     id: &Id,
     written: Option<Timestamp>,
 ) -> Result<Option<Drift>> {
-    let is_outdated = Rollout::read(host, id, written).await?.is_some_and(|it| it.left() > 0);
-    let found = "run with an older configuration";
-    Ok(is_outdated.then(|| Drift::new(format!("pods of {}", id.name), found, "restarted").in_use()))
+    let Some(now) = Rollout::read(host, id, written).await? else { return Ok(None) };
+    let what = format!("pods of {}", id.name);
+    Ok(if now.left() > 0 {
+        Some(Drift::new(what, "run with an older configuration", "restarted").in_use())
+    } else {
+        now.has_hold.then(|| Drift::new(what, "in an unfinished rollout", "rolled out"))
+    })
+}
+
+/// Who decides how many pods of a workload are replaced at a time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Pace {
+    /// `updates.maxUnavailable`, unless an administrator has edited the workload's strategy.
+    OfCluster,
+    /// Its manifest or a patch has an `updateStrategy`.
+    OfWorkload,
+}
+
+impl Pace {
+    async fn workers(self, host: &dyn Host) -> Result<usize> {
+        if self == Self::OfCluster { wave_size::recorded(host).await } else { Ok(1) }
+    }
+}
+
+/// Prepares a workload for a change of its objects, after which [`apply`] has to follow.
+pub(super) async fn prepare(host: &dyn Host, work: &Work<'_>, id: &Id, pace: Pace) -> Result<()> {
+    // The template of a failed rollout may be the one that is rejected, and is about to be reverted.
+    if id.get(host).await?.is_some_and(|workload| workload.strategy != Strategy::Held) {
+        require_admission(host, id).await?;
+    }
+    if pace == Pace::OfWorkload {
+        // Afterwards, an `OnDelete` of its manifest would look like a hold.
+        hold::release(host, work, id).await?;
+    } else if pace.workers(host).await? > 1 {
+        hold::take(host, work, id).await?;
+    }
+    Ok(())
 }
 
 /// Replaces these pods. Their successors have to be ready before the next ones go.
@@ -62,9 +95,23 @@ pub(super) async fn apply(
     work: &Work<'_>,
     id: &Id,
     written: Option<Timestamp>,
+    pace: Pace,
+) -> Result<()> {
+    Box::pin(replace_pods(host, work, id, written, pace)).await?;
+    hold::release(host, work, id).await
+}
+
+async fn replace_pods(
+    host: &dyn Host,
+    work: &Work<'_>,
+    id: &Id,
+    written: Option<Timestamp>,
+    pace: Pace,
 ) -> Result<()> {
     let read = || Rollout::read(host, id, written);
-    let Some(first) = read().await?.filter(|it| it.left() > 0) else { return Ok(()) };
+    let Some(first) = read().await?.filter(|now| now.left() > 0) else {
+        return Ok(());
+    };
     if first.strategy == Strategy::OfController && !first.is_rolling() {
         require_admission(host, id).await?;
         // As `kubectl rollout restart`, and a repetition changes nothing.
@@ -73,38 +120,56 @@ pub(super) async fn apply(
         id.patch(host, json!({"spec": {"template": {"metadata": {"annotations": restart}}}}))
             .await?;
     }
+    let workers = pace.workers(host).await?;
+    let has_waves = workers > 1 && matches!(first.strategy, Strategy::Default | Strategy::Held);
+    let waves = if has_waves { Waves::read(host).await? } else { Waves::default() };
+    let timeout = Timeout::SinceProgress(TIMEOUT + first.stable_after);
     let what = format!("the new pods of {} are ready", id.name);
     let (mut left, mut relapses) = (first.left(), 0);
     while relapses < MAX_RELAPSES {
         let advanced = async || {
             let stalled = read().await?.filter(|now| now.left() >= left);
-            Ok(Finding::from_drifts(stalled.and_then(|now| now.obstacle())))
+            Ok(Finding::from_drifts(stalled.iter().flat_map(Rollout::obstacles)))
         };
         let watched = vec![Watched::all::<Pod>(first.selection.clone()).within(&id.namespace)];
-        wait::watching(watched, advanced, host, work, &what, TIMEOUT + first.stable_after).await?;
-        let was_clear = read().await?.is_some_and(|now| now.obstacle().is_none());
+        wait::watching(watched, advanced, host, work, &what, timeout).await?;
+        let was_clear = read().await?.is_some_and(|now| now.obstacles().is_empty());
         if was_clear {
             host.pause(first.stable_after).await;
         }
         let Some(now) = read().await? else { return Ok(()) };
         relapses = if now.left() < left { 0 } else { relapses + 1 };
         left = now.left();
-        if !was_clear || now.obstacle().is_some() {
+        if !was_clear || !now.obstacles().is_empty() {
             continue;
         }
         if left == 0 {
             return Ok(());
         }
         require_admission(host, id).await?;
-        for pod in now.due() {
-            work.progress.doing(ActivityKind::Own, format!("evicting pod {pod}"));
-            pods::evict(host, &id.namespace, pod).await?;
-        }
+        let due = now.due(&waves, workers);
+        let wave = format!("replacing {} of {left} remaining pods of {}", due.len(), id.name);
+        work.progress.doing(ActivityKind::Own, wave);
+        remove(host, id, &now, &due).await?;
     }
     Err(HostError::Refused(format!(
         "the new pods of {id} fail after their start, and {left} former ones keep running: read \
          their log with `kubectl logs --previous`, and correct cluster.yaml"
     )))
+}
+
+async fn remove(host: &dyn Host, id: &Id, now: &Rollout, due: &[&str]) -> Result<()> {
+    let api = namespaced::<Pod>(host, &id.namespace).await?;
+    let deletes = now.strategy == Strategy::Held && now.changes_template();
+    for pod in due {
+        if deletes {
+            // quorate stands in for the controller, which no PodDisruptionBudget stops.
+            unless_gone(api.delete(pod, &DeleteParams::default()).await)?;
+        } else {
+            pods::evict(host, &id.namespace, pod).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Requires that the API server would create a new pod of a workload, before a former one goes.
@@ -133,131 +198,5 @@ pub(super) async fn require_admission(host: &dyn Host, id: &Id) -> Result<()> {
         ),
         Ok(_) | Err(HostError::Refused(_)) => Ok(()),
         Err(unknown) => Err(unknown),
-    }
-}
-
-/// Returns when the ServiceAccount of a workload was created, if that was recently and after the
-/// workload. The API rejects the tokens of older pods, which have the previous account's UID.
-async fn new_account(host: &dyn Host, id: &Id, workload: &Workload) -> Result<Option<Timestamp>> {
-    let pod = workload.template.spec.as_ref();
-    let Some(name) = pod.and_then(|pod| pod.service_account_name.as_ref()) else { return Ok(None) };
-    let accounts = namespaced::<ServiceAccount>(host, &id.namespace).await?;
-    let created = accounts.get_opt(name).await?.and_then(|account| account.creation_timestamp());
-    let created =
-        created.filter(|created| Some(created) > workload.metadata.creation_timestamp.as_ref());
-    let now_s = host.clock_s().await;
-    Ok(created.map(|created| created.0).filter(|created| now_s - created.as_second() < TOKEN_S))
-}
-
-/// The pods of a workload at one moment.
-struct Rollout {
-    strategy: Strategy,
-    stable_after: Duration,
-    selection: ListParams,
-    /// Pods that have started earlier are outdated.
-    written: Option<Timestamp>,
-    /// The controller has not finished with the current template.
-    is_updating: bool,
-    /// The number of pods that the controller has not created.
-    missing: usize,
-    /// The number of pods on nodes that are not Ready, which nothing replaces.
-    lost: usize,
-    /// All others.
-    pods: Vec<Member>,
-}
-
-struct Member {
-    name: String,
-    node: Option<String>,
-    is_serving: bool,
-    has_older_template: bool,
-    /// It has to be replaced, and is not terminating yet.
-    is_outdated: bool,
-}
-
-impl Rollout {
-    /// Returns `None` if the workload does not exist, or the administrator replaces its pods.
-    async fn read(host: &dyn Host, id: &Id, written: Option<Timestamp>) -> Result<Option<Self>> {
-        let workload = id.get(host).await?.filter(|it| it.strategy != Strategy::Manual);
-        let Some(workload) = workload.map(Box::new) else { return Ok(None) };
-        let selector = Selector::try_from(workload.selector.clone()).ok();
-        let Some(selector) = selector.filter(|it| !it.selects_all()) else { return Ok(None) };
-        let selection = ListParams::default().labels_from(&selector);
-        let written = written.max(new_account(host, id, &workload).await?);
-        let mut created = 0;
-        let member = |pod: Pod| {
-            // Ended pods count: those of a node that was shut down are not replaced.
-            created += 1;
-            (!pods::has_ended(&pod)).then(|| Member::of(&pod, &workload, written))
-        };
-        let mut pods =
-            list(namespaced(host, &id.namespace).await?, selection.clone(), member).await?;
-        if pods.iter().any(|pod| pod.is_outdated || !pod.is_serving) {
-            let ready = nodes::list(host).await?.into_iter().filter(|node| node.ready);
-            let ready: BTreeSet<String> = ready.map(|node| node.name).collect();
-            pods.retain(|pod| pod.node.as_ref().is_none_or(|node| ready.contains(node)));
-        }
-        Ok(Some(Self {
-            strategy: workload.strategy,
-            stable_after: STABLE_AFTER.max(Duration::from_secs(workload.min_ready_s.into())),
-            selection,
-            written,
-            is_updating: !workload.is_observed || workload.updated < workload.desired,
-            missing: workload.desired.saturating_sub(created),
-            lost: created - pods.len(),
-            pods,
-        }))
-    }
-
-    fn left(&self) -> usize {
-        self.pods.iter().filter(|pod| pod.is_outdated).count()
-    }
-
-    /// Returns whether the controller is replacing pods.
-    fn is_rolling(&self) -> bool {
-        let Strategy::MaxUnavailable(most) = self.strategy else { return self.is_updating };
-        self.lost < most && self.pods.iter().any(|pod| pod.has_older_template)
-    }
-
-    /// Returns why no pod may be evicted now.
-    fn obstacle(&self) -> Option<Drift> {
-        if let Some(pod) = self.pods.iter().find(|pod| !pod.is_outdated && !pod.is_serving) {
-            return Some(Drift::new(format!("pod {}", pod.name), "not ready", "ready"));
-        }
-        if self.missing > 0 {
-            return Some(Drift::new("pods", format!("{} not created", self.missing), "all"));
-        }
-        let left = self.left();
-        let waits = left > 0 && (self.strategy == Strategy::OfController || self.is_rolling());
-        waits.then(|| Drift::new("former pods", left.to_string(), "0"))
-    }
-
-    /// Returns the next pods to replace. Those that do not serve count as unavailable already.
-    fn due(&self) -> Vec<&str> {
-        let Strategy::MaxUnavailable(most) = self.strategy else { return Vec::new() };
-        let outdated = self.pods.iter().filter(|pod| pod.is_outdated);
-        let (serving, mut due): (Vec<_>, Vec<_>) = outdated.partition(|pod| pod.is_serving);
-        due.extend(serving.into_iter().take(most.saturating_sub(due.len())));
-        due.into_iter().map(|pod| pod.name.as_str()).collect()
-    }
-}
-
-impl Member {
-    fn of(pod: &Pod, workload: &Workload, written: Option<Timestamp>) -> Self {
-        // The images do not show an older template, because webhooks may change them.
-        let annotations = workload.metadata.annotations.as_ref();
-        let current = annotations.and_then(|it| it.get("deprecated.daemonset.template.generation"));
-        let found = pod.labels().get("pod-template-generation");
-        let has_older_template =
-            found.zip(current).is_some_and(|(found, current)| found != current);
-        let started = pod.status.as_ref().and_then(|status| status.start_time.as_ref());
-        let is_older = started.zip(written).is_some_and(|(started, written)| started.0 < written);
-        Self {
-            name: pod.name_any(),
-            node: pods::node(pod).map(str::to_owned),
-            is_serving: pods::is_serving(pod),
-            has_older_template,
-            is_outdated: (is_older || has_older_template) && !pods::is_terminating(pod),
-        }
     }
 }

@@ -44,6 +44,7 @@ mod tenants;
 mod transfer;
 mod upgrade;
 mod upkeep;
+mod waves;
 
 const FLANNEL: &str = "apiVersion: apps/v1\nkind: DaemonSet\n\
                        metadata: {name: kube-flannel-ds, namespace: kube-flannel}\n";
@@ -66,6 +67,7 @@ pub(in crate::goal) fn ordered() -> Vec<Goal> {
     let mut goals = init_goals();
     goals.push(Goal::Etcd(EtcdGoal::EtcdHealthy(sample::node(Entry::Init))));
     goals.push(sealing::goal());
+    goals.push(waves::size(2));
     goals.extend(addons::goals());
     goals.extend(removal_goals());
     goals.push(fence::recorded(1));

@@ -15,16 +15,20 @@ impl ClusterSteps<'_> {
         after: &[StepId],
     ) -> Vec<StepId> {
         let access = std::slice::from_ref(&planes.bootstrap.access);
+        let mut paced = access.to_vec();
+        if self.observed.supports(&self.primary.name, Capability::WAVES) {
+            paced.push(self.on_primary(ClusterGoal::WaveSize(self.spec.max_unavailable), access));
+        }
         let mut steps = Vec::new();
         // Also flannel is a manifest.
         if let Plugin::Manifest { manifest, .. } = &self.spec.plugin {
-            steps.push(self.on_primary(ClusterGoal::Network(manifest.clone()), access));
+            steps.push(self.on_primary(ClusterGoal::Network(manifest.clone()), &paced));
         }
         // They may need each other to become ready, so none waits for the pods of an earlier one.
         for addon in self.spec.addons.goals().filter(|it| it.stage != AddonStage::Last) {
             steps.push(self.install_addon(addon, &[access, &steps].concat()));
         }
-        let after = [access, &self.upgraded(planes), after].concat();
+        let after = [&paced[..], &self.upgraded(planes), after].concat();
         steps.push(self.on_primary(ClusterGoal::Addons(self.kube(self.primary)), &after));
         steps
     }

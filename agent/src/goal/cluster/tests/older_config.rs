@@ -127,7 +127,9 @@ async fn pods_may_end_before_they_are_replaced() {
         }
         start(3);
     };
-    tokio::join!(rollout::apply(&host, &work, &id, written), controller).0.unwrap();
+    tokio::join!(rollout::apply(&host, &work, &id, written, rollout::Pace::OfCluster), controller)
+        .0
+        .unwrap();
     assert_eq!(host.history(), before);
 }
 

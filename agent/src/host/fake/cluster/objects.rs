@@ -140,6 +140,7 @@ fn is_list(path: &str) -> bool {
         "volumeattachments",
         "secrets",
         "configmaps",
+        "controllerrevisions",
         "daemonsets",
         "deployments",
         "statefulsets",
