@@ -23,7 +23,7 @@ IN_CHROMIUM := cargo test $(CARGO_FLAGS) --test all web::browser -- --ignored --
 # Removes the nodes also if the command fails. KEEP=1 leaves them.
 DOWN_AFTER = $(if $(KEEP),,trap '$(LAB_COMMAND) down' EXIT;)
 
-.PHONY: help help-all stories runner build test check test-all fmt lint doc api deny units ansible unit schema cases lab lab-test crash-matrix topologies doctor-matrix soak cilium-test drill-matrix monitoring-test rules demo demo-down web-test web-shots bench-page bench-bringup bench-failover bench-etcd bench-overhead bench-upgrade upgrade-chain restore-matrix bench-backup bench-apply bench-agent bench-storm bench-storm-lab bench-enrol bench-fleet bench-rollout fleet measured bench-large bench-ansible sim fuzz mac packages packages-check release release-test agent-deb vm-test
+.PHONY: help help-all stories runner build test check test-all fmt lint doc api deny units ansible unit schema cases lab lab-test crash-matrix topologies doctor-matrix soak cilium-test drill-matrix monitoring-test rules demo demo-down web-test web-shots bench-loop bench-page bench-bringup bench-failover bench-etcd bench-overhead bench-upgrade upgrade-chain restore-matrix bench-backup bench-apply bench-agent bench-storm bench-storm-lab bench-enrol bench-fleet bench-rollout fleet measured bench-large bench-ansible sim fuzz mac packages packages-check release release-test agent-deb vm-test
 
 TARGETS = sed -n 's/^\#\# /\n/p; s/^\([a-z-]*\):.*\#\# /  \1\t/p' | tail -n +2 | expand -t 20
 
@@ -38,8 +38,10 @@ build: ## quorate and quorate-agent, quick to build, in target/debug
 # It takes minutes without optimisation, so `make test` leaves it to CI and to `make sim`.
 YEARS = cluster_lasts_three_unattended_years
 
-test: ## unit tests, the simulation, and the programs over mutual TLS (Rust and a C compiler)
-	cargo test $(CARGO_FLAGS) $(if $(CI),,-- --skip $(YEARS))
+# Many tests wait for programs or timeouts, so one for each core would leave the cores idle.
+test: export RUST_TEST_THREADS ?= $(shell expr 2 '*' "$$(getconf _NPROCESSORS_ONLN)")
+test: ## unit tests, the simulation, and the programs over mutual TLS; TEST=name for some (Rust and a C compiler)
+	$(if $(TEST),tests/unit '$(TEST)',cargo test $(CARGO_FLAGS) $(if $(CI),,-- --skip $(YEARS)))
 
 check: fmt lint doc api units rules ansible runner ## formatting, clippy, shellcheck, Biome, Ruff, mypy, rustdoc, the public Rust API, systemd units and alerting rules
 
@@ -219,6 +221,9 @@ bench-large: measured ## commands on a control plane with NODES=2000 and PODS=20
 
 bench-ansible: measured ## `quorate up` over a playbook of the guide, on bare nodes and with nothing to do
 	$(DOWN_AFTER) $(LAB_ENV) tests/lab/bench-ansible
+
+bench-loop: ## from an edit in the coordinator or the agent to a unit test, and to the programs of all tests and of the lab
+	tests/bench-loop
 
 bench-page: ## the first paint of the page with 5,000 simulated nodes, and its delay behind a run
 	WEB_SCRIPT=bench $(IN_CHROMIUM)
