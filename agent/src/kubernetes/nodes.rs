@@ -19,6 +19,8 @@ pub(crate) const DRAINED: &str = "quorate.dev/drained";
 pub(crate) const FOR_CHANGE: &str = "true";
 /// A person does, after work on the machine.
 pub(crate) const FOR_MAINTENANCE: &str = "maintenance";
+/// kubeadm's label and taint of control planes.
+pub(crate) const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
 const AS_TABLE: HeaderValue =
     HeaderValue::from_static("application/json;as=Table;v=v1;g=meta.k8s.io");
 

@@ -20,7 +20,7 @@ use crate::kubernetes::{Pages, SYSTEM, all, list, namespaced, nodes, pods};
 /// Scheduling takes a second, and every node has the image.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Taints that kubeadm's CoreDNS tolerates.
-const TOLERATED: [&str; 2] = ["node-role.kubernetes.io/control-plane", "CriticalAddonsOnly"];
+const TOLERATED: [&str; 2] = [nodes::CONTROL_PLANE, "CriticalAddonsOnly"];
 /// The node controller removes this taint some seconds after a node has become Ready.
 const NOT_READY: &str = "node.kubernetes.io/not-ready";
 

@@ -15,8 +15,6 @@ use crate::goal::Work;
 use crate::host::{Host, HostError, Result};
 use crate::kubernetes::{SYSTEM, all, list, namespaced, nodes, pods, removals};
 
-const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
-
 pub(super) async fn check(host: &dyn Host, removal: &NodeRemoval) -> Result<Finding> {
     let name = &removal.node;
     let node = nodes::get(host, name).await?;
@@ -40,7 +38,7 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, removal: &NodeRemova
             return Err(HostError::Refused(why));
         }
         // Its machine may start again, and make backups. Workers come and go too often for that.
-        if node.labels().contains_key(CONTROL_PLANE) {
+        if node.labels().contains_key(nodes::CONTROL_PLANE) {
             removals::record(host, name, host.clock_ms().await).await?;
         }
         all::<Node>(host).await?.delete_opt(name.as_str(), &DeleteParams::default()).await?;

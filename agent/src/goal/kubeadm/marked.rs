@@ -8,9 +8,7 @@ use quorate_proto::{Drift, Finding};
 use crate::goal::Work;
 use crate::host::{Host, Result};
 use crate::kubeadm::phase;
-use crate::kubernetes::nodes;
-
-const MARK: &str = "node-role.kubernetes.io/control-plane";
+use crate::kubernetes::nodes::{self, CONTROL_PLANE};
 
 pub(super) async fn check(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
     let node = &node.node;
@@ -27,8 +25,8 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> 
 /// kubeadm sets the label together with the taint. Administrators may remove the taint, so that
 /// other pods can run there.
 fn drifts(node: &Node) -> Vec<Drift> {
-    let is_marked = node.labels().contains_key(MARK);
-    let drift = || Drift::new(format!("label {MARK}"), "missing", "set");
+    let is_marked = node.labels().contains_key(CONTROL_PLANE);
+    let drift = || Drift::new(format!("label {CONTROL_PLANE}"), "missing", "set");
     if is_marked { Vec::new() } else { vec![drift()] }
 }
 
@@ -40,7 +38,7 @@ mod tests {
 
     #[test]
     fn removed_taint_stays_removed() {
-        let label = json!({"labels": {MARK: ""}});
+        let label = json!({"labels": {CONTROL_PLANE: ""}});
         assert!(drifts(&serde_json::from_value(json!({"metadata": label})).unwrap()).is_empty());
         assert_eq!(drifts(&Node::default()).len(), 1);
     }

@@ -8,9 +8,8 @@ use kube::api::ListParams;
 use kube::core::PartialObjectMeta;
 
 use crate::host::{Host, Result};
-use crate::kubernetes::{all, list};
+use crate::kubernetes::{all, list, nodes};
 
-const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
 const ZONE: &str = "topology.kubernetes.io/zone";
 
 /// Nodes that may be in one wave. Smaller ones come first.
@@ -27,7 +26,7 @@ pub(super) struct Waves(BTreeMap<String, Group>);
 impl Waves {
     pub(super) async fn read(host: &dyn Host) -> Result<Self> {
         let grouped = |node: PartialObjectMeta<Node>| {
-            let group = if node.labels().contains_key(CONTROL_PLANE) {
+            let group = if node.labels().contains_key(nodes::CONTROL_PLANE) {
                 Group::ControlPlane(node.name_any())
             } else {
                 Group::Workers { zone: node.labels().get(ZONE).cloned() }
