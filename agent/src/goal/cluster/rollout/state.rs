@@ -174,7 +174,8 @@ impl Rollout {
     /// Returns why no pod may be replaced now, with a line for each pod that is awaited.
     pub(super) fn obstacles(&self) -> Vec<Drift> {
         let mut obstacles = Vec::from_iter(self.pods.iter().filter_map(Member::obstacle));
-        if self.strategy == Strategy::Held {
+        // New settings need no hold, and can break a node as well.
+        if self.strategy == Strategy::Held || (self.left() > 0 && !self.changes_template()) {
             let found =
                 "its node is not Ready since its start; if the pod is not the cause, delete it";
             let stranded = self.stranded.iter();

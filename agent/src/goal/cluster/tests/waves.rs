@@ -99,6 +99,23 @@ async fn failed_rollout_keeps_its_hold_and_continues() {
 }
 
 #[tokio::test]
+async fn settings_that_break_a_node_reach_no_other() {
+    let host = outdated().await;
+    edit(&host, KUBE_PROXY, |set| {
+        set["metadata"]["annotations"]["deprecated.daemonset.template.generation"] = "1".into();
+    });
+    edit(&host, "/api/v1/namespaces/kube-system/configmaps/kube-proxy", |map| {
+        map["metadata"]["managedFields"] = json!([{"time": "2026-06-01T00:00:00Z"}]);
+    });
+    edit(&host, &format!("{PODS}/kube-proxy-0"), |pod| {
+        pod["spec"]["nodeName"] = "not-ready".into();
+        pod["status"]["startTime"] = "2099-01-01T00:00:00Z".into();
+    });
+    let error = apply(&addons(), &host, &sample::material()).await.unwrap_err();
+    assert!(error.to_string().contains("kube-proxy-0"), "{error}");
+}
+
+#[tokio::test]
 async fn strategy_of_an_administrator_wins() {
     let rolling = json!({"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": "1%"}});
     // The fake has no controller that would end a rolling update.
