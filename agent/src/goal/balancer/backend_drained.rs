@@ -14,9 +14,9 @@ use crate::goal::{Work, wait};
 use crate::host::{Host, Result};
 use crate::node::haproxy::{Server, ServerState, read_servers};
 
-/// Nearly all requests take less than a second. Kubelets and controllers keep their connections for
-/// hours in any case.
-const GRACE_S: u64 = 5;
+/// Nearly all requests take less than a second. Kubelets and controllers keep their connections until
+/// the API server sends them away.
+const GRACE_S: u64 = 2;
 /// Longer than `GRACE_S`, because the load balancer counts whole seconds.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -42,10 +42,21 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &NodeName) -> 
     let servers = read_servers(host).await?;
     let state = servers.get(node.as_str()).map(|server| server.state);
     let can_drain = matches!(state, Some(ServerState::Up | ServerState::Down));
+    let what = format!("the load balancer has no connections to {node}");
     if can_drain && has_alternative(node, &servers) {
         haproxy::drain(host, node).await?;
+        // By the agent's clock: for HAProxy 3, a drain is no change of the state.
+        let idle = async || {
+            let open = read_servers(host)
+                .await?
+                .remove(node.as_str())
+                .filter(|server| server.sessions > 0);
+            let drift =
+                |server: Server| Drift::new("connections", server.sessions.to_string(), "0");
+            Ok(Finding::from_drifts(open.map(drift)))
+        };
+        wait::until(idle, host, work, &what, Duration::from_secs(GRACE_S)).await.ok();
     }
-    let what = format!("the load balancer has no connections to {node}");
     wait::until(|| check(host, node), host, work, &what, TIMEOUT).await
 }
 
@@ -71,10 +82,10 @@ mod tests {
     #[tokio::test]
     async fn drain_waits_for_open_connections() {
         let host = balanced();
-        host.state().haproxy.sessions.insert("cp-2".to_owned(), 1_500);
+        host.state().haproxy.sessions.insert("cp-2".to_owned(), 750);
         apply(&drained("cp-2"), &host).await.unwrap();
         let uptime_ms = host.state().uptime_ms;
-        assert!((1_500..3_000).contains(&uptime_ms), "{uptime_ms} ms");
+        assert!((750..2_000).contains(&uptime_ms), "{uptime_ms} ms");
     }
 
     #[tokio::test]
@@ -84,7 +95,7 @@ mod tests {
         apply(&drained("cp-2"), &host).await.unwrap();
         assert!(of(&drained("cp-2")).check(&host).await.unwrap().is_satisfied());
         let uptime_ms = host.state().uptime_ms;
-        assert!((5_000..7_000).contains(&uptime_ms), "{uptime_ms} ms");
+        assert!((2_000..4_000).contains(&uptime_ms), "{uptime_ms} ms");
     }
 
     #[tokio::test]
