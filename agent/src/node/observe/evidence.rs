@@ -34,6 +34,9 @@ const FOLDERS: [&str; 5] =
 const OF_PODS: [&str; 3] = ["veth", "cali", "lxc"];
 /// Leases alone make an idle cluster write several times within this time.
 const FSYNC_WINDOW: Duration = Duration::from_secs(2);
+/// For a disk that has always been fast, the window ends with the part that shows two prompt writes.
+const FSYNC_PARTS: u32 = 5;
+const PROMPT_MS: u64 = EtcdEvidence::SLOW_MS / 10;
 /// A service in a crash loop is active for a moment after each automatic restart.
 const RECOVERED_MS: u64 = 3_000;
 /// Queries at each DNS server.
@@ -258,11 +261,10 @@ async fn of_etcd(host: &dyn Host, server: Option<SocketAddr>) -> Option<EtcdEvid
     let mut before = fsync.clone();
     // Any disk stalls now and then, so a slow one has to be slow twice.
     while means.len() < 2 && means.iter().all(|ms| *ms >= EtcdEvidence::SLOW_MS) {
-        host.pause(FSYNC_WINDOW).await;
-        let now =
-            EtcdMetrics::read(host, server).await.ok().and_then(|it| it.histogram(etcd::FSYNC));
-        let Some(now) = now.filter(|now| now.count() > before.count()) else { break };
-        means.push(whole((now.sum - before.sum) * 1_000.0) / (now.count() - before.count()));
+        let was_fast = p99_ms(&fsync).is_some_and(|ms| ms < EtcdEvidence::SLOW_MS);
+        let parts = if was_fast && means.is_empty() { FSYNC_PARTS } else { 1 };
+        let Some((mean_ms, now)) = sample_fsync(host, server, &before, parts).await else { break };
+        means.push(mean_ms);
         before = now;
     }
     Some(EtcdEvidence {
@@ -272,6 +274,26 @@ async fn of_etcd(host: &dyn Host, server: Option<SocketAddr>) -> Option<EtcdEvid
         fsync_now_ms: means.into_iter().min(),
         fsync_p99_ms: p99_ms(&fsync),
     })
+}
+
+/// Returns the mean time of the fsync calls that follow `before`, and the histogram after them.
+async fn sample_fsync(
+    host: &dyn Host,
+    server: SocketAddr,
+    before: &Histogram,
+    parts: u32,
+) -> Option<(u64, Histogram)> {
+    let end_ms = u128::from(host.uptime_ms()) + FSYNC_WINDOW.as_millis();
+    loop {
+        host.pause(FSYNC_WINDOW / parts).await;
+        let now = EtcdMetrics::read(host, server).await.ok()?.histogram(etcd::FSYNC)?;
+        let calls = now.count().saturating_sub(before.count());
+        let mean_ms = whole((now.sum - before.sum) * 1_000.0).checked_div(calls);
+        let is_prompt = calls > 1 && mean_ms.is_some_and(|ms| ms < PROMPT_MS);
+        if parts == 1 || is_prompt || u128::from(host.uptime_ms()) >= end_ms {
+            return Some((mean_ms?, now));
+        }
+    }
 }
 
 /// Returns the lower bound of the bucket with the 99th percentile.
