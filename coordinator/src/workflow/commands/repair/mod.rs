@@ -38,7 +38,7 @@ use crate::workflow::storage::unprobed;
 use crate::workflow::{Flow, Notice, Observer, Problem, Session, Workflow, WorkflowError};
 
 /// The pause between two diagnoses while a remedy takes effect.
-const PAUSE: Duration = Duration::from_secs(2);
+const PAUSE: Duration = Duration::from_secs(1);
 
 /// The files that people edit, and that a reset or a new member writes again.
 const KUBELET_CONFIG: &str = "/var/lib/kubelet/config.yaml";
