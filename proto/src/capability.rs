@@ -102,8 +102,11 @@ impl Capability {
     pub const OUTCOMES: Self = Self::new("outcomes", "0.4.0", "the outcomes of `quorate doctor`");
     /// Restarts kube-proxy and the network plugin on several workers at a time.
     pub const WAVES: Self = Self::new("waves", "0.4.0", "rollouts of DaemonSets in waves");
+    /// Reports the digest of its watched goals, and checks them on request.
+    pub const OWN_CHECK: Self = Self::new("own-check", "0.4.0", "the plan of a large cluster");
 
     const ALL: &[Self] = &[
+        Self::OWN_CHECK,
         Self::WAVES,
         Self::OUTCOMES,
         Self::GATE_EVIDENCE,
@@ -166,6 +169,7 @@ impl Capability {
 
     fn of_kind(kind: Kind) -> Option<Self> {
         const ADDED: &[(Capability, &[Kind])] = &[
+            (Capability::OWN_CHECK, &[Kind::Unchanged]),
             (Capability::WAVES, &[Kind::WaveSize]),
             (Capability::DOWNLOADS, &[Kind::PackagesDownloaded]),
             (

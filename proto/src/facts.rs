@@ -174,6 +174,10 @@ pub struct KubernetesFacts {
     /// 0.3.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub api_server_up_ms: Option<u64>,
+    /// The [digest](crate::Goal::digest) of the goals that the node checks for drift; `None` if it
+    /// has none, or the agent is older than 0.4.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub watched: Option<Sha256>,
 }
 
 impl KubernetesFacts {

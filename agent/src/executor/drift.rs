@@ -5,7 +5,6 @@
 
 use std::time::Duration;
 
-use quorate_proto::goal::Lifetime;
 use quorate_proto::{Drift, DriftRecord, Finding, Goal, Redactor, in_one_line};
 use tokio::sync::mpsc;
 
@@ -31,8 +30,7 @@ async fn set_record(host: &dyn Host, drifted: Vec<String>) -> Result<DriftRecord
 /// Stores the goals to check from now on, which a run has just found satisfied. Records are written
 /// instead: they are no reason for a run, so one without other steps has left them.
 pub async fn watch(host: &dyn Host, goals: &[Goal]) -> Result<()> {
-    let is_record = |goal: &Goal| goal.traits().lifetime == Lifetime::Record;
-    let (records, goals): (Vec<Goal>, Vec<Goal>) = goals.iter().cloned().partition(is_record);
+    let (records, goals): (Vec<Goal>, Vec<Goal>) = goals.iter().cloned().partition(Goal::is_record);
     let text = serde_json::to_vec(&goals).unwrap_or_default();
     if host.read(WATCHED).await?.is_none_or(|former| former != text) {
         host.write(WATCHED, &text, 0o600).await?;
@@ -167,6 +165,25 @@ mod tests {
         watch(&host, &GOALS).await.unwrap();
         watch(&host, &GOALS).await.unwrap();
         assert_eq!(host.changes(), 1);
+    }
+
+    #[tokio::test]
+    async fn digest_stands_for_the_watched_goals() {
+        let host = FakeHost::bare();
+        let is_unchanged = async |goals: &[Goal]| {
+            let goal = Goal::Host(HostGoal::Unchanged(Goal::digest(goals)));
+            goal::of(&goal).check(&host).await.unwrap().is_satisfied()
+        };
+        watch(&host, &GOALS).await.unwrap();
+        let reported = crate::node::facts::kubernetes(&host).await.unwrap().watched;
+        assert_eq!(reported, Some(Goal::digest(&GOALS)));
+        assert!(!is_unchanged(&GOALS).await, "the node has swap");
+
+        let progress = Progress::new(mpsc::unbounded_channel().0);
+        let work = Work { progress: &progress, material: None };
+        goal::of(&GOALS[0]).apply(&host, &work).await.unwrap();
+        assert!(is_unchanged(&GOALS).await);
+        assert!(!is_unchanged(&[]).await, "it watches other goals");
     }
 
     #[tokio::test]

@@ -66,6 +66,7 @@ pub async fn kubernetes(host: &dyn Host) -> Result<KubernetesFacts> {
         servers: backup::servers::reported(host).await?,
         etcd_database: None,
         drift: drift::record(host).await?,
+        watched: host.sha256(drift::WATCHED).await.unwrap_or_default(),
         hooks: host.list(HookPoint::FOLDER).await?,
         restricted_folders: mounts::restricted(host).await?,
         containerd_version: containerd_version(host).await,
@@ -250,7 +251,7 @@ pub(crate) async fn static_pods(host: &dyn Host) -> Result<Vec<String>> {
     Ok(pods.map(str::to_owned).collect())
 }
 
-async fn kubelet_version(host: &dyn Host) -> Option<Version> {
+pub(crate) async fn kubelet_version(host: &dyn Host) -> Option<Version> {
     // It fails if the kubelet is not installed.
     let output = host.run_remembered(&Command::new("kubelet", &["--version"])).await.ok()?;
     output.stdout.trim().strip_prefix("Kubernetes ")?.parse().ok()

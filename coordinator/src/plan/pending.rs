@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use quorate_proto::goal::{ClusterGoal, Kind, Lifetime, Material};
+use quorate_proto::goal::{ClusterGoal, Kind, Material};
 use quorate_proto::{Finding, Goal, NodeName, StepId, UnderWay};
 use tracing::debug;
 
@@ -223,7 +223,7 @@ fn decide_transient(desired: &DesiredSteps, decisions: &mut [Decision]) {
     }
     let changes =
         steps().any(|(at, it)| !it.transient && !it.goal.is_awaited() && is_pending(decisions, at));
-    for (at, step) in steps().filter(|(_, step)| is_record(step)) {
+    for (at, step) in steps().filter(|(_, step)| step.goal.is_record()) {
         let is_needed = match decisions.get(at) {
             Some(Decision::Pending(Finding::Drifted(_))) => changes,
             // The cluster may still have a larger size, which the rollout would use.
@@ -248,10 +248,6 @@ fn decide_transient(desired: &DesiredSteps, decisions: &mut [Decision]) {
             *decision = Decision::Satisfied;
         }
     }
-}
-
-fn is_record(step: &Step) -> bool {
-    step.goal.traits().lifetime == Lifetime::Record
 }
 
 /// Returns the steps whose check was refused, with each reason.
@@ -305,7 +301,7 @@ fn check_determined(
                 && desired
                     .steps
                     .get(at)
-                    .is_some_and(|step| !step.goal.is_precaution() && !is_record(step))
+                    .is_some_and(|step| !step.goal.is_precaution() && !step.goal.is_record())
         };
         let may_change = before.iter().any(|at| awaits.get(*at) == Some(&true) || changes(*at))
             || under_way.contains_key(&step.id.node);

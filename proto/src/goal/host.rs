@@ -63,6 +63,9 @@ pub enum HostGoal {
     AuthoritiesSealed(Box<Transfer>),
     /// The control plane has the authorities, and the key for service accounts.
     AuthoritiesReceived(Box<Transfer>),
+    /// The goals that the node checks for drift have this digest, and are satisfied. It stands for
+    /// them in a check, and is never a step.
+    Unchanged(Sha256),
 }
 
 /// A control plane has these static pods beside those of kubeadm, and no other that quorate wrote.

@@ -150,6 +150,22 @@ impl Goal {
         self.traits().awaited
     }
 
+    /// Returns whether the goal only records what a run changes.
+    pub fn is_record(&self) -> bool {
+        self.traits().lifetime == Lifetime::Record
+    }
+
+    /// Returns whether it replaces a pod on each node. Its deadline counts from its last activity,
+    /// and the agent fails it when no further pod becomes ready.
+    pub fn grows_with_cluster(&self) -> bool {
+        matches!(self.traits().interrupts, Some(Interruption::KubeProxy | Interruption::Network))
+    }
+
+    /// Returns the digest of the file in which an agent stores these goals.
+    pub fn digest<'a>(goals: impl IntoIterator<Item = &'a Self>) -> crate::Sha256 {
+        crate::Sha256::of(&serde_json::to_vec(&Vec::from_iter(goals)).unwrap_or_default())
+    }
+
     /// Returns whether only the current run needs the goal.
     pub fn is_of_one_run(&self) -> bool {
         self.traits().lifetime == Lifetime::WhileNeeded

@@ -332,6 +332,9 @@ table! {
         PackagesDownloaded "packages-downloaded"
             => text("downloading the next kubelet", "the next kubelet is downloaded")
                 .by_hand("find /var/cache -name 'kubelet*'").within_s(900).before_disruptions();
+        Unchanged "unchanged"
+            => text("checking for drift", "the node is as it was last applied")
+                .by_hand("quorate-agent check-drift").within_s(60);
         AuthoritiesRequested "authorities-requested"
             => text("requesting the certificate authorities", "the certificate authorities are requested")
                 .within_s(60).lives(Lifetime::WhileNeeded);

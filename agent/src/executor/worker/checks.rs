@@ -80,6 +80,7 @@ fn timeout(goal: &Goal) -> Duration {
         // Each call of firewall-cmd starts Python, which takes seconds on a busy node.
         Kind::Firewall,
         Kind::Files,
+        Kind::Unchanged,
     ];
     if lists.contains(&goal.kind()) { LIST_TIMEOUT } else { CHECK_TIMEOUT }
 }

@@ -34,6 +34,7 @@ mod swap_off;
 mod sysctls;
 mod time_servers;
 mod time_sync;
+mod unchanged;
 pub(in crate::goal) mod updated;
 
 use quorate_proto::goal::HostGoal;
@@ -63,6 +64,7 @@ modules!(HostGoal {
     HostGoal::FurtherPods(goal) => further_pods(goal),
     HostGoal::EtcdFolder(goal) => etcd_folder(goal),
     HostGoal::Hardened(goal) => hardened(goal),
+    HostGoal::Unchanged(digest) => unchanged(digest),
     HostGoal::TimeSync => time_sync(),
     HostGoal::Firewall(goal) => firewall(goal),
     HostGoal::ApiServerFiles(goal) => api_server_files(goal),

@@ -184,7 +184,9 @@ fn every_goal_is_tested() {
         assert_eq!(serde_json::from_str::<Goal>(&document).unwrap(), *goal, "{document}");
     }
     let ordered: BTreeSet<Kind> = ordered.iter().map(Goal::kind).collect();
-    assert_eq!(&tested | &ordered, Kind::ALL.iter().copied().collect());
+    // That one is only checked, as executor/drift.rs tests.
+    let applied = Kind::ALL.iter().copied().filter(|kind| *kind != Kind::Unchanged);
+    assert_eq!(&tested | &ordered, applied.collect());
 }
 
 #[tokio::test]

@@ -54,6 +54,8 @@ impl Reply for Facts {
         "/kubernetes/ca_rotation/cross_pem",
         "/kubernetes/ca_rotation/sealed_key",
     ];
+    const LINE_ENDS: Option<fn(&Self) -> usize> =
+        Some(|facts| facts.kubernetes.ca.as_ref().map_or(0, |ca| ca.pem.matches('\n').count()));
 
     fn believed(self, standing: Standing) -> Self {
         Self {
@@ -103,6 +105,7 @@ fn kubernetes(said: KubernetesFacts, standing: Standing) -> KubernetesFacts {
             encryption: standing.of_cluster(servers.encryption),
         }),
         transfer: standing.of_cluster(said.transfer),
+        watched: said.watched,
         api_server_up_ms: standing.of_cluster(said.api_server_up_ms),
         super_admin: standing.of_cluster(said.super_admin),
         ca_rotation: standing.of_cluster(said.ca_rotation),

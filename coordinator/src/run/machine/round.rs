@@ -250,7 +250,7 @@ impl Round {
             self.callers.remove(&call);
             self.proceed(at, Next::Ended(event), turn);
         } else if let Some(step) = self.step(at) {
-            let advances = matches!(event, Event::Activity(_)) && grows_with_cluster(step);
+            let advances = matches!(event, Event::Activity(_)) && step.goal.grows_with_cluster();
             turn.record(RunEvent::Progress { step: step.id.clone(), event });
             if advances && let Some(mut attempt) = self.attempts.remove(&at) {
                 attempt.since_ms = turn.now_ms;
@@ -402,12 +402,6 @@ impl Round {
 fn presents_token(step: &Step) -> bool {
     step.goal.kind() == Kind::KubeletCertificate
         || matches!(step.group, ConcurrencyGroup::WorkerJoins { .. })
-}
-
-/// Returns whether a step replaces a pod on each node. Its deadline counts from its last activity,
-/// and the agent fails it when no further pod becomes ready.
-fn grows_with_cluster(step: &Step) -> bool {
-    matches!(step.goal.kind(), Kind::Addons | Kind::Network)
 }
 
 #[cfg(test)]
