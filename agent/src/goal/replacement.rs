@@ -63,24 +63,39 @@ impl Replacement {
         change: impl Future<Output = Result<()>> + Send,
         undo: impl Future<Output = Result<()>> + Send,
     ) -> Result<()> {
+        let Err(error) = self.attempt(host, work, change, undo).await? else { return Ok(()) };
+        Err(HostError::WaitTimeout(format!(
+            "{} did not serve with the changed settings ({error}): the former files are back, and \
+             the following nodes were not changed. Correct cluster.yaml, then run the same command \
+             again",
+            self.component
+        )))
+    }
+
+    /// Does the same. The inner error is that of a change which was rolled back.
+    pub(super) async fn attempt(
+        &self,
+        host: &dyn Host,
+        work: &Work<'_>,
+        change: impl Future<Output = Result<()>> + Send,
+        undo: impl Future<Output = Result<()>> + Send,
+    ) -> Result<Result<()>> {
         self.back_up(host, "").await?;
-        let Err(error) = change.await else { return self.remove_backup(host).await };
-        let component = self.component;
-        work.progress
-            .doing(ActivityKind::Own, format!("restoring the former files of {component}"));
-        self.restore(host).await?;
-        if let Err(undo) = undo.await {
-            return Err(HostError::WaitTimeout(format!(
-                "{component} did not serve with the changed settings ({error}); the former files \
-                 are back, and it does not serve with them either ({undo})"
-            )));
+        let changed = change.await;
+        if let Err(error) = &changed {
+            let component = self.component;
+            work.progress
+                .doing(ActivityKind::Own, format!("restoring the former files of {component}"));
+            self.restore(host).await?;
+            if let Err(undo) = undo.await {
+                return Err(HostError::WaitTimeout(format!(
+                    "{component} did not serve with the changed settings ({error}); the former \
+                     files are back, and it does not serve with them either ({undo})"
+                )));
+            }
         }
         self.remove_backup(host).await?;
-        Err(HostError::WaitTimeout(format!(
-            "{component} did not serve with the changed settings ({error}): the former files are \
-             back, and the following nodes were not changed. Correct cluster.yaml, then run the \
-             same command again"
-        )))
+        Ok(changed)
     }
 
     /// Removes the backups after the node was reset: they belong to its former cluster.

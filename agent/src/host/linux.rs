@@ -23,6 +23,7 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use futures_util::stream::BoxStream;
+use nix::sys::signal::Signal;
 use quorate_proto::{Machine, Secret, Sha256};
 use tokio::time;
 
@@ -83,6 +84,12 @@ impl LinuxHost {
     /// Returns the path of a file below the root.
     pub(crate) fn at(&self, path: &str) -> PathBuf {
         self.root.join(path.trim_start_matches('/'))
+    }
+
+    async fn signal(&self, program: &str, arguments: &[String], signal: Signal) -> Result<()> {
+        let (root, arguments) = (self.root.clone(), arguments.to_vec());
+        let (attempt, program) = (format!("killing {program}"), program.to_owned());
+        files::blocking(attempt, move || machine::kill(&root, &program, &arguments, signal)).await
     }
 }
 
@@ -236,9 +243,11 @@ impl Commands for LinuxHost {
     }
 
     async fn kill(&self, program: &str, arguments: &[String]) -> Result<()> {
-        let (root, arguments) = (self.root.clone(), arguments.to_vec());
-        let (attempt, program) = (format!("killing {program}"), program.to_owned());
-        files::blocking(attempt, move || machine::kill(&root, &program, &arguments)).await
+        self.signal(program, arguments, Signal::SIGKILL).await
+    }
+
+    async fn terminate(&self, program: &str, arguments: &[String]) -> Result<()> {
+        self.signal(program, arguments, Signal::SIGTERM).await
     }
 }
 

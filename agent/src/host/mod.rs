@@ -160,6 +160,11 @@ pub trait Commands: Send + Sync {
     /// supervisor starts them again.
     async fn kill(&self, program: &str, arguments: &[String]) -> Result<()>;
 
+    /// Does the same with SIGTERM, and does not wait for their end.
+    async fn terminate(&self, program: &str, arguments: &[String]) -> Result<()> {
+        self.kill(program, arguments).await
+    }
+
     /// Runs a command and returns its standard output.
     ///
     /// # Errors

@@ -151,6 +151,10 @@ impl Steps for Upgrade {
         encryption::rewrite_secrets(&mut steps, &planes);
         let verified = steps.verify_cluster(&balancers, &planes, &workers, &network);
         let mut all = steps.finish(&planes, verified);
+        for pods in all.steps.iter_mut().filter(|step| step.goal.kind() == Kind::StaticPods) {
+            // In a minor upgrade, the agent restarts its etcd member in this step.
+            pods.deadline_s = pods.deadline_s.max(Kind::EtcdMember.traits().deadline.as_secs());
+        }
         if let Some(apis) = self.apis {
             all.steps.extend(check_clients(spec, observed, apis));
         }

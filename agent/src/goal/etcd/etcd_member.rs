@@ -6,6 +6,7 @@
 
 pub(super) mod external;
 pub(super) mod loading;
+pub(in crate::goal) mod upgrade;
 
 use std::time::Duration;
 
@@ -215,6 +216,10 @@ pub(super) async fn is_changing(host: &dyn Host) -> Result<bool> {
 
 /// Restarts the stacked member with the manifest of `write`. It keeps its data, and with it its
 /// identity.
+///
+/// The API server restarts too. It has one etcd client for each resource, which may wait up to half
+/// a minute before it connects again, while `/readyz` returns ok: writes were blocked for 16 s. The
+/// kubelet also does not restart etcd until a blocked API server has released etcd's mirror pod.
 pub(super) async fn restart_with(
     host: &dyn Host,
     work: &Work<'_>,
@@ -227,6 +232,7 @@ pub(super) async fn restart_with(
     let what = format!("the etcd member {} is a healthy voter", node.node);
     // The API server of the node uses no other member.
     let change = async {
+        api_server::hand_over_clients(host, work, node).await?;
         write.await?;
         let have_ended =
             successors::former_have_ended(host, work, node, &REPLACEMENT, &before).await?;
@@ -237,7 +243,7 @@ pub(super) async fn restart_with(
         }
         // An API server that starts long before etcd exits after 20 s, and the kubelet delays its
         // next start.
-        restart_api_server(host, node).await?;
+        api_server::kill(host, node).await?;
         if is_requested {
             successors::await_start(host, work, node, &REPLACEMENT, &before).await?;
         }
@@ -246,24 +252,11 @@ pub(super) async fn restart_with(
         api_server::apply(host, work, node).await
     };
     let undo = async {
-        restart_api_server(host, node).await?;
+        api_server::kill(host, node).await?;
         loading::until(|| voting(host, node), host, work, &what, TIMEOUT).await?;
         api_server::apply(host, work, node).await
     };
     REPLACEMENT.apply(host, work, change, undo).await
-}
-
-/// Kills the API server of the node; the kubelet starts it again.
-///
-/// An API server has one etcd client for each resource. After a restart of etcd, a client may
-/// wait up to half a minute before it connects again, while `/readyz` returns ok: writes were
-/// blocked for 16 s. The kubelet also does not restart etcd until a blocked API server has
-/// released etcd's mirror pod.
-async fn restart_api_server(host: &dyn Host, node: &KubeNode) -> Result<()> {
-    for process in api_server::processes(host, node).await? {
-        host.kill("kube-apiserver", &process.arguments).await?;
-    }
-    Ok(())
 }
 
 /// Lets another voter lead if this node's member does. etcd does so itself when it ends, but not if

@@ -33,7 +33,7 @@ pub(in crate::goal) mod tests;
 
 use quorate_proto::goal::EtcdGoal;
 
-pub(in crate::goal) use self::etcd_member::hand_over_lead;
+pub(in crate::goal) use self::etcd_member::{hand_over_lead, upgrade as member_upgrade};
 use super::modules;
 
 modules!(EtcdGoal {

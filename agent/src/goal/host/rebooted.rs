@@ -57,8 +57,14 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &Reboot) -> Re
 
 pub(super) async fn reboot(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<()> {
     wait_for_others(host, work, node).await?;
+    let has_closed = api_server::hand_over_clients(host, work, node).await?;
     work.progress.doing(ActivityKind::Own, "rebooting");
-    host.output_of(&Command::new("systemctl", &["reboot"])).await.map(drop)
+    let requested = host.output_of(&Command::new("systemctl", &["reboot"])).await;
+    if requested.is_err() && has_closed {
+        // It would wait a minute for its watches before the kubelet starts another one.
+        api_server::kill(host, node).await?;
+    }
+    requested.map(drop)
 }
 
 /// Waits until the others serve, if the cluster needs them without this node.

@@ -13,6 +13,10 @@ use crate::host::{ApiMethod, ApiRequest, ApiServer, Host, HostError, Process, Re
 /// An API server starts in ten seconds, or in a minute on a slow machine. The kubelet may have to
 /// pull its image first.
 const TIMEOUT: Duration = Duration::from_secs(300);
+/// Time for the last requests of an API server that no longer listens.
+const DRAIN_TIME: Duration = Duration::from_secs(2);
+/// The kubelet would kill it after this time too.
+const GRACE_PERIOD: Duration = Duration::from_secs(30);
 
 pub(in crate::goal) async fn check(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
     let address = SocketAddr::new(node.address, node.cluster.api_port).to_string();
@@ -38,6 +42,62 @@ pub(in crate::goal) async fn processes(host: &dyn Host, node: &KubeNode) -> Resu
     let own = format!("--advertise-address={}", node.address);
     let found = host.processes("kube-apiserver").await?;
     Ok(found.into_iter().filter(|process| process.arguments.contains(&own)).collect())
+}
+
+/// Returns whether the node has a ready API server, and is not the only control plane.
+pub(super) async fn serves_beside_others(host: &dyn Host, node: &KubeNode) -> bool {
+    node.is_control_plane()
+        && node.cluster.control_planes.len() > 1
+        && check(host, node).await.is_ok_and(|found| found.is_satisfied())
+}
+
+/// Lets the clients that keep their connections, which no load balancer can move, change to another
+/// API server. Returns false if there is none, or this one does not serve.
+///
+/// On SIGTERM, an API server removes itself from the Service `kubernetes`, stops listening and sends
+/// GOAWAY. The first needs etcd: a server that ends together with its member fails requests instead.
+pub(in crate::goal) async fn hand_over_clients(
+    host: &dyn Host,
+    work: &Work<'_>,
+    node: &KubeNode,
+) -> Result<bool> {
+    if !serves_beside_others(host, node).await {
+        return Ok(false);
+    }
+    let ending = processes(host, node).await?;
+    for process in &ending {
+        host.terminate("kube-apiserver", &process.arguments).await?;
+    }
+    await_clients(host, work, node, &ending).await;
+    Ok(true)
+}
+
+/// Waits for the last requests of API servers that have received SIGTERM. They fail `/readyz`
+/// immediately, but serve for their `--shutdown-delay-duration`.
+pub(super) async fn await_clients(
+    host: &dyn Host,
+    work: &Work<'_>,
+    node: &KubeNode,
+    ending: &[Process],
+) {
+    let closed = async || {
+        let runs = processes(host, node).await?.iter().any(|process| ending.contains(process));
+        let listens =
+            runs && host.accepts(SocketAddr::new(node.address, node.cluster.api_port)).await;
+        Ok(Finding::from_drifts(
+            listens.then(|| Drift::new("kube-apiserver", "listening", "ending")),
+        ))
+    };
+    wait::until(closed, host, work, "clients have left the API server", GRACE_PERIOD).await.ok();
+    host.pause(DRAIN_TIME).await;
+}
+
+/// Kills the API server of the node; the kubelet starts it again.
+pub(in crate::goal) async fn kill(host: &dyn Host, node: &KubeNode) -> Result<()> {
+    for process in processes(host, node).await? {
+        host.kill("kube-apiserver", &process.arguments).await?;
+    }
+    Ok(())
 }
 
 /// Returns whether `/readyz` returns ok. An unreachable API server is a difference here, and not an

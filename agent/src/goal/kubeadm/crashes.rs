@@ -66,6 +66,11 @@ impl Starts {
         Ok(Self { change_ms: if is_changed { 0 } else { host.uptime_ms() }, ..starts })
     }
 
+    /// Returns this count, for the same change as an earlier one.
+    pub(super) fn since_change_of(self, earlier: &Self) -> Self {
+        Self { change_ms: earlier.change_ms, ..self }
+    }
+
     /// Returns whether the manifests changed after this count, as far as is known.
     pub(in crate::goal) fn is_of_change(&self) -> bool {
         self.change_ms > 0

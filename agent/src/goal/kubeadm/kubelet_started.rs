@@ -8,6 +8,7 @@ use quorate_proto::{ActivityKind, Drift, Finding};
 use serde_json::Value;
 
 use super::crashes::Starts;
+use super::kubelet_handover::Handover;
 use super::kubelet_state::{self, CHECKPOINTS, SELF_SIGNED, outdates_checkpoints};
 use super::leadership::{CONTROLLER_MANAGER, await_leader};
 use super::{api_server, guard, kubelet_certificate, pods};
@@ -217,6 +218,7 @@ async fn configure(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<
     remove_unknown_flag(host, &flags).await?;
     REPLACEMENT.back_up(host, if before.was_ready { READY } else { "" }).await?;
     install(host, work, node).await?;
+    let handover = Box::pin(Handover::prepare(host, work, node)).await?;
     work.progress.doing(ActivityKind::Own, "configuring the kubelet");
     if node.is_control_plane() && node.cluster.is_stacked() {
         // A kubelet of another minor version replaces all static pods, and kills the former ones
@@ -235,14 +237,15 @@ async fn configure(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<
         let mode = if hardened::is_on(host).await? { 0o600 } else { 0o644 };
         host.write(KUBELET_CONFIG, config.as_bytes(), mode).await?;
         host.write(KUBELET_FLAGS, flags.as_bytes(), 0o644).await?;
+        handover.begin(host, work, node).await?;
         systemctl(host, "start", KUBELET).await?;
-        before.wait(host, work, node).await
+        handover.complete(host, node, Box::pin(before.wait(host, work, node))).await
     };
     let undo = async {
         systemctl(host, "stop", KUBELET).await?;
         kubelet_state::remove(host, checkpoints).await?;
         systemctl(host, "start", KUBELET).await?;
-        before.wait(host, work, node).await
+        handover.complete(host, node, Box::pin(before.wait(host, work, node))).await
     };
     REPLACEMENT.apply(host, work, change, undo).await
 }

@@ -9,11 +9,13 @@ use super::controllers_ready::{CONTROLLERS, is_healthy};
 use super::crashes::Starts;
 use super::manifests::Manifest;
 use super::{api_server, guard, pods, successors};
+use crate::goal::etcd::member_upgrade;
 use crate::goal::others_serve;
 use crate::goal::repair::put_back;
 use crate::goal::replacement::Replacement;
 use crate::goal::{Work, wait};
 use crate::host::{Host, HostError, Process, Result};
+use crate::kubeadm::manifest::StaticPod;
 use crate::kubeadm::{MANIFESTS, etcd_folder, manifest, phase};
 
 const API_SERVER: &str = "kube-apiserver";
@@ -32,10 +34,6 @@ const REPLACEMENT: Replacement = Replacement {
 /// The kubelet stops the old processes within their grace period of 30 s. The new ones start in ten
 /// seconds each, or in a minute on a slow machine.
 const TIMEOUT: Duration = Duration::from_secs(240);
-
-/// Time for the last requests of an API server that no longer listens. Load balancers have drained
-/// it for seconds.
-const DRAIN_TIME: Duration = Duration::from_secs(2);
 
 pub(super) async fn check(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
     let mut drifts = Vec::new();
@@ -90,10 +88,15 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> 
     if is_first || !(found.is_in_use() || REPLACEMENT.is_pending(host).await?) {
         return write(host, work, node).await;
     }
+    let includes_member = is_minor_upgrade(host, node).await?
+        && member_upgrade::prepare(host, work, node, REPLACEMENT.is_pending(host).await?).await?;
     others_serve::wait_unless_down(host, work, node, || api_server::check(host, node)).await?;
     let before = Starts::before_change(host, &node.node, &COMPONENTS, &REPLACEMENT).await?;
     let change = async {
         write(host, work, node).await?;
+        if includes_member {
+            return Box::pin(wait_with_member(host, work, node, &before)).await;
+        }
         wait(host, work, node, &before).await
     };
     let undo = async { wait(host, work, node, &starts(host, node).await?).await };
@@ -124,6 +127,18 @@ async fn refuse_version(host: &dyn Host, node: &KubeNode) -> Result<()> {
     Ok(())
 }
 
+/// Returns whether the API server has last served with an older minor version.
+async fn is_minor_upgrade(host: &dyn Host, node: &KubeNode) -> Result<bool> {
+    let path = manifest::path(API_SERVER);
+    let tested = if REPLACEMENT.is_pending(host).await? {
+        REPLACEMENT.former(host, &path).await?
+    } else {
+        host.read(&path).await?
+    };
+    let version = tested.and_then(|text| StaticPod::parse(&text)?.tag().parse::<Version>().ok());
+    Ok(version.is_some_and(|version| version.minor < node.cluster.version.minor))
+}
+
 async fn starts(host: &dyn Host, node: &KubeNode) -> Result<Starts> {
     Starts::count(host, &node.node, &COMPONENTS).await
 }
@@ -143,7 +158,7 @@ async fn end_former_api_server(
     wait::until(|| closed(host, node, before), host, work, &what, TIMEOUT).await?;
     let former = former_api_servers(host, node, before).await?;
     if !former.is_empty() {
-        host.pause(DRAIN_TIME).await;
+        api_server::await_clients(host, work, node, &former).await;
     }
     for process in former {
         host.kill(API_SERVER, &process.arguments).await?;
@@ -185,6 +200,34 @@ async fn wait(host: &dyn Host, work: &Work<'_>, node: &KubeNode, before: &Starts
     if successors::former_have_ended(host, work, node, &REPLACEMENT, before).await? {
         successors::start(host, work, node, &REPLACEMENT, before).await?;
     }
+    await_serving(host, work, node, before).await
+}
+
+/// Does the same, and upgrades the etcd member while no API server runs.
+async fn wait_with_member(
+    host: &dyn Host,
+    work: &Work<'_>,
+    node: &KubeNode,
+    before: &Starts,
+) -> Result<()> {
+    end_former_api_server(host, work, node, before).await?;
+    let start = async {
+        if before.is_of_change() {
+            successors::start(host, work, node, &REPLACEMENT, before).await?;
+        }
+        Ok(())
+    };
+    member_upgrade::apply(host, work, node, start).await?;
+    // An API server exits after 20 s without etcd, which says nothing about its manifest.
+    await_serving(host, work, node, &starts(host, node).await?.since_change_of(before)).await
+}
+
+async fn await_serving(
+    host: &dyn Host,
+    work: &Work<'_>,
+    node: &KubeNode,
+    before: &Starts,
+) -> Result<()> {
     let what = format!("the static pods of {} are ready with their manifests", node.node);
     wait::until(|| serving(host, node, before), host, work, &what, TIMEOUT).await
 }

@@ -382,6 +382,11 @@ impl Commands for FakeHost {
         Ok(found.into_iter().map(process).collect())
     }
 
+    /// The process lingers, as an API server with open watches does.
+    async fn terminate(&self, program: &str, _arguments: &[String]) -> Result<(), HostError> {
+        self.state().change(format!("terminating {program}"))
+    }
+
     async fn kill(&self, program: &str, arguments: &[String]) -> Result<(), HostError> {
         if !self.processes(program).await?.iter().any(|it| it.arguments == arguments) {
             return Ok(());

@@ -109,9 +109,14 @@ fn start_ms(root: &Path, pid: i32) -> Option<u64> {
 }
 
 /// Kills the processes of a program that have exactly these arguments.
-pub(super) fn kill(root: &Path, program: &str, arguments: &[String]) -> io::Result<()> {
+pub(super) fn kill(
+    root: &Path,
+    program: &str,
+    arguments: &[String],
+    signal: Signal,
+) -> io::Result<()> {
     for (pid, _) in running(root, program).filter(|(_, found)| found == arguments) {
-        match signal::kill(Pid::from_raw(pid), Signal::SIGKILL) {
+        match signal::kill(Pid::from_raw(pid), signal) {
             // The process has exited meanwhile.
             Ok(()) | Err(Errno::ESRCH) => {}
             Err(error) => return Err(error.into()),

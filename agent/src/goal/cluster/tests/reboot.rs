@@ -26,7 +26,7 @@ async fn service_runs_before_the_reboot() {
     let before = host.changes();
     bring_up(&[goal], &host, &material).await;
     let changes = &host.history()[before..];
-    assert_eq!(changes, ["starting os-upgrade", "rebooting"]);
+    assert_eq!(changes, ["starting os-upgrade", "terminating kube-apiserver", "rebooting"]);
 }
 
 #[tokio::test]
@@ -41,7 +41,7 @@ async fn machine_reboots_once() {
     assert!(drifts.iter().all(|drift| drift.in_use), "{drifts:?}");
     let before = host.changes();
     bring_up(&[goal(), goal()], &host, &material).await;
-    assert_eq!(host.changes(), before + 1, "{:?}", host.history());
+    assert_eq!(host.history()[before..], ["terminating kube-apiserver", "rebooting"]);
 }
 
 #[tokio::test]

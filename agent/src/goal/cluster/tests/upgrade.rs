@@ -68,6 +68,95 @@ async fn api_server_is_killed_after_etcd_is_requested() {
     assert!(requested.is_some() && requested < at("killing kube-apiserver"), "{history:#?}");
 }
 
+/// Returns the static pods and the member of the next minor version, which changes both.
+fn next_minor(flag_of_api_server: &str) -> [Goal; 2] {
+    let mut node = node_with(|node| node.cluster.version = "v1.36.3".parse().unwrap());
+    node.cluster.extra_args.etcd.set("log-level", "debug");
+    node.cluster.extra_args.api_server.set(flag_of_api_server, "2");
+    [Goal::Kubeadm(KubeadmGoal::StaticPods, node.clone()), Goal::Etcd(EtcdGoal::EtcdMember(node))]
+}
+
+/// Requires that a node has made these changes in this order.
+fn assert_order(host: &FakeHost, changes: &[&str]) {
+    let history = host.history();
+    let mut rest = history.iter();
+    assert!(changes.iter().all(|change| rest.any(|made| made == change)), "{history:#?}");
+}
+
+#[tokio::test]
+async fn minor_upgrade_starts_the_api_server_once() {
+    let host = initialised().await;
+    let [pods, member] = next_minor("v");
+    apply(&pods, &host, &material(&host)).await.unwrap();
+    assert_eq!(check(&member, &host).await, Finding::Satisfied);
+    let etcd = "recreating /etc/kubernetes/manifests/etcd.yaml";
+    assert_order(&host, &[etcd, "recreating /etc/kubernetes/manifests/kube-apiserver.yaml"]);
+}
+
+#[tokio::test]
+async fn failed_api_server_is_rolled_back_without_etcd() {
+    let host = initialised().await;
+    let [pods, _] = next_minor("broken");
+    apply(&pods, &host, &material(&host)).await.unwrap_err();
+    let state = host.state();
+    assert!(state.text("/etc/kubernetes/manifests/kube-apiserver.yaml").contains("v1.35.4"));
+    assert!(state.text("/etc/kubernetes/manifests/etcd.yaml").contains("--log-level=debug"));
+}
+
+#[tokio::test]
+async fn interrupted_minor_upgrade_continues() {
+    for changes in 0.. {
+        let host = initialised().await;
+        let goals = next_minor("v");
+        host.interrupt_after(changes);
+        apply(&goals[0], &host, &material(&host)).await.ok();
+        let was_interrupted = host.revive();
+        for goal in &goals {
+            apply(goal, &host, &material(&host)).await.unwrap();
+            assert_eq!(check(goal, &host).await, Finding::Satisfied, "after {changes} changes");
+        }
+        if !was_interrupted {
+            return;
+        }
+    }
+}
+
+#[tokio::test]
+async fn clients_leave_before_etcd_ends() {
+    let host = initialised().await;
+    let node = node_with(|node| node.cluster.extra_args.etcd.set("log-level", "debug"));
+    apply(&Goal::Etcd(EtcdGoal::EtcdMember(node)), &host, &material(&host)).await.unwrap();
+    assert_order(
+        &host,
+        &["terminating kube-apiserver", "writing /etc/kubernetes/manifests/etcd.yaml"],
+    );
+}
+
+#[tokio::test]
+async fn api_server_may_use_its_shutdown_delay() {
+    let host = initialised().await;
+    let node = node_with(|node| node.cluster.extra_args.etcd.set("log-level", "debug"));
+    let port = ((node.address, node.cluster.api_port).into(), "/".to_owned());
+    host.state().pages.insert(port, String::new());
+    let began_ms = host.uptime_ms();
+    apply(&Goal::Etcd(EtcdGoal::EtcdMember(node)), &host, &material(&host)).await.unwrap();
+    assert!(host.uptime_ms() - began_ms > 30_000, "it was killed while it listened");
+}
+
+#[tokio::test]
+async fn clients_leave_only_for_a_new_minor_kubelet() {
+    for (running, leave) in [("v1.34.3", true), ("v1.35.4", false)] {
+        let host = outdated().await;
+        edit(&host, "/api/v1/nodes/cp-1", |node| {
+            node["status"]["nodeInfo"]["kubeletVersion"] = running.into();
+        });
+        apply(&goals()[2], &host, &material(&host)).await.unwrap();
+        let has_made = |change: &str| host.history().iter().any(|made| made == change);
+        assert_eq!(has_made("terminating kube-apiserver"), leave, "{running}");
+        assert!(!has_made("terminating etcd"), "the fake kubelet creates no successor");
+    }
+}
+
 /// Its arguments are those of the new one.
 #[tokio::test]
 async fn former_api_server_is_not_awaited_in_an_upgrade() {

@@ -1,0 +1,112 @@
+//! Passes the static pods of a control plane to a kubelet of another minor version.
+//!
+//! That kubelet usually gives them other UIDs, and would end all previous ones in the same second, so
+//! the API server could not hand over its clients. Therefore that ends first. A kubelet without an
+//! API server ends no pod, so the agent ends each of the others when its successor is being created.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use quorate_proto::Version;
+use quorate_proto::goal::KubeNode;
+
+use super::api_server;
+use super::crashes::Starts;
+use crate::goal::{Work, others_serve};
+use crate::host::{Host, Process, Result};
+use crate::kubeadm::manifest;
+use crate::kubernetes::nodes;
+use crate::node::facts::kubelet_version;
+
+/// The kubelet needs longer for the sandbox of a pod, whose container then finds its port free.
+const INTERVAL: Duration = Duration::from_millis(100);
+
+/// The components that the previous kubelet has started; none if no handover is due.
+pub(super) struct Handover {
+    before: Starts,
+    running: Vec<(&'static str, Process)>,
+}
+
+impl Handover {
+    /// Prepares it between the installation of the new kubelet and the end of the previous one.
+    pub(super) async fn prepare(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<Self> {
+        let mut running = Vec::new();
+        if is_due(host, node).await {
+            // The installation may have taken minutes.
+            others_serve::wait(host, work, node).await?;
+            for component in manifest::COMPONENTS {
+                let Some(pod) = manifest::read(host, component).await? else { continue };
+                // Processes with other arguments belong to pods of users.
+                let mut own = host.processes(component).await?;
+                own.retain(|process| manifest::process_args(process) == pod.args);
+                running.extend(own.into_iter().map(|process| (component, process)));
+            }
+        }
+        let before = Starts::count(host, &node.node, &manifest::COMPONENTS).await?;
+        Ok(Self { before, running })
+    }
+
+    /// Ends the API server while no kubelet runs.
+    pub(super) async fn begin(
+        &self,
+        host: &dyn Host,
+        work: &Work<'_>,
+        node: &KubeNode,
+    ) -> Result<()> {
+        for (scheduler, process) in
+            self.running.iter().filter(|(name, _)| *name == "kube-scheduler")
+        {
+            // It releases its Lease through that server.
+            host.terminate(scheduler, &process.arguments).await?;
+            host.pause(INTERVAL).await;
+        }
+        if !self.running.is_empty() && api_server::hand_over_clients(host, work, node).await? {
+            api_server::kill(host, node).await?;
+        }
+        Ok(())
+    }
+
+    /// Ends the components that the new kubelet replaces, until the node is `serving`. If that
+    /// kubelet does not start, etcd keeps its vote.
+    pub(super) async fn complete(
+        &self,
+        host: &dyn Host,
+        node: &KubeNode,
+        serving: impl Future<Output = Result<()>> + Send,
+    ) -> Result<()> {
+        tokio::select! {
+            biased;
+            served = serving => served,
+            Err(error) = self.end_replaced(host, node) => Err(error),
+        }
+    }
+
+    async fn end_replaced(&self, host: &dyn Host, node: &KubeNode) -> Result<Infallible> {
+        let mut left = self.running.clone();
+        while !left.is_empty() {
+            host.pause(INTERVAL).await;
+            let starts = Starts::count(host, &node.node, &manifest::COMPONENTS).await?;
+            for (component, process) in std::mem::take(&mut left) {
+                if !starts.has_started(&self.before, component) {
+                    left.push((component, process));
+                } else if host.processes(component).await?.contains(&process) {
+                    host.terminate(component, &process.arguments).await?;
+                }
+            }
+        }
+        std::future::pending().await
+    }
+}
+
+/// Returns whether the node serves beside other control planes, and its installed kubelet can be
+/// executed and has a newer minor version than the running one.
+async fn is_due(host: &dyn Host, node: &KubeNode) -> bool {
+    if !api_server::serves_beside_others(host, node).await {
+        return false;
+    }
+    let object = nodes::own(host, &node.node).await.ok().flatten();
+    let running =
+        object.and_then(|object| object.status?.node_info?.kubelet_version.parse::<Version>().ok());
+    let versions = running.zip(kubelet_version(host).await);
+    versions.is_some_and(|(running, installed)| running.minor < installed.minor)
+}
