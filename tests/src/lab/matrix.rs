@@ -83,6 +83,7 @@ fn parts() -> Vec<(&'static str, Part)> {
         ("early-join", early_join()),
         ("node", everywhere(Fault::Node)),
         ("day-2", day_2()),
+        ("restarts", restarts()),
     ];
     let strikes = strikes::STRIKES.iter().map(|(name, strike)| (*name, Part::Strike(*strike)));
     let journeys = journeys.into_iter().map(|(name, journey)| (name, Part::Journey(journey)));
@@ -231,6 +232,20 @@ fn day_2() -> Journey {
     Journey { stages }
 }
 
+/// Causes faults in a minor upgrade while an API server is down: for etcd, and for the new kubelet.
+fn restarts() -> Journey {
+    let points = [
+        (Fault::Agent, INIT_PLANE, "waiting until the former static pods"),
+        (Fault::Node, SECOND_PLANE, "waiting until the former static pods"),
+        (Fault::Agent, JOINER, "waiting until clients have left"),
+        (Fault::Agent, SECOND_PLANE, "waiting until the kubelet is stable"),
+        (Fault::Node, INIT_PLANE, "waiting until the kubelet is stable"),
+    ];
+    let points = points.map(|(fault, node, text)| (fault, Moment::Doing { node, text })).into();
+    let upgrade = Stage { command: &["upgrade"], edits: &MINOR, points, ..Stage::of(THIRD) };
+    Journey { stages: vec![Stage::of(THIRD), upgrade] }
+}
+
 /// Kills each program that agents run.
 fn programs() -> Journey {
     let mut journey = everywhere(Fault::program("kubeadm"));
@@ -239,7 +254,7 @@ fn programs() -> Journey {
             Moment::Work { kind: ActivityKind::Packages, .. } => *fault = Fault::program("apt-get"),
             Moment::Work { .. } => *fault = Fault::program("ctr"),
             Moment::Phase { .. }
-            | Moment::FirstStart { .. }
+            | Moment::Doing { .. }
             | Moment::Goal { .. }
             | Moment::Operations { .. } => {}
         }
@@ -265,14 +280,14 @@ fn early_join() -> Journey {
 
 /// Kills the first start of a member, which etcd has added as a learner, and that of the first one.
 fn first_starts() -> Journey {
-    let at = |node| vec![(Fault::program("etcd"), Moment::FirstStart { node })];
+    let at = |node| vec![(Fault::program("etcd"), Moment::first_start(node))];
     life(at(INIT_PLANE), at(JOINER), Vec::new())
 }
 
 fn upgrades() -> Journey {
     let upgrade = |moment| (Fault::Upgrade, moment);
     let init_plane = Moment::phase(INIT_PLANE, "init phase etcd local");
-    let joiner = Moment::FirstStart { node: JOINER };
+    let joiner = Moment::first_start(JOINER);
     let packages = Moment::work(WORKER, ActivityKind::Packages);
     let images = Moment::work(WORKER, ActivityKind::Images);
     let worker = Moment::phase(WORKER, "join phase kubelet-start");

@@ -14,8 +14,8 @@ pub enum Moment {
     Phase { node: &'static str, phase: &'static str },
     /// A node starts an activity of this kind.
     Work { node: &'static str, kind: ActivityKind },
-    /// A node starts to create the data of its member. One that joins is a learner by then.
-    FirstStart { node: &'static str },
+    /// A node starts an activity whose text begins like this.
+    Doing { node: &'static str, text: &'static str },
     /// A node starts to work on a goal of this kind.
     Goal { node: &'static str, kind: Kind },
     /// For each kind of goal, right before the first request and after the node has accepted it.
@@ -32,6 +32,11 @@ impl Moment {
     /// Returns the start of an activity other than kubeadm.
     pub const fn work(node: &'static str, kind: ActivityKind) -> Self {
         Self::Work { node, kind }
+    }
+
+    /// Returns the start of an etcd member without data. One that joins is a learner by then.
+    pub const fn first_start(node: &'static str) -> Self {
+        Self::Doing { node, text: "creating the data" }
     }
 
     /// Returns the start of the work on a goal.
@@ -63,9 +68,9 @@ impl Moment {
                 RunEvent::Progress { step, event: Event::Activity(activity) },
             ) => step.node.as_str() == *node && activity.kind == *kind,
             (
-                Self::FirstStart { node },
+                Self::Doing { node, text },
                 RunEvent::Progress { step, event: Event::Activity(activity) },
-            ) => step.node.as_str() == *node && activity.text.starts_with("creating the data"),
+            ) => step.node.as_str() == *node && activity.text.starts_with(*text),
             (
                 Self::Goal { node, kind },
                 RunEvent::Progress { step, event: Event::Started { attached: false } },
@@ -85,7 +90,7 @@ impl Moment {
             Self::Phase { node, .. }
             | Self::Work { node, .. }
             | Self::Goal { node, .. }
-            | Self::FirstStart { node } => node,
+            | Self::Doing { node, .. } => node,
             Self::Operations { .. } => "cp-1",
         }
     }
@@ -98,7 +103,7 @@ impl fmt::Display for Moment {
             Self::Work { node, kind: ActivityKind::Packages } => write!(f, "{node}: apt-get"),
             Self::Work { node, kind: ActivityKind::Images } => write!(f, "{node}: image import"),
             Self::Work { node, kind } => write!(f, "{node}: {kind:?}"),
-            Self::FirstStart { node } => write!(f, "{node}: first start of etcd"),
+            Self::Doing { node, text } => write!(f, "{node}: {text}"),
             Self::Goal { node, kind } => write!(f, "{node}: {}", kind.as_str()),
             Self::Operations { before, after } => {
                 write!(f, "before {} operations were sent, after {}", before.len(), after.len())

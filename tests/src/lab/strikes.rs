@@ -117,7 +117,7 @@ fn must(lab: &Lab, node: &str, script: &str) {
 
 fn partition(lab: &Lab, report: &mut dyn FnMut(&str), how: &str, direction: &[&str]) -> Row {
     let fault = format!("cut off for 60 s, {how}");
-    let moment = Moment::FirstStart { node: "cp-3" };
+    let moment = Moment::first_start("cp-3");
     let mut scene = Scene::new(lab, report, SECOND, &fault, &moment.to_string());
     let spec = lab.specify(THIRD);
     let mut run = scene.start(&spec);
@@ -145,7 +145,7 @@ fn load_balancer_down(lab: &Lab, report: &mut dyn FnMut(&str)) -> Row {
 
 fn leader_killed(lab: &Lab, report: &mut dyn FnMut(&str)) -> Row {
     lab.add("cp-4");
-    let moment = Moment::FirstStart { node: "cp-4" };
+    let moment = Moment::first_start("cp-4");
     let mut scene = Scene::new(lab, report, THIRD, "etcd's leader killed", &moment.to_string());
     let spec = lab.specify(FOURTH);
     let mut run = scene.start(&spec);
@@ -208,7 +208,7 @@ fn two_runs(lab: &Lab, report: &mut dyn FnMut(&str)) -> Row {
 }
 
 fn stopped_and_continued(lab: &Lab, report: &mut dyn FnMut(&str)) -> Row {
-    let moment = Moment::FirstStart { node: "cp-3" };
+    let moment = Moment::first_start("cp-3");
     let fault = "coordinator stopped for 90 s while another finishes";
     let mut scene = Scene::new(lab, report, SECOND, fault, &moment.to_string());
     let spec = lab.specify(THIRD);
