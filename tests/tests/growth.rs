@@ -79,13 +79,57 @@ async fn idle_apply(fleet: &Fleet) -> [usize; 3] {
 async fn new_workers_cost_the_other_nodes_nothing() {
     let mut fleet = Fleet::of(&program("quorate"), 5).await;
     fleet.quorate(0, "apply").await;
-    let (few, changes) = (idle_apply(&fleet).await, fleet.changes());
+    let (few, changes) = (idle_apply(&fleet).await, fleet.writes_of_workers());
     fleet.grow(6).await;
     fleet.quorate(0, "apply").await;
-    assert_eq!(fleet.changes()[3..5], changes[3..], "the first workers have changed");
+    assert_eq!(fleet.writes_of_workers()[..2], changes, "the first workers have changed");
     let many = idle_apply(&fleet).await;
     assert_eq!(many[..2], few[..2], "programs");
     // The fake machine caches no output between calls, so these are more than on a node.
     assert!(few[0] <= 22 && few[1] <= 12, "{:?} programs", &few[..2]);
     assert!(many[2] <= few[2] + 6 * 2, "{} and {} requests", few[2], many[2]);
+}
+
+/// Returns lines of cluster.yaml for workers whose agents refuse connections.
+fn absent_workers(number: u8) -> String {
+    let line = |at| {
+        format!(
+            "  - {{name: absent-{at}, address: 10.79.0.{at}, roles: [worker], zone: a, \
+             agentAddress: 127.58.0.{at}, agentPort: 1}}\n"
+        )
+    };
+    (1..=number).map(line).collect()
+}
+
+const FIRST_WORKER: &str = "  - {name: worker-1,";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn run_after_an_incomplete_one_claims_all() {
+    let mut fleet = Fleet::of(&program("quorate"), 4).await;
+    fleet.quorate(0, "apply").await;
+    fleet.edit(FIRST_WORKER, &(absent_workers(1) + FIRST_WORKER));
+    fleet.quorate(1, "apply").await;
+    fleet.edit(&absent_workers(1), "");
+    let before = fleet.writes_of_workers()[0];
+    fleet.grow(1).await;
+    fleet.quorate(0, "apply").await;
+    assert!(fleet.writes_of_workers()[0] > before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_plan_finds_drift_and_edits() {
+    let fleet = Fleet::of(&program("quorate"), 6).await;
+    fleet.quorate(0, "apply").await;
+    let edited = format!("{FIRST_WORKER} sysctls: {{vm.swappiness: '1'}},");
+    fleet.edit(FIRST_WORKER, &(absent_workers(250) + &edited));
+    fleet.machines[3].host.state().put("/proc/sys/vm/swappiness", "60\n");
+    fleet.machines[4].host.state().put("/proc/sys/net/ipv4/ip_forward", "0\n");
+    let log = fleet.quorate(0, "plan -vv").await.output;
+    let count = |words: [&str; 2]| {
+        log.lines().filter(|line| words.iter().all(|word| line.contains(word))).count()
+    };
+    for (worker, pending) in [("worker-1", 1), ("worker-2", 1), ("worker-3", 0)] {
+        assert_eq!(count([&format!("{worker}/sysctls"), "pending"]), pending, "{worker}");
+        assert_eq!(count([worker, "method=check"]), 1 + pending, "{worker}");
+    }
 }

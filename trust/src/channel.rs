@@ -101,6 +101,13 @@ impl Dialler {
         endpoint().connect_with_connector_lazy(connector)
     }
 
+    /// Connects to a node, and closes the connection: the least that a call costs.
+    pub async fn handshake(&self, address: SocketAddr, node: &NodeName) -> Result<(), TrustError> {
+        let name = Identity { site: self.site, who: Who::Node(node.clone()) }.dns_name();
+        let config = self.config(node, NodeKeys::default())?;
+        dial(tcp(address), &address.to_string(), name, config).await.map(drop)
+    }
+
     fn config(&self, node: &NodeName, keys: NodeKeys) -> Result<ClientConfig, TrustError> {
         let newest = self.credentials.load_full();
         if !self.parsed.load().is_of(&newest) {

@@ -28,6 +28,12 @@ pub(super) async fn admitted<F: Future>(start: impl FnOnce() -> F) -> F::Output 
     admitted_by(&TURNS, cpu_time, start).await
 }
 
+/// Does the same for a sequence of calls, which then do not queue behind those of all other nodes.
+pub(crate) async fn admitted_together<F: Future>(start: impl FnOnce() -> F) -> F::Output {
+    static SEQUENCES: Semaphore = Semaphore::const_new(CALLS);
+    admitted_by(&SEQUENCES, cpu_time, start).await
+}
+
 async fn admitted_by<F: Future>(
     turns: &Semaphore,
     cpu_time: impl Fn() -> Duration,

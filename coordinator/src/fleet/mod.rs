@@ -9,6 +9,7 @@ mod known;
 mod replies;
 mod trust;
 
+pub(crate) use admission::admitted_together;
 use async_trait::async_trait;
 pub use channels::Channels;
 pub use grpc::GrpcFleet;

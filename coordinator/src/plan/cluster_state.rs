@@ -64,6 +64,14 @@ impl ClusterState {
         Self::with_any_etcd(spec, observed)
     }
 
+    /// Returns whether a worker that has joined gets the same goals in another state.
+    pub(crate) fn is_same_for_workers(&self, other: &Self) -> bool {
+        self.ca == other.ca
+            && self.ca_rotation == other.ca_rotation
+            && self.encryption == other.encryption
+            && self.unspecified == other.unspecified
+    }
+
     /// Derives the state for a restore, which also ends a split of etcd.
     pub(crate) fn with_any_etcd(spec: &ClusterSpec, observed: &Observed) -> Result<Self, Blocked> {
         let planes: Vec<&NodeSpec> = spec.with_role(Role::ControlPlane).collect();

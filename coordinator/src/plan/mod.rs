@@ -38,7 +38,7 @@ mod warnings;
 mod withheld;
 pub(crate) mod wrong_data;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
 
 pub use absence::{Absence, REJECTED};
@@ -66,7 +66,7 @@ use quorate_proto::{
 };
 pub use quorum::{Change, Count, Refusal, project};
 pub use result::{BlockedStep, PendingStep, Plan, SlotHolder, TakenSlot, Tolerance, Warning};
-pub(crate) use rolling::{gates, stop_each_once};
+pub(crate) use rolling::{gates, interrupts_nothing, stop_each_once};
 pub use scope::Scope;
 use serde::{Deserialize, Serialize};
 pub(crate) use versions::{
@@ -314,6 +314,15 @@ impl DesiredSteps {
             of_nodes.entry(step.id.node.clone()).or_default().push(step);
         }
         of_nodes
+    }
+
+    /// Removes the steps of nodes that satisfy them all.
+    pub(crate) fn without_nodes(mut self, nodes: &BTreeSet<NodeName>) -> Self {
+        self.steps.retain_mut(|step| {
+            step.after.retain(|before| !nodes.contains(&before.node));
+            !nodes.contains(&step.id.node)
+        });
+        self
     }
 
     /// Returns the steps that are not satisfied on reachable nodes. A missing bootstrap token is

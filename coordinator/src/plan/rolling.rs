@@ -64,6 +64,11 @@ fn interrupted_node<'a>(pending: &'a PendingStep, observed: &Observed) -> Option
     pending.step.drained_node().or(own)
 }
 
+/// Returns whether a plan leaves all components and pods of joined nodes running.
+pub(crate) fn interrupts_nothing(plan: &Plan, observed: &Observed) -> bool {
+    plan.steps.iter().all(|pending| interrupted_node(pending, observed).is_none())
+}
+
 /// Returns the control plane whose backend a step drains or waits for.
 pub(super) fn backend(step: &Step) -> Option<&NodeName> {
     let Goal::Balancer(BalancerGoal::BackendDrained(node) | BalancerGoal::BackendUp(node)) =

@@ -1,6 +1,9 @@
 //! Lists the steps of `quorate apply`, for new and existing clusters. `list` reads from top to
 //! bottom.
 
+use std::collections::BTreeSet;
+
+use quorate_proto::NodeName;
 use quorate_proto::goal::Evictions;
 
 use super::steps::ClusterSteps;
@@ -42,6 +45,17 @@ impl BringUp {
     ) -> Result<DesiredSteps, Blocked> {
         let mut steps = ClusterSteps::checked(spec, observed, &[])?;
         steps.leave_out_current_workers();
+        Ok(Self::DEFAULT.list(steps))
+    }
+
+    /// Lists the steps of all nodes but these workers.
+    pub(super) fn without(
+        spec: &ClusterSpec,
+        observed: &Observed,
+        workers: &BTreeSet<NodeName>,
+    ) -> Result<DesiredSteps, Blocked> {
+        let mut steps = ClusterSteps::checked(spec, observed, &[])?;
+        steps.leave_out(workers);
         Ok(Self::DEFAULT.list(steps))
     }
 

@@ -38,6 +38,8 @@ mod update;
 mod upgrade;
 mod upgrade_preparation;
 
+use std::collections::BTreeSet;
+
 pub use agent_upgrade::AgentUpgrade;
 pub use back_up::BackUp;
 pub use backup_drill::BackupDrill;
@@ -50,8 +52,8 @@ pub use forget::Forget;
 pub use hand_over::HandOver;
 pub use join::Join;
 pub use maintain::Maintenance;
-use quorate_proto::Goal;
 use quorate_proto::goal::{ClusterGoal, Drain, Kind, Reset, Scheduling};
+use quorate_proto::{Goal, NodeName};
 use quorate_trust::Role;
 pub use rehearse::Rehearse;
 pub use remove::{Removal, Then};
@@ -300,6 +302,21 @@ impl Procedure {
         observed: &Observed,
     ) -> Result<DesiredSteps, Blocked> {
         self.guarded(spec, observed, || self.of().steps(spec, observed))
+    }
+
+    /// Does the same without the steps of some workers, which satisfy them all.
+    pub(crate) fn steps_without(
+        &self,
+        spec: &ClusterSpec,
+        observed: &Observed,
+        workers: &BTreeSet<NodeName>,
+    ) -> Result<DesiredSteps, Blocked> {
+        let desired = if *self == Self::BringUp {
+            self.guarded(spec, observed, || BringUp::without(spec, observed, workers))
+        } else {
+            self.desired_steps(spec, observed)
+        };
+        Ok(desired?.without_nodes(workers))
     }
 
     /// Lists those steps of a bring-up that can block its plan before any check, which are few in a

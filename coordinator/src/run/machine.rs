@@ -2,9 +2,11 @@
 //! clock, no task, no I/O: the driver and the simulation perform the effects of the same machine.
 //!
 //! `refresh` determines what is pending, `round` executes one plan, `attempt` follows one
-//! operation, `survey` combines answers, `effect` has the inputs and effects.
+//! operation, `survey` combines answers, `bystanders` are left alone,
+//! `effect` has the inputs and effects.
 
 mod attempt;
+mod bystanders;
 mod effect;
 mod refresh;
 mod round;
@@ -13,11 +15,13 @@ mod survey;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+pub use bystanders::Predecessor;
 pub use effect::{Call, Effect, Goals, Input, OperationRequest, Turn};
 use quorate_proto::{Diagnostic, NodeName, OperationId, RunId, StepId, Term};
 pub use refresh::{Planner, Refresh, RefreshResult, Target};
 pub use survey::{Assessment, Checks, Survey};
 
+use self::bystanders::Bystanders;
 use self::round::{Round, RoundEnd};
 use crate::plan::{Blocked, Observed, Plan, Warning, stop_each_once};
 use crate::run::engine;
@@ -36,6 +40,9 @@ pub struct Machine {
     /// The nodes that reject a signed claim for their clock. Their facts, which show that reason,
     /// are only in the first assessment.
     unclaimable: BTreeMap<NodeName, Diagnostic>,
+    bystanders: Option<Arc<Bystanders>>,
+    /// The facts with which every step was satisfied.
+    last_observed: Option<Observed>,
 }
 
 #[derive(Debug, Clone)]
@@ -96,6 +103,17 @@ impl Machine {
         first: Assessment,
         now_ms: u64,
     ) -> (Self, Vec<Effect>) {
+        Self::start_after(Predecessor::Unknown, target, term, first, now_ms)
+    }
+
+    /// Does the same. After a complete run, it may leave out the workers that have no step.
+    pub fn start_after(
+        predecessor: Predecessor,
+        target: Arc<Target>,
+        term: Term,
+        first: Assessment,
+        now_ms: u64,
+    ) -> (Self, Vec<Effect>) {
         // A refresh starts no operation.
         let mut no_operation = || OperationId(String::new());
         let mut turn = Turn::new(now_ms, 0, &mut no_operation);
@@ -108,13 +126,25 @@ impl Machine {
             .filter_map(Warning::withheld)
             .filter(|(_, why)| why.kind == Blocked::CLOCK_OF_NODE);
         let unclaimable = unclaimable.map(|(node, why)| (node.clone(), why.clone())).collect();
-        let mut machine =
-            Self { target, term, phase, progress, interrupted, calls: 0, unclaimable };
+        let mut machine = Self {
+            target,
+            term,
+            phase,
+            progress,
+            interrupted,
+            calls: 0,
+            unclaimable,
+            bystanders: None,
+            last_observed: None,
+        };
         if first.plan.is_complete() {
             machine.assessed(first, BTreeSet::new(), &mut turn);
         } else {
             let mut expected = survey::answering(&first.observed);
             expected.retain(|node| !machine.unclaimable.contains_key(node));
+            if predecessor == Predecessor::Complete {
+                machine.bystanders = Bystanders::of(&machine.target, first).map(Arc::new);
+            }
             machine.refresh(expected, &mut turn);
         }
         machine.calls = turn.calls;
@@ -176,12 +206,28 @@ impl Machine {
         }
     }
 
+    /// Returns the newest facts of a run that has satisfied every step.
+    pub(crate) fn into_observed(self) -> Option<Observed> {
+        self.last_observed
+    }
+
     fn refreshed(
         &mut self,
         result: RefreshResult,
         answering: BTreeSet<NodeName>,
         turn: &mut Turn<'_>,
     ) {
+        let needs_all = self.bystanders.as_ref().is_some_and(|bystanders| match &result {
+            RefreshResult::Assessed(now) => !bystanders.permit(&self.target.spec, now),
+            // Their outdated facts may be the reason.
+            RefreshResult::Blocked(_) => true,
+            RefreshResult::Superseded { .. } => false,
+        });
+        if needs_all {
+            tracing::debug!("claiming all nodes: the plan may concern the other workers now");
+            self.bystanders = None;
+            return self.refresh(answering, turn);
+        }
         match result {
             RefreshResult::Superseded { node, by } => {
                 self.phase = Phase::Finished(RunEnd::Superseded { node, by });
@@ -205,6 +251,7 @@ impl Machine {
         self.unclaimable.retain(|node, _| observed.facts(node).is_none());
         let is_idle = plan.steps.is_empty() && plan.under_way.is_empty();
         let end = if plan.is_complete() {
+            self.last_observed = Some(observed);
             Some(RunEnd::Satisfied)
         } else if is_idle && !self.unclaimable.is_empty() {
             Some(RunEnd::Blocked(Blocked::Withheld(self.unclaimable.values().cloned().collect())))
@@ -244,7 +291,8 @@ impl Machine {
     /// Checks all nodes, and waits for those of `expected` that are unreachable.
     fn refresh(&mut self, expected: BTreeSet<NodeName>, turn: &mut Turn<'_>) {
         let (target, claim) = (Arc::clone(&self.target), Some(self.term.clone()));
-        self.phase = Phase::Refreshing(Box::new(Refresh::begin(target, claim, expected, turn)));
+        let refresh = Refresh::without(self.bystanders.clone(), target, claim, expected, turn);
+        self.phase = Phase::Refreshing(Box::new(refresh));
     }
 }
 

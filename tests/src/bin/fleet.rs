@@ -3,6 +3,11 @@
 //! `fleet PROGRAM growth 50,500,5000`: the cost of commands for clusters of these sizes. It needs
 //! three file descriptors for each node.
 //!
+//! `fleet PROGRAM compare RELEASE 5000`: the cost of `status`, `plan` and a new worker over their
+//! baselines, beside that of the program RELEASE.
+//!
+//! `fleet PROGRAM waves RELEASE`: both replace kube-proxy on 103 nodes.
+//!
 //! `fleet PROGRAM rollout`: 100 workers reboot, ten at a time, and their pods take 10 s to end.
 #![expect(
     clippy::print_stdout,
@@ -10,12 +15,17 @@
     reason = "prints its result, and stops at the first unexpected error"
 )]
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use futures_util::future::{join, join_all};
+use quorate_tests::fleet::daemons::Daemons;
 use quorate_tests::fleet::tenants::Tenants;
-use quorate_tests::fleet::{Cost, FIRST, Fleet, NEXT_MINOR};
+use quorate_tests::fleet::{Cost, FIRST, Fleet, NEXT_MINOR, handshakes};
+
+const ROUNDS: u16 = 3;
 
 #[tokio::main]
 async fn main() -> ExitCode {
@@ -30,17 +40,29 @@ async fn main() -> ExitCode {
             }
             ExitCode::SUCCESS
         }
+        [program, "compare", release, sizes] => {
+            for nodes in sizes.split(',') {
+                compare(Path::new(program), Path::new(release), nodes.parse().unwrap()).await;
+            }
+            ExitCode::SUCCESS
+        }
+        [program, "waves", release] => waves(Path::new(program), Path::new(release)).await,
+        [handshakes::COMMAND] => {
+            handshakes::make_all().await;
+            ExitCode::SUCCESS
+        }
         [program, "rollout"] => rollout(Path::new(program)).await,
         _ => {
-            println!("usage: fleet PROGRAM growth NODES,... | fleet PROGRAM rollout");
+            println!(
+                "usage: fleet PROGRAM growth NODES,... | compare RELEASE NODES | waves RELEASE | rollout"
+            );
             ExitCode::from(2)
         }
     }
 }
 
 async fn growth(program: &Path, nodes: u16) {
-    // The last worker comes later.
-    let mut fleet = Fleet::of(program, nodes - 1).await;
+    let fleet = Fleet::of(program, nodes).await;
     let rounds = |what: &str, costs: &[Cost]| {
         let processor = spread(costs.iter().map(|it| it.processor.as_secs_f64()), 2);
         let peak = spread(costs.iter().map(|it| it.peak_mib), 0);
@@ -49,15 +71,11 @@ async fn growth(program: &Path, nodes: u16) {
     };
     let row = |what: &str, cost: &Cost| rounds(what, std::slice::from_ref(cost));
     row("apply, bare nodes", &fleet.quorate(0, "apply").await);
-    let before = fleet.changes();
-    fleet.grow(1).await;
-    row("apply, a new worker", &fleet.quorate(0, "apply").await);
-    assert_eq!(before.get(3..), fleet.changes().get(3..before.len()), "other workers have changed");
     for (what, command) in
         [("status", "status"), ("plan", "plan"), ("apply, nothing to do", "apply")]
     {
         let mut costs = Vec::new();
-        for _ in 0..3 {
+        for _ in 0..ROUNDS {
             costs.push(fleet.quorate(0, command).await);
         }
         let mut lines = costs.iter().flat_map(|cost| cost.output.lines());
@@ -72,6 +90,70 @@ async fn growth(program: &Path, nodes: u16) {
     row("maintain --all", &fleet.quorate(0, "node maintain --all --reboot --yes").await);
     fleet.edit(FIRST, NEXT_MINOR);
     row("upgrade", &fleet.quorate(0, "upgrade --yes").await);
+}
+
+async fn compare(program: &Path, release: &Path, nodes: u16) {
+    let mut fleet = Fleet::of(program, nodes - 2 * ROUNDS).await;
+    fleet.quorate(0, "apply").await;
+    // Each cost with its ratio.
+    let mut rows: BTreeMap<String, Vec<(Cost, f64)>> = BTreeMap::new();
+    let mut note = |row: String, cost: &Cost, baseline: &Cost| {
+        assert!(!cost.output.contains("unreachable"), "{row}: {}", cost.output);
+        println!("{row}: {:.2} s, {:.0} MiB", cost.processor.as_secs_f64(), cost.peak_mib);
+        let ratio = cost.processor.div_duration_f64(baseline.processor);
+        rows.entry(row).or_default().push((cost.clone(), ratio));
+    };
+    for _ in 0..ROUNDS {
+        let handshakes = handshakes::cost(&fleet).await;
+        note("handshakes".to_owned(), &handshakes, &handshakes);
+        for (name, path) in [("this build", program), ("release", release)] {
+            let path = &path.canonicalize().unwrap();
+            note(format!("status, {name}"), &fleet.run(path, 0, "status").await, &handshakes);
+            let plan = fleet.run(path, 0, "plan").await;
+            note(format!("plan, {name}"), &plan, &handshakes);
+            let before = fleet.writes_of_workers();
+            fleet.grow(1).await;
+            note(format!("a new worker, {name}"), &fleet.run(path, 0, "apply").await, &plan);
+            let writes = before.into_iter().zip(fleet.writes_of_workers());
+            let written = writes.filter(|(before, after)| before != after).count();
+            println!("{name} has written on {written} other workers");
+        }
+    }
+    println!("| command | processor, s | ratio | peak, MiB | took, s |\n|---|---|---|---|---|");
+    for (row, costs) in rows {
+        let processor = spread(costs.iter().map(|(cost, _)| cost.processor.as_secs_f64()), 1);
+        let ratio = spread(costs.iter().map(|(_, ratio)| *ratio), 2);
+        let peak = spread(costs.iter().map(|(cost, _)| cost.peak_mib), 0);
+        let took = spread(costs.iter().map(|(cost, _)| cost.took.as_secs_f64()), 1);
+        println!("| {row} | {processor} | {ratio} | {peak} | {took} |");
+    }
+}
+
+/// All rounds run at the same time, each with a fleet of its own, because they only wait.
+async fn waves(program: &Path, release: &Path) -> ExitCode {
+    let rounds = (0..ROUNDS).map(|_| join(new_kube_proxy(program), new_kube_proxy(release)));
+    let mut is_paced = true;
+    let mut ratios = Vec::new();
+    for ((took_s, daemons), (released_s, released)) in join_all(rounds).await {
+        let sizes = Vec::from_iter(daemons.waves.iter().map(Vec::len));
+        println!("this build: {took_s:.0} s, waves of {sizes:?} nodes");
+        println!("release: {released_s:.0} s, {} waves", released.waves.len());
+        is_paced &= sizes == [&[1; 3][..], &[10; 10]].concat() && daemons.most_zones() == 1;
+        ratios.push(took_s / released_s);
+    }
+    println!("median ratio {}", spread(ratios.into_iter(), 2));
+    ExitCode::from(u8::from(!is_paced))
+}
+
+async fn new_kube_proxy(program: &Path) -> (f64, Daemons) {
+    let fleet = Fleet::of(program, 103).await;
+    fleet.quorate(0, "apply").await;
+    let mut daemons = Daemons::outdated(&fleet, Duration::from_secs(2));
+    let cost = tokio::select! {
+        cost = fleet.quorate(0, "apply") => cost,
+        never = daemons.run() => match never {},
+    };
+    (cost.took.as_secs_f64(), daemons)
 }
 
 /// Returns the median, and the range if there are several values.

@@ -1,6 +1,6 @@
 //! One machine in memory, with the front end and the executor of its agent.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -33,6 +33,7 @@ const EXECUTOR: &str = "/var/lib/quorate-executor";
 pub struct Machine {
     pub name: NodeName,
     pub host: Arc<FakeHost>,
+    pub(super) listens_at: SocketAddr,
     is_silent: Arc<AtomicBool>,
     _agent: JoinSet<()>,
 }
@@ -45,6 +46,7 @@ impl Machine {
         cluster: &Cluster,
     ) -> Self {
         let name = identity.node.clone();
+        let listens_at = listener.local_addr().expect("an address");
         let fake = Arc::new(bare(&name, address, cluster));
         let host: Arc<dyn Host> = Arc::<FakeHost>::clone(&fake);
         let trusted =
@@ -73,7 +75,7 @@ impl Machine {
         let server = BOUNDS.server().add_routes(routes.add_service(trust::service(trust)));
         let mut agent = JoinSet::new();
         agent.spawn(async { server.serve_with_incoming(connections).await.expect("it serves") });
-        Self { name, host: fake, is_silent, _agent: agent }
+        Self { name, host: fake, listens_at, is_silent, _agent: agent }
     }
 
     /// Lets the agent accept connections and answer none, or answer again.

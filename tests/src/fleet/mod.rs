@@ -1,6 +1,8 @@
 //! Many agents in this process, for the real `quorate`: their front ends and executors over mutual
 //! TLS on loopback, each on a machine in memory.
 
+pub mod daemons;
+pub mod handshakes;
 mod machine;
 mod meter;
 pub mod tenants;
@@ -126,16 +128,17 @@ impl Fleet {
 
     /// Runs `quorate` with the usual limit of open files, and requires this exit code.
     pub async fn quorate(&self, code: i32, words: &str) -> Cost {
-        meter::run(&self.program, self.folder.path(), words, code).await
+        self.run(&self.program, code, words).await
     }
 
-    /// Returns the number of changes on each machine so far, without the claims and receipts of runs.
-    pub fn changes(&self) -> Vec<usize> {
-        let is_change = |what: &&String| {
-            !["/ledger.json", "/receipt.json", "/quorate", "/quorate-runs", "/quorate-applied"]
-                .iter()
-                .any(|end| what.ends_with(end))
-        };
-        self.machines.iter().map(|it| it.host.history().iter().filter(is_change).count()).collect()
+    /// Does the same with another program, such as the `quorate` of a release.
+    pub async fn run(&self, program: &Path, code: i32, words: &str) -> Cost {
+        meter::run(program, self.folder.path(), words, code).await
+    }
+
+    /// Returns the number of all writes on each worker so far.
+    pub fn writes_of_workers(&self) -> Vec<usize> {
+        let workers = self.machines.iter().skip(CONTROL_PLANES.into());
+        workers.map(|machine| machine.host.changes()).collect()
     }
 }

@@ -9,8 +9,8 @@ use quorate::engine::Outcome;
 use quorate::fleet::FleetError;
 use quorate::plan::Blocked;
 use quorate::run::machine::{
-    Assessment, Call, Effect, Input, Machine, Refresh, RefreshResult, RunEnd, Target, Turn,
-    next_term,
+    Assessment, Call, Effect, Input, Machine, Predecessor, Refresh, RefreshResult, RunEnd, Target,
+    Turn, next_term,
 };
 use quorate_proto::goal::Material;
 use quorate_proto::{Event, Failure, Finding, NodeName, OperationId, RunId, StepId, Term};
@@ -72,6 +72,8 @@ pub(super) struct Run {
     term: Option<Term>,
     phase: Phase,
     questions: BTreeMap<Call, Question>,
+    /// The nodes to which it has sent its claim.
+    claimed: BTreeSet<NodeName>,
     streams: BTreeMap<Call, Stream>,
     /// Inputs that arrived while it was stopped, or together with another one.
     inbox: VecDeque<Input>,
@@ -128,6 +130,7 @@ impl Run {
             term,
             phase,
             questions: BTreeMap::new(),
+            claimed: BTreeSet::new(),
             streams: BTreeMap::new(),
             inbox: VecDeque::new(),
             now_ms: 0,
@@ -379,7 +382,9 @@ impl Run {
         let term = self.term.take().unwrap_or_else(next);
         log.add(|| format!("-- {} takes term {}", self.id, term.number));
         let target = Arc::clone(&self.target);
-        let (machine, effects) = Machine::start(target, term, first, self.now_ms);
+        // Also after killed runs, which is harder than what the driver permits.
+        let (machine, effects) =
+            Machine::start_after(Predecessor::Complete, target, term, first, self.now_ms);
         self.phase = Phase::Running(Box::new(machine));
         effects
     }
@@ -398,6 +403,7 @@ impl Run {
                     self.results += usize::from(is_of_nodes(&event));
                 }
                 Effect::Describe { call, node, claim } => {
+                    self.claimed.extend(claim.as_ref().map(|_| node.clone()));
                     self.questions.insert(call, Question::Describe { node, claim });
                 }
                 Effect::Check { call, node, goals } => {
@@ -408,6 +414,7 @@ impl Run {
                     self.streams.remove(&call);
                 }
                 Effect::Send { call, order } => {
+                    world.inspect_claims(&self.claimed, &order.step.node, &order.goal);
                     let (step, operation) = (order.step.clone(), order.operation.clone());
                     self.streams.insert(call, Stream { step, operation });
                     let needs_material = order.goal.material() != Material::None;

@@ -1,7 +1,9 @@
 //! Checks after every event that no rule is violated.
 
+use std::collections::BTreeSet;
+
 use quorate::procedure::Procedure;
-use quorate::spec::Role;
+use quorate::spec::{NodeSpec, Role};
 use quorate_proto::goal::{Entry, EtcdGoal, Kind, KubeadmGoal};
 use quorate_proto::{Goal, NodeName};
 
@@ -23,6 +25,27 @@ impl SimCluster {
         self.inspect_concurrency();
         self.inspect_losses();
         self.inspect_versions();
+    }
+
+    /// Checks that a run sends an operation only after it has claimed its node and all servers, and
+    /// an interruption only after it has claimed all nodes.
+    pub(super) fn inspect_claims(
+        &mut self,
+        claimed: &BTreeSet<NodeName>,
+        on: &NodeName,
+        goal: &Goal,
+    ) {
+        let is_needed = |node: &&NodeSpec| {
+            node.name == *on
+                || node.main_role() != Role::Worker
+                || goal.kind() == Kind::NodeDrained
+                || (self.node(on).registered && self.check(on, goal).is_in_use())
+        };
+        let mut unclaimed = self.spec.nodes.iter().filter(|node| !claimed.contains(&node.name));
+        let missing = unclaimed.find(is_needed);
+        let why = missing
+            .map(|node| format!("{on}/{} starts without a claim of {}", goal.id(), node.name));
+        self.violations.extend(why);
     }
 
     /// Checks that no kubelet of a worker is newer than an API server.

@@ -1,7 +1,7 @@
 //! The rules of the design. Tests disable them to show that each is needed.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate::plan::{
     Blocked, ConcurrencyGroup, DesiredSteps, Findings, Observation, Observed, Plan, SlotHolder,
@@ -11,7 +11,7 @@ use quorate::procedure::Procedure;
 use quorate::run::machine::Planner;
 use quorate::spec::{ClusterSpec, NodeSpec};
 use quorate_proto::goal::Kind;
-use quorate_proto::{Goal, StepId};
+use quorate_proto::{Goal, NodeName, StepId};
 
 use super::truth::needs_api;
 
@@ -121,6 +121,19 @@ impl Planner for RelaxedPlanner {
             upgrade_kubelets_early(&mut desired);
         }
         Ok(desired)
+    }
+
+    fn spares_workers(&self) -> bool {
+        self.rules == Rules::ALL && self.procedure.spares_workers()
+    }
+
+    fn steps_without(
+        &self,
+        spec: &ClusterSpec,
+        observed: &Observed,
+        workers: &BTreeSet<NodeName>,
+    ) -> Result<DesiredSteps, Blocked> {
+        Planner::steps_without(&self.procedure, spec, observed, workers)
     }
 
     fn pending(

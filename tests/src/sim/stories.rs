@@ -1,4 +1,4 @@
-//! The further procedures and edits that interrupt something, each on a running cluster.
+//! The further procedures and edits, each on a running cluster.
 
 use quorate::procedure::{
     AuthorityRotation, FaultDrill, HandOver, Procedure, Removal, Renewal, Replacement,
@@ -79,6 +79,13 @@ const ALL: &[Story] = &[
         let (observed, id) = (observe(world, Rules::ALL), ("first".to_owned(), 1));
         let drill = FaultDrill::of(Fault::ApiServerKilled, &world.spec, &observed, &[], id);
         Procedure::Fault(drill.expect("a cluster with redundancy"))
+    },
+    // The first workers are not claimed, unless a fault makes the run interrupt something.
+    |world, _| {
+        let mut spec = world.spec.clone();
+        spec.nodes = sample(3, 4).nodes;
+        world.specify(spec);
+        Procedure::BringUp
     },
 ];
 

@@ -119,9 +119,13 @@ impl<'a> ClusterSteps<'a> {
         let all = Capability::of_this_release();
         let is_current = |facts: &Facts| facts.capabilities.is_superset(&all);
         self.listed.retain(|node| {
-            node.roles.iter().any(|role| *role != Role::Worker)
-                || !self.observed.facts(&node.name).is_some_and(is_current)
+            !node.is_only_worker() || !self.observed.facts(&node.name).is_some_and(is_current)
         });
+    }
+
+    /// Lists no steps for these workers.
+    pub(crate) fn leave_out(&mut self, workers: &BTreeSet<NodeName>) {
+        self.listed.retain(|node| !workers.contains(&node.name));
     }
 
     /// Prepares all machines that are not left out.

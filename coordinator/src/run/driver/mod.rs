@@ -16,13 +16,14 @@ mod stalls;
 #[cfg(test)]
 mod tests;
 mod waits;
+mod watched;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 pub use lock::{LockError, LockHolder, RunLock};
-pub use observe::{assess, check, now_ms, survey, watch_for_drift};
-pub(crate) use observe::{assess_as_data, last_survey, watch_as_observed};
+pub use observe::{assess, check, now_ms, survey};
+pub(crate) use observe::{assess_as_data, last_survey};
 pub use past::past_runs;
 use quorate_proto::goal::NodeFiles;
 use quorate_proto::{Diagnostic, OperationId, RunId, Secret, Term};
@@ -30,15 +31,18 @@ pub use settled::{SETTLING, settled};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 use uuid::Uuid;
+pub(crate) use watched::watch_as_observed;
+pub use watched::watch_for_drift;
 
 use self::calls::Calls;
 pub(crate) use self::record::Record;
 use self::stalls::{Diagnose, Stalls};
 use crate::fleet::Fleet;
+use crate::plan::Observed;
 use crate::procedure::{Procedure, Title};
 use crate::random::NoRandom;
 pub use crate::run::machine::{Assessment, Checks, Survey};
-use crate::run::machine::{Effect, Input, Machine, RunEnd, Target, next_term};
+use crate::run::machine::{Effect, Input, Machine, Predecessor, RunEnd, Target, next_term};
 use crate::run::{Outcome, RunEvent, RunStarted, View};
 use crate::spec::{ClusterSpec, Role};
 use crate::store::{Store, StoreError, StoredRun};
@@ -84,10 +88,11 @@ pub async fn apply(
     let title = request.procedure.title(&request.spec.name);
     apply_titled(request, title, first, store, view, async { None }, &|| Box::pin(async { None }))
         .await
+        .map(|(outcome, _)| outcome)
 }
 
 /// Does the same, with other texts than the procedure's. `verdict` is awaited if a step fails, and
-/// `diagnose` called while the run only waits.
+/// `diagnose` called while the run only waits. Also returns the last facts of a complete run.
 pub(crate) async fn apply_titled(
     request: &Request,
     title: Title,
@@ -96,9 +101,10 @@ pub(crate) async fn apply_titled(
     view: Box<dyn View>,
     verdict: impl Future<Output = Option<Diagnostic>> + Send,
     diagnose: Diagnose<'_>,
-) -> Result<Outcome, DriveError> {
+) -> Result<(Outcome, Option<Observed>), DriveError> {
     let ours = store.newest_term()?;
     let term = next_term(ours, &first.observed, &request.run);
+    let predecessor = past::predecessor(store, &first.observed);
     let started_ms = now_ms();
     let stored = StoredRun {
         id: request.run.clone(),
@@ -119,8 +125,9 @@ pub(crate) async fn apply_titled(
         started_ms,
     }));
     record.flush()?;
-    let result = carry_out(request, term, first, &mut record, Stalls::new(diagnose)).await;
-    let end = result.inspect_err(|_| record.close())?;
+    let result =
+        carry_out(request, predecessor, term, first, &mut record, Stalls::new(diagnose)).await;
+    let (end, observed) = result.inspect_err(|_| record.close())?;
     let diagnostics = if let RunEnd::Blocked(blocked) = &end {
         blocked.diagnostics()
     } else if let RunEnd::Failed { .. } = end {
@@ -139,16 +146,17 @@ pub(crate) async fn apply_titled(
     }
     let outcome = end.outcome();
     record.finish(&outcome, now_ms())?;
-    Ok(outcome)
+    Ok((outcome, observed))
 }
 
 async fn carry_out(
     request: &Request,
+    predecessor: Predecessor,
     term: Term,
     first: Assessment,
     record: &mut Record<'_>,
     mut stalls: Stalls<'_>,
-) -> Result<RunEnd, DriveError> {
+) -> Result<(RunEnd, Option<Observed>), DriveError> {
     let Request { fleet, spec, procedure, began, .. } = request;
     let control_planes = spec.with_role(Role::ControlPlane).map(|node| node.name.clone());
     let mut material = material::mint(request.backup_password.clone())?;
@@ -160,7 +168,8 @@ async fn carry_out(
     let target = Target { spec: spec.clone(), planner: Box::new(procedure.clone()) };
     let elapsed_ms = || u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
     let new_operation = &mut || OperationId(Uuid::now_v7().to_string());
-    let (mut machine, effects) = Machine::start(Arc::new(target), term, first, elapsed_ms());
+    let (mut machine, effects) =
+        Machine::start_after(predecessor, Arc::new(target), term, first, elapsed_ms());
     perform(effects, &mut calls, record);
     let mut interrupts = request.interrupts.clone();
     let mut next_tick = Instant::now() + TICK;
@@ -171,7 +180,7 @@ async fn carry_out(
             calls.send_queued();
         }
         if let Some(end) = machine.end() {
-            return Ok(end.clone());
+            return Ok((end.clone(), machine.into_observed()));
         }
         let alarm = machine.wake_at().map(|at_ms| *began + Duration::from_millis(at_ms));
         let wake = alarm.map_or(next_tick, |alarm| alarm.min(next_tick));

@@ -1,17 +1,18 @@
 //! Checks all nodes in two rounds: facts, then every goal. Changes nothing but the term that claims
 //! the nodes, if one is given.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use futures_util::future::join_all;
-use quorate_proto::goal::Lifetime;
-use quorate_proto::{Capability, Finding, Goal, NodeName, Term};
-use tokio::sync::Semaphore;
-use tokio::time::sleep;
+use quorate_proto::goal::HostGoal;
+use quorate_proto::{Finding, Goal, NodeName, Sha256, Term};
+use tokio::sync::{Mutex, Semaphore};
+use tokio::time::{sleep, timeout};
 
-use crate::fleet::{Fleet, FleetError};
-use crate::plan::{Blocked, ClockOffset, Observation, Observed, Step};
+use crate::fleet::{Fleet, FleetError, admitted_together};
+use crate::plan::{Blocked, ClockOffset, Observation};
 use crate::procedure::Procedure;
 use crate::run::machine::{Assessment, Checks, Goals, Survey};
 use crate::spec::{ClusterSpec, NodeSpec, Role};
@@ -20,6 +21,13 @@ use crate::spec::{ClusterSpec, NodeSpec, Role};
 pub(super) const PAUSE: Duration = Duration::from_secs(1);
 /// Nodes that are checked at the same time. They have all just answered.
 pub(super) const CHECKS: usize = 512;
+/// With more nodes, open connections to all of them would be most of a plan's memory.
+const LARGE: usize = 250;
+/// After this time, the usual call shows which check of a worker hangs.
+const OWN_CHECK: Duration = Duration::from_secs(5);
+
+/// The digests of the goals that workers have found satisfied.
+type Unchanged = BTreeMap<NodeName, Sha256>;
 
 /// Requests the facts of all nodes in parallel. After a claim no older operation can start on a
 /// reachable node, so the result stays complete.
@@ -38,6 +46,37 @@ pub(crate) async fn last_survey(fleet: &Arc<dyn Fleet>, spec: &ClusterSpec) -> S
         answer
     })
     .await
+}
+
+/// Lets each worker also check the goals that it watches, before its connection is closed. The
+/// desired goals depend on the facts of all nodes, and are usually the same.
+async fn survey_with_checks(fleet: &Arc<dyn Fleet>, spec: &ClusterSpec) -> (Survey, Unchanged) {
+    let unchanged = Mutex::new(Unchanged::new());
+    let found = &unchanged;
+    let in_turn =
+        |node| admitted_together(move || Box::pin(describe_and_check(fleet, node, found)));
+    let survey = collect(spec, in_turn).await;
+    (survey, unchanged.into_inner())
+}
+
+async fn describe_and_check(
+    fleet: &Arc<dyn Fleet>,
+    node: &NodeSpec,
+    unchanged: &Mutex<Unchanged>,
+) -> Result<Observation, FleetError> {
+    let answer = describe(fleet, &node.name, None).await?;
+    if let Some(digest) = &answer.facts.kubernetes.watched
+        && node.is_only_worker()
+    {
+        let goal = [Goal::Host(HostGoal::Unchanged(digest.clone()))];
+        if timeout(OWN_CHECK, fleet.check(&node.name, &goal)).await
+            == Ok(Ok(vec![Finding::Satisfied]))
+        {
+            fleet.disconnect(&node.name);
+            unchanged.lock().await.insert(node.name.clone(), digest.clone());
+        }
+    }
+    Ok(answer)
 }
 
 async fn collect<'a, F: Future<Output = Result<Observation, FleetError>>>(
@@ -98,8 +137,12 @@ pub(crate) async fn assess_as_data(
     procedure: &Procedure,
 ) -> Result<Assessment, Blocked> {
     let once = async || {
-        let survey = survey(fleet, spec, None).await;
-        check(fleet, spec, procedure, survey).await?.assess(procedure)
+        let (survey, unchanged) = if *procedure == Procedure::BringUp && spec.nodes.len() > LARGE {
+            survey_with_checks(fleet, spec).await
+        } else {
+            (survey(fleet, spec, None).await, Unchanged::new())
+        };
+        check_others(fleet, survey.checks(spec, procedure)?, &unchanged).await.assess(procedure)
     };
     let mut assessed = once().await;
     if assessed.as_ref().is_err_and(Blocked::may_pass) {
@@ -116,16 +159,23 @@ pub async fn check(
     procedure: &Procedure,
     survey: Survey,
 ) -> Result<Checks, Blocked> {
-    let mut checks = survey.checks(spec, procedure)?;
+    Ok(check_others(fleet, survey.checks(spec, procedure)?, &Unchanged::new()).await)
+}
+
+async fn check_others(fleet: &Arc<dyn Fleet>, mut checks: Checks, unchanged: &Unchanged) -> Checks {
     let turns = Semaphore::new(CHECKS);
     let requests = checks.requests().map(async |(node, goals)| {
+        let desired = || Goal::digest(goals.steps().map(|step| &step.goal));
+        if unchanged.get(&node).is_some_and(|checked| *checked == desired()) {
+            return (node, Ok(vec![Finding::Satisfied; goals.steps().count()]));
+        }
         let answer = check_in_turn(&**fleet, &turns, &node, &goals).await;
         (node, answer)
     });
     for (node, answer) in join_all(requests).await {
         checks.take(node, answer);
     }
-    Ok(checks)
+    checks
 }
 
 /// Checks goals on a node. They are copied only for that time: those of all nodes are large.
@@ -138,41 +188,6 @@ pub(super) async fn check_in_turn(
     let _turn = turns.acquire().await;
     let goals: Vec<Goal> = goals.steps().map(|step| step.goal.clone()).collect();
     fleet.check(node, &goals).await
-}
-
-/// Sends each node its goals of the specification, which it checks for drift from now on, and its
-/// records. Returns the calls that failed.
-pub async fn watch_for_drift(fleet: &Arc<dyn Fleet>, spec: &ClusterSpec) -> Vec<FleetError> {
-    watch_as_observed(fleet, spec, survey(fleet, spec, None).await.observed).await
-}
-
-/// Does the same with facts that are still current.
-pub(crate) async fn watch_as_observed(
-    fleet: &Arc<dyn Fleet>,
-    spec: &ClusterSpec,
-    observed: Observed,
-) -> Vec<FleetError> {
-    let desired = match Procedure::BringUp.desired_steps(spec, &observed) {
-        Ok(desired) => desired,
-        Err(blocked) => {
-            let why = format!("its goals are unknown: {blocked}");
-            let failed = |node| FleetError::Refused { node, why: why.clone() };
-            return observed.nodes.into_keys().map(failed).collect();
-        }
-    };
-    let is_record = |step: &&Step| {
-        step.goal.traits().lifetime == Lifetime::Record
-            && observed.supports(&step.id.node, Capability::RECORDS)
-    };
-    let records = Vec::from_iter(desired.steps.iter().filter(is_record).cloned());
-    let mut of_nodes = desired.lasting();
-    for record in records {
-        of_nodes.entry(record.id.node.clone()).or_default().push(record);
-    }
-    let calls = of_nodes.into_iter().map(async |(node, steps)| {
-        fleet.watch(&node, steps.into_iter().map(|step| step.goal).collect()).await.err()
-    });
-    join_all(calls).await.into_iter().flatten().collect()
 }
 
 #[cfg(test)]

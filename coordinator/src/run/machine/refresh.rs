@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use quorate_proto::{NodeName, Term};
 
+use super::bystanders::Bystanders;
 use super::effect::{Call, Input, Turn};
 use super::survey::{Assessment, Checks, Survey, answering, unreachable};
 use crate::fleet::FleetError;
@@ -31,6 +32,21 @@ pub trait Planner: Debug + Send + Sync {
         observed: &Observed,
     ) -> Result<DesiredSteps, Blocked>;
 
+    /// Returns whether a run that interrupts nothing may leave out the workers without steps.
+    fn spares_workers(&self) -> bool {
+        false
+    }
+
+    /// Lists every step but those of such workers.
+    fn steps_without(
+        &self,
+        spec: &ClusterSpec,
+        observed: &Observed,
+        workers: &BTreeSet<NodeName>,
+    ) -> Result<DesiredSteps, Blocked> {
+        Ok(self.desired_steps(spec, observed)?.without_nodes(workers))
+    }
+
     /// Plans the pending steps.
     fn pending(
         &self,
@@ -49,6 +65,19 @@ impl Planner for Procedure {
         observed: &Observed,
     ) -> Result<DesiredSteps, Blocked> {
         Self::desired_steps(self, spec, observed)
+    }
+
+    fn spares_workers(&self) -> bool {
+        matches!(self, Self::BringUp | Self::Join(_))
+    }
+
+    fn steps_without(
+        &self,
+        spec: &ClusterSpec,
+        observed: &Observed,
+        workers: &BTreeSet<NodeName>,
+    ) -> Result<DesiredSteps, Blocked> {
+        Self::steps_without(self, spec, observed, workers)
     }
 
     fn pending(
@@ -74,6 +103,7 @@ pub struct Refresh {
     target: Arc<Target>,
     /// The term that claims the nodes.
     claim: Option<Term>,
+    bystanders: Option<Arc<Bystanders>>,
     /// Nodes that were reachable before.
     expected: BTreeSet<NodeName>,
     began_ms: u64,
@@ -123,9 +153,21 @@ impl Refresh {
         expected: BTreeSet<NodeName>,
         turn: &mut Turn<'_>,
     ) -> Self {
+        Self::without(None, target, claim, expected, turn)
+    }
+
+    /// Does the same, without a call to bystanders.
+    pub(super) fn without(
+        bystanders: Option<Arc<Bystanders>>,
+        target: Arc<Target>,
+        claim: Option<Term>,
+        expected: BTreeSet<NodeName>,
+        turn: &mut Turn<'_>,
+    ) -> Self {
         let mut refresh = Self {
             target,
             claim,
+            bystanders,
             expected,
             began_ms: turn.now_ms,
             waiting_recorded: false,
@@ -185,10 +227,12 @@ impl Refresh {
     }
 
     fn describe(&mut self, turn: &mut Turn<'_>) {
-        self.stage = Stage::Describing(Survey::default());
-        for node in self.target.spec.nodes.iter().map(|node| &node.name) {
+        let observed = self.bystanders.as_deref().map(Bystanders::observed).unwrap_or_default();
+        let nodes = self.target.spec.nodes.iter().map(|node| &node.name);
+        for node in nodes.filter(|node| !observed.nodes.contains_key(*node)) {
             self.calls.insert(turn.describe(node.clone(), self.claim.clone()), node.clone());
         }
+        self.stage = Stage::Describing(Survey { observed, ..Survey::default() });
     }
 
     /// Continues once all calls are answered.
@@ -257,7 +301,12 @@ impl Refresh {
         if let Some((node, by)) = survey.superseded {
             return Some(RefreshResult::Superseded { node, by });
         }
-        match survey.checks(&self.target.spec, &*self.target.planner) {
+        let Target { spec, planner } = &*self.target;
+        let checks = survey.checks_of(spec, |observed| match &self.bystanders {
+            Some(bystanders) => planner.steps_without(spec, observed, &bystanders.names),
+            None => planner.desired_steps(spec, observed),
+        });
+        match checks {
             Err(Blocked::NoApiServer) if may_wait => {
                 self.wait_for(Vec::new(), turn);
                 None

@@ -75,9 +75,17 @@ impl Survey {
 
     /// Returns the goals to check next.
     pub fn checks(self, spec: &ClusterSpec, planner: &dyn Planner) -> Result<Checks, Blocked> {
+        self.checks_of(spec, |observed| planner.desired_steps(spec, observed))
+    }
+
+    pub(super) fn checks_of(
+        self,
+        spec: &ClusterSpec,
+        steps: impl FnOnce(&Observed) -> Result<DesiredSteps, Blocked>,
+    ) -> Result<Checks, Blocked> {
         self.check_trusted(spec)?;
         let observed = self.observed;
-        let desired = planner.desired_steps(spec, &observed)?;
+        let desired = steps(&observed)?;
         let mut at_node: BTreeMap<&NodeName, Vec<usize>> = BTreeMap::new();
         for (at, step) in desired.steps.iter().enumerate() {
             if observed.facts(&step.id.node).is_some() {
@@ -85,7 +93,8 @@ impl Survey {
             }
         }
         let places = at_node.into_iter().map(|(node, at)| (node.clone(), at.into())).collect();
-        Ok(Checks { desired: Arc::new(desired), places, observed, findings: Findings::new() })
+        let findings = Findings::with_capacity(desired.steps.len());
+        Ok(Checks { desired: Arc::new(desired), places, observed, findings })
     }
 }
 

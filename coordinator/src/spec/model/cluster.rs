@@ -227,6 +227,11 @@ impl NodeSpec {
         matches!(self.main_role(), Role::ControlPlane | Role::Worker)
     }
 
+    /// Returns whether the node is a worker without another role.
+    pub(crate) fn is_only_worker(&self) -> bool {
+        self.roles.iter().all(|role| *role == Role::Worker)
+    }
+
     /// Returns a field of its kubelet's configuration as text, or the flag that overrides it.
     pub(crate) fn of_kubelet(&self, kubeadm: &Kubeadm, field: &str) -> Option<String> {
         let settings = Settings::of_node(

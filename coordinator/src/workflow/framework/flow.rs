@@ -321,7 +321,6 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
         self.announce(session, &title, reboots);
         let observer = self.caller.observer;
         let recording = Box::pin(Recording::begin(session, procedure, &first, observer)).await;
-        let unchanged = first.plan.is_complete().then(|| first.observed.clone());
         // A repair diagnoses again by itself.
         let is_repair = matches!(procedure.plain(), Procedure::Repair(_));
         let verdict = Box::pin(async move {
@@ -329,24 +328,16 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
         });
         let diagnose = || waiting::verdict(fleet, spec).boxed();
         let store = &mut session.paths.history()?;
-        let outcome =
+        let (outcome, observed) =
             apply_titled(request, title, first, store, view(), verdict, &diagnose).await?;
-        if outcome != Outcome::Satisfied {
-            return Ok(outcome);
+        let Some(observed) = observed else { return Ok(outcome) };
+        // First, because the nodes take this for an apply without a record until they get one.
+        if procedure.applies_specification() {
+            let failed = watch_as_observed(fleet, spec, &observed).await;
+            self.notify(Notice::NotWatched(&failed));
         }
-        if procedure.applies_specification() || recording.is_some() {
-            let observed = match unchanged {
-                Some(observed) => observed,
-                None => session.observe().await,
-            };
-            // First, because the nodes take this for an apply without a record until they get one.
-            if procedure.applies_specification() {
-                let failed = watch_as_observed(fleet, spec, observed.clone()).await;
-                self.notify(Notice::NotWatched(&failed));
-            }
-            if let Some(recording) = recording {
-                Box::pin(recording.complete(session, &observed, observer)).await;
-            }
+        if let Some(recording) = recording {
+            Box::pin(recording.complete(session, &observed, observer)).await;
         }
         Ok(outcome)
     }
