@@ -87,6 +87,10 @@ impl Edits {
         self.0.extend(all.into_iter().take(SETTINGS));
     }
 
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Edit> {
+        self.0.values()
+    }
+
     /// Returns the nodes whose removal is remembered.
     pub(super) fn removed_nodes(&self) -> impl Iterator<Item = NodeName> {
         self.0.keys().filter_map(|path| path.strip_prefix("node ")?.parse().ok())

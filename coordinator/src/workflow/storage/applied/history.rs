@@ -167,6 +167,9 @@ impl Applied {
         let is_foreign = |edit: &Edit| {
             edit.serial > *own_serial && (*own_serial > 0 || edit.operator != operator)
         };
+        if !edits.iter().any(is_foreign) {
+            return Vec::new();
+        }
         let source = Source::read(file);
         if self.removed.is_empty()
             && source.is_like(&self.source)

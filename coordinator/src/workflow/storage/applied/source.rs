@@ -27,6 +27,11 @@ const NO_CREDENTIALS: &str = "none:none";
 /// not have it.
 static FOLDERS: Mutex<BTreeMap<String, PathBuf>> = Mutex::new(BTreeMap::new());
 
+/// The last sources with their shareable forms. A run needs those of the previous and the new
+/// specification dozens of times, and each has to parse the YAML of all nodes.
+static SHAREABLE: Mutex<Vec<(Source, Source)>> = Mutex::new(Vec::new());
+const REMEMBERED: usize = 4;
+
 /// Notes the folder to which the paths in a specification are relative.
 pub(in crate::workflow) fn note_folder(file: &Path, loaded: &Loaded) {
     let file = std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
@@ -104,6 +109,18 @@ impl Source {
 
     /// Returns it without secrets, and without the directory on this machine.
     pub(super) fn shareable(&self) -> Self {
+        let source = Self { folder: String::new(), ..self.clone() };
+        let mut known = SHAREABLE.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, shareable)) = known.iter().find(|(other, _)| *other == source) {
+            return shareable.clone();
+        }
+        let shareable = source.redacted();
+        known.insert(0, (source, shareable.clone()));
+        known.truncate(REMEMBERED);
+        shareable
+    }
+
+    fn redacted(&self) -> Self {
         let (text, mut omitted) = secrets::without_secrets(&self.text);
         omitted.extend(self.omitted.iter().cloned());
         let (document, mut files) = (spec::document(&text), self.files.clone());
