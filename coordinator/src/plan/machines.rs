@@ -24,7 +24,9 @@ pub(crate) fn check(spec: &ClusterSpec, observed: &Observed) -> Result<(), Block
 /// Checks what no step can change.
 pub(crate) fn check_without_clocks(spec: &ClusterSpec, observed: &Observed) -> Result<(), Blocked> {
     different(spec, observed)?;
-    observed.all_facts().try_for_each(|facts| spec.check_sources(facts))?;
+    for node in &spec.nodes {
+        observed.facts(&node.name).map(|facts| spec.check_sources(node, facts)).transpose()?;
+    }
     spec.nodes.iter().try_for_each(|node| large_enough(spec, observed, node))
 }
 

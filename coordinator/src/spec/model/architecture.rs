@@ -8,7 +8,7 @@ use quorate_proto::{Diagnose, Diagnostic, Facts, NodeName};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::cluster::{ClusterSpec, Role};
+use super::cluster::{ClusterSpec, NodeSpec, Role};
 
 /// The architecture of a processor, by its name in Kubernetes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Deserialize, JsonSchema)]
@@ -148,8 +148,7 @@ impl ClusterSpec {
     }
 
     /// Checks that a node has the sources that its roles need.
-    pub(crate) fn check_sources(&self, facts: &Facts) -> Result<(), NoSource> {
-        let Some(node) = self.node(&facts.node) else { return Ok(()) };
+    pub(crate) fn check_sources(&self, node: &NodeSpec, facts: &Facts) -> Result<(), NoSource> {
         let remedy = "run `quorate bundle create` on a machine with ARCH, serve that bundle too, and \
                       add its url and indexFile to spec.bundle.others";
         self.architectures.bundles.require(facts, "bundle", remedy)?;
