@@ -23,7 +23,7 @@ IN_CHROMIUM := cargo test $(CARGO_FLAGS) --test all web::browser -- --ignored --
 # Removes the nodes also if the command fails. KEEP=1 leaves them.
 DOWN_AFTER = $(if $(KEEP),,trap '$(LAB_COMMAND) down' EXIT;)
 
-.PHONY: help help-all stories runner build test check test-all fmt lint doc api deny units ansible unit schema cases lab lab-test crash-matrix topologies doctor-matrix soak cilium-test drill-matrix monitoring-test rules demo demo-down web-test web-shots bench-loop bench-page bench-bringup bench-failover bench-etcd bench-overhead bench-upgrade upgrade-chain restore-matrix bench-backup bench-apply bench-agent bench-storm bench-storm-lab bench-enrol bench-fleet bench-rollout fleet measured bench-large bench-ansible sim fuzz mac packages packages-check release release-test agent-deb vm-test
+.PHONY: help help-all stories runner build test check test-all fmt lint doc api deny units ansible unit schema cases lab lab-test crash-matrix topologies doctor-matrix soak cilium-test drill-matrix monitoring-test rules demo demo-down web-test web-shots bench-loop bench-page bench-bringup bench-failover bench-etcd bench-overhead bench-upgrade upgrade-chain restore-matrix bench-backup bench-apply bench-agent bench-storm bench-storm-lab bench-enrol bench-fleet bench-waves bench-growth bench-doctor bench-rollout fleet measured bench-large bench-ansible sim fuzz mac packages packages-check release release-test agent-deb vm-test
 
 TARGETS = sed -n 's/^\#\# /\n/p; s/^\([a-z-]*\):.*\#\# /  \1\t/p' | tail -n +2 | expand -t 20
 
@@ -190,6 +190,8 @@ restore-matrix: agent-deb ## etcd is restored after each kind of loss, while eve
 
 # The lab's nodes get optimised programs.
 bench-%: BIN := $(MEASURED)
+# Builds the last release, which runs beside this build, and sets the directory of its programs.
+WITH_RELEASE = QUORATE_RELEASE=$$(tests/compat/build f76fe1d0 measured) || exit; export QUORATE_RELEASE;
 
 measured:
 	cargo build $(CARGO_FLAGS) --profile measured --bin quorate --bin quorate-agent
@@ -207,7 +209,13 @@ bench-enrol: ## 1,000 machines enrol simultaneously with a coordinator that has 
 	cargo build $(FAST) --bin quorate --bin enrol-storm
 	ulimit -n 8192; target/fast/enrol-storm target/fast/quorate
 
-bench-fleet: fleet ## what commands cost the coordinator with N=50,500,5000 agents on machines in memory
+bench-fleet: fleet ## status, plan and a new worker with N=5000 agents on machines in memory, over their baselines
+	$(WITH_RELEASE) ulimit -n 20000; $(MEASURED)/fleet $(MEASURED)/quorate compare $$QUORATE_RELEASE/quorate $(or $(N),5000)
+
+bench-waves: fleet ## a new kube-proxy on 103 such machines
+	$(WITH_RELEASE) ulimit -n 20000; $(MEASURED)/fleet $(MEASURED)/quorate waves $$QUORATE_RELEASE/quorate
+
+bench-growth: fleet ## what commands cost the coordinator with N=50,500,5000 agents on machines in memory
 	ulimit -n 20000; $(MEASURED)/fleet $(MEASURED)/quorate growth $(or $(N),$(SIZES))
 
 bench-rollout: fleet ## 100 of these machines reboot, ten at a time, over the ideal time for that
@@ -229,7 +237,10 @@ bench-page: ## the first paint of the page with 5,000 simulated nodes, and its d
 	WEB_SCRIPT=bench $(IN_CHROMIUM)
 
 bench-bringup: measured ## bring-up by quorate over bring-up by the documented sequence
-	$(DOWN_AFTER) $(LAB_ENV) tests/lab/bench-bringup
+	$(WITH_RELEASE) $(DOWN_AFTER) $(LAB_ENV) tests/lab/bench-bringup
+
+bench-doctor: measured ## doctor and repair over those of the last release
+	$(WITH_RELEASE) $(DOWN_AFTER) $(LAB_ENV) tests/lab/bench-doctor
 
 bench-failover: measured ## the longest time without an answer if a machine is lost, for each kind of load balancer
 	$(DOWN_AFTER) $(LAB_ENV) cargo test $(CARGO_FLAGS) --test lab -- --ignored --nocapture failover::
@@ -238,7 +249,7 @@ bench-etcd: measured ## bring-up with an external etcd over bring-up with a stac
 	$(DOWN_AFTER) $(LAB_ENV) cargo test $(CARGO_FLAGS) --test lab -- --ignored --nocapture etcd_speed::
 
 bench-upgrade: measured ## an upgrade to the next minor version by quorate over the documented one, under load
-	$(LAB_ENV) tests/lab/bench-upgrade
+	$(WITH_RELEASE) $(LAB_ENV) tests/lab/bench-upgrade
 
 bench-overhead: measured ## the share of a bring-up that quorate itself takes
 	$(DOWN_AFTER) $(LAB_ENV) tests/lab/bench-overhead

@@ -40,6 +40,18 @@ start_clients() {
     echo "$!" >"$folder/service.pid"
 }
 
+# start_controller FOLDER: adds what a controller does, after start_clients: the same requests over
+# one HTTP/2 connection, and a watch of the written objects.
+start_controller() {
+    local folder=$1
+    "$(cached "vegeta-$VEGETA")" attack -rate "${RATE:-20}/s" -timeout 1s -root-certs "$folder/certificate-authority" \
+        -cert "$folder/client-certificate" -key "$folder/client-key" -targets "$folder/api.targets" -output "$folder/http2.results" &
+    echo "$!" >"$folder/http2.pid"
+    unpack_kubeconfig "$QUORATE_LAB/site/watch"
+    "$(cached watcher)" -lab "$QUORATE_LAB" events &
+    echo "$!" >"$folder/watch.pid"
+}
+
 # CoreDNS answers /health, and ends five seconds after it has said that it is about to.
 load_manifest() {
     cat <<YAML
@@ -87,7 +99,7 @@ YAML
 # Ends the clients, if they are running.
 stop_load() {
     local name pid
-    for name in api service; do
+    for name in api http2 service watch; do
         [[ -e $1/$name.pid ]] || continue
         pid=$(<"$1/$name.pid")
         rm "$1/$name.pid"
@@ -100,7 +112,7 @@ stop_load() {
 # those after which no request within a second succeeded, and the longest time between two successes.
 report_load() {
     local name
-    for name in api service; do
+    for name in api http2 service; do
         # In milliseconds, when a request started and ended.
         "$(cached "vegeta-$VEGETA")" encode -to csv "$1/$name.results" |
             awk -F , '{ printf "%.1f %.1f %d\n", $1 / 1e6, ($1 + $3) / 1e6, ($2 >= 200 && $2 < 300) }' | sort -n |
@@ -124,7 +136,7 @@ report_load() {
 # status and the end of their error, to compare them with the timeline of a run.
 report_failures() {
     local name
-    for name in api service; do
+    for name in api http2 service; do
         "$(cached "vegeta-$VEGETA")" encode -to csv "$1/$name.results" | sort -n |
             awk -F , -v name="$name" -v began="$2" '$2 < 200 || $2 >= 300 {
                 sub(/.*: /, "", $6)

@@ -20,6 +20,7 @@ func main() {
 	watch, known := map[string]func(){
 		"writes":  api{site, asAdmin}.writeNumbers,
 		"objects": api{site, asAdmin}.createObjects,
+		"events":  api{site, asAdmin}.countEvents,
 		"pod":     api{site, asPod}.writeNumbers,
 		"quorum":  nodes.watchQuorum,
 		"planes":  nodes.watchPlanes,

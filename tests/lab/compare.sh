@@ -1,0 +1,51 @@
+# shellcheck shell=bash
+# Runs the last release beside this build, for benchmarks. They source this file after site.sh.
+
+RELEASE_BIN=${QUORATE_RELEASE:?QUORATE_RELEASE must name the directory with the programs of a release; make sets it}
+# The program that use_programs has selected.
+PROGRAM=$RELEASE_BIN/quorate
+declare -A FIGURES
+
+quorate() { "$PROGRAM" "$@" --state "$SITE" -f "$SPEC"; }
+
+# Boots a cluster that the release has brought up, so that both can manage it.
+released_cluster() (
+    export QUORATE_BIN=$RELEASE_BIN QUORATE_AGENT=$RELEASE_BIN/quorate-agent.deb
+    "$LAB_COMMAND" down
+    "$LAB_COMMAND" prepare
+    if ! "$LAB_COMMAND" saved benchmark; then
+        echo 'bringing up a cluster with the release' >&2
+        "$CHECKOUT/tests/lab/demo"
+        "$LAB_COMMAND" save benchmark
+        "$LAB_COMMAND" down
+    fi
+    "$LAB_COMMAND" load benchmark "$QUORATE_AGENT"
+) >/dev/null
+
+# use_programs release|build: selects the coordinator, and boots the nodes with its agent.
+use_programs() {
+    local directory=$BIN
+    if [[ $1 == release ]]; then directory=$RELEASE_BIN; fi
+    PROGRAM=$directory/quorate
+    "$LAB_COMMAND" up --agent "$directory/quorate-agent.deb" >/dev/null
+}
+
+await_api() {
+    local name
+    for name in $(names_of_role control-plane); do
+        in_node "$name" curl --silent --fail --insecure --retry 150 --retry-delay 2 --retry-all-errors \
+            --output /dev/null https://127.0.0.1:6443/readyz || fail "the API server of $name is not ready"
+    done
+}
+
+# note_figure NAME NUMBER: adds the result of a round.
+note_figure() { FIGURES[$1]+=" $2"; }
+
+print_figures() {
+    local name
+    echo
+    for name in "${!FIGURES[@]}"; do
+        # shellcheck disable=SC2086  # a word for each round
+        printf '%s: median %s\n' "$name" "$(spread ${FIGURES[$name]})"
+    done | sort
+}
