@@ -103,7 +103,7 @@ stop_load() {
         [[ -e $1/$name.pid ]] || continue
         pid=$(<"$1/$name.pid")
         rm "$1/$name.pid"
-        kill -INT "$pid"
+        kill -INT "$pid" 2>/dev/null || true
         wait "$pid" || true
     done
 }
