@@ -104,8 +104,11 @@ impl Capability {
     pub const WAVES: Self = Self::new("waves", "0.4.0", "rollouts of DaemonSets in waves");
     /// Reports the digest of its watched goals, and checks them on request.
     pub const OWN_CHECK: Self = Self::new("own-check", "0.4.0", "the plan of a large cluster");
+    /// Reports how a joined node differs from kubeadm's layout.
+    pub const LAYOUT: Self = Self::new("layout", "0.4.0", "the check of an adopted node");
 
     const ALL: &[Self] = &[
+        Self::LAYOUT,
         Self::OWN_CHECK,
         Self::WAVES,
         Self::OUTCOMES,

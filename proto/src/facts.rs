@@ -18,6 +18,7 @@ use crate::goal::{Addition, TransferFacts};
 use crate::goal_id::GoalId;
 use crate::id::{NodeName, OperationId, Term};
 use crate::inquiry::UpdateBacklog;
+use crate::layout::OtherLayout;
 use crate::password_tag::PasswordTag;
 use crate::version::Version;
 
@@ -178,6 +179,9 @@ pub struct KubernetesFacts {
     /// has none, or the agent is older than 0.4.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub watched: Option<Sha256>,
+    /// `None` if the node has kubeadm's layout or has not joined, or the agent is older than 0.4.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub other_layout: Option<OtherLayout>,
 }
 
 impl KubernetesFacts {

@@ -26,6 +26,7 @@ mod goal_id;
 mod id;
 pub mod image_names;
 pub mod inquiry;
+pub mod layout;
 pub mod log;
 pub mod metrics;
 pub mod openpgp;

@@ -4,6 +4,7 @@ mod addons;
 mod custom;
 mod edges;
 mod kubelets;
+mod layout;
 mod neighbours;
 mod packages;
 mod repair;

@@ -146,6 +146,11 @@ impl Files for LinuxHost {
         Ok(self.uptime_ms().saturating_sub(age_ms))
     }
 
+    async fn is_link(&self, path: &str) -> Result<bool> {
+        let at = self.at(path);
+        files::blocking(format!("reading the type of {path}"), move || Ok(at.is_symlink())).await
+    }
+
     async fn list(&self, folder: &str) -> Result<Vec<String>> {
         let at = self.at(folder);
         files::blocking(format!("listing {folder}"), move || files::list(&at)).await

@@ -115,6 +115,11 @@ pub trait Files: Send + Sync {
         self.written_ms(path).await
     }
 
+    /// Returns whether a path is a symbolic link.
+    async fn is_link(&self, _path: &str) -> Result<bool> {
+        Ok(false)
+    }
+
     /// Returns the times of small durable writes to the disk on which a folder is, or would be
     /// created. Empty on a machine without disks. No file remains.
     async fn sync_times_us(&self, _folder: &str) -> Result<Vec<u64>> {

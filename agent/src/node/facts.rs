@@ -74,6 +74,7 @@ pub async fn kubernetes(host: &dyn Host) -> Result<KubernetesFacts> {
         updates: super::updates::backlog(host).await,
         has_firewall: firewall::is_in_use(host).await.ok(),
         transfer: transfer::facts(host).await?,
+        other_layout: super::layout::of(host).await?,
         ..KubernetesFacts::default()
     };
     with_processes(host, facts).await

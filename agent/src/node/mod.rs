@@ -11,6 +11,7 @@ pub(crate) mod firewall;
 pub(crate) mod haproxy;
 pub mod hosts_file;
 pub mod keepalived;
+pub(crate) mod layout;
 pub(crate) mod logs;
 pub(crate) mod observe;
 pub(crate) mod settings;

@@ -7,10 +7,11 @@ use std::time::SystemTime;
 
 use futures_util::future::join_all;
 use quorate_proto::goal::Endpoint;
-use quorate_proto::{AGENT_PORT, Diagnostic, Facts, NodeFacts, NodeName};
+use quorate_proto::{AGENT_PORT, Capability, Diagnostic, Facts, NodeFacts, NodeName};
 
 use super::{CliError, Exit, SiteArgs};
 use crate::fleet::{Fleet as _, FleetError};
+use crate::plan::check_layout;
 use crate::site::SiteError;
 use crate::spec::{
     Adopted, Existing, ExistingNode, Role, adopted_with, first_few, obstacle, parse,
@@ -45,6 +46,7 @@ impl AdoptArgs {
         let fleet = site.fleet(&agents, SystemTime::now())?;
         let ask = async |node: &NodeName| (node.clone(), fleet.describe(node, None).await);
         let answers: Answers = join_all(agents.keys().map(ask)).await.into_iter().collect();
+        require_layout(&answers)?;
         let control_plane = self.control_plane(&answers)?;
         let settings = fleet.settings(&control_plane.node).await.map_err(|error| {
             let message = format!("cannot read the settings of {}", control_plane.node);
@@ -98,6 +100,23 @@ impl AdoptArgs {
                 .hint("enrol the control planes of the cluster; `quorate node list` shows what is enrolled")
         })
     }
+}
+
+/// Refuses nodes whose programs and files are not where kubeadm's packages have them.
+fn require_layout(answers: &Answers) -> Result<(), CliError> {
+    let mut warnings = check_layout(answers.values().flatten()).map_err(|reasons| {
+        let message = "quorate cannot manage this cluster: its nodes do not have kubeadm's layout";
+        CliError::message(Exit::Blocked, message).diagnosed(reasons, None)
+    })?;
+    let older = answers.values().flatten().filter(|facts| !facts.supports(Capability::LAYOUT));
+    let older = Vec::from_iter(older.map(|facts| facts.node.to_string()));
+    if !older.is_empty() {
+        let message = format!("the layout of {} was not checked", first_few(&older, 4));
+        let hint = "install agent 0.4.0 there, then run the same command again";
+        warnings.push(Diagnostic::new("layout-unknown", message).hint(hint));
+    }
+    ui::print_error(&warnings.iter().map(ui::hints::warning).collect::<String>());
+    Ok(())
 }
 
 /// Returns a warning for each static pod that is not one of kubeadm.

@@ -272,6 +272,10 @@ impl Files for FakeHost {
         Ok(self.state().written_ms.get(path).copied().unwrap_or_default())
     }
 
+    async fn is_link(&self, path: &str) -> Result<bool, HostError> {
+        Ok(self.state().images.links.contains_key(path))
+    }
+
     async fn list(&self, folder: &str) -> Result<Vec<String>, HostError> {
         Ok(self.state().list(folder))
     }

@@ -13,7 +13,7 @@ use crate::ui;
 /// Print a cluster.yaml from a kubeadm configuration or a Kubespray inventory
 ///
 /// Standard error lists the settings that were not carried over, and what the file still needs. No
-/// node is called: for a running cluster, use `quorate adopt`. ADDRESSES is a list such as
+/// node is called: for a running kubeadm cluster, use `quorate adopt`. ADDRESSES is a list such as
 /// 192.0.2.11-13,gpu-1=192.0.2.31.
 #[derive(Debug, Args)]
 pub(in crate::cli) struct ImportArgs {

@@ -104,6 +104,7 @@ fn kubernetes(said: KubernetesFacts, standing: Standing) -> KubernetesFacts {
         }),
         transfer: standing.of_cluster(said.transfer),
         watched: said.watched,
+        other_layout: said.other_layout,
         api_server_up_ms: standing.of_cluster(said.api_server_up_ms),
         super_admin: standing.of_cluster(said.super_admin),
         ca_rotation: standing.of_cluster(said.ca_rotation),

@@ -28,8 +28,8 @@ use self::prepare::{Prepared, prepare};
 use super::{back_up, restore};
 use crate::plan::{
     Blocked, Clocks, ClusterState, DesiredSteps, NodeList, Observed, StepsBuilder, Unlisted,
-    Warning, check_apart, check_etcd, check_immutable, check_versions, check_without_clocks,
-    older_kubelets, static_pods,
+    Warning, check_apart, check_etcd, check_immutable, check_layout, check_versions,
+    check_without_clocks, older_kubelets, static_pods,
 };
 use crate::spec::{ClusterSpec, NodeSpec, Role};
 
@@ -59,6 +59,7 @@ impl<'a> ClusterSteps<'a> {
         observed: &'a Observed,
         changed: &[&str],
     ) -> Result<Self, Blocked> {
+        let other_layout = check_layout(observed.all_facts()).map_err(Blocked::Withheld)?;
         let (state, withheld) = check_apart(spec, observed, |observed| {
             check_without_clocks(spec, observed)?;
             check_etcd(spec, observed)?;
@@ -82,6 +83,9 @@ impl<'a> ClusterSteps<'a> {
             wrong.extend(signers.into_iter().map(|node| (node.name.clone(), first.clone())));
         }
         let mut steps = Self::new(spec, observed, state)?;
+        steps
+            .builder
+            .warn(other_layout.into_iter().map(|why| Warning::Risk { reason: Box::new(why) }));
         let of_clock = |(node, why): (NodeName, Blocked)| Warning::Withheld {
             node,
             reason: Box::new(why.diagnostic()),

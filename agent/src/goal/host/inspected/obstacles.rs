@@ -10,6 +10,7 @@ use super::{cgroups, cni_files, kubelet_flags};
 use crate::host::{Command, Host, Result};
 use crate::kubeadm::{CA, MANIFESTS, manifest};
 use crate::node::facts::mounts;
+use crate::node::layout::{OtherProgram, drop_ins, other_programs};
 
 /// kubeadm selects it on nodes that run systemd-resolved.
 const OF_RESOLVED: &str = "/run/systemd/resolve/resolv.conf";
@@ -97,33 +98,14 @@ async fn name_servers(host: &dyn Host, goal: &Inspection) -> Result<Option<Strin
     )))
 }
 
-/// Returns the paths of the administrator's drop-ins for a service.
-async fn drop_ins(host: &dyn Host, service: &str) -> Result<Vec<String>> {
-    let folder = format!("/etc/systemd/system/{service}.service.d");
-    let names = host.list(&folder).await?.into_iter().filter(|name| name.ends_with(".conf"));
-    Ok(names.map(|name| format!("{folder}/{name}")).collect())
-}
-
-/// An installation from archives has units that hide those of the packages.
 async fn other_units(host: &dyn Host) -> Result<Vec<String>> {
-    let mut found = Vec::new();
-    for program in ["containerd", "kubelet"] {
-        let units =
-            ["/etc", "/usr/local/lib"].map(|it| format!("{it}/systemd/system/{program}.service"));
-        for path in drop_ins(host, program).await?.into_iter().chain(units) {
-            // A masked unit is a link to /dev/null, which cannot be read.
-            let text = host.text(&path).await.ok().flatten().unwrap_or_default();
-            let mut commands = text.lines().filter_map(|line| line.strip_prefix("ExecStart="));
-            let started = commands.find_map(|command| command.split_whitespace().next());
-            if let Some(other) = started.filter(|it| *it != format!("/usr/bin/{program}")) {
-                found.push(format!(
-                    "{path} starts {other} instead of the program of the package: run `systemctl \
-                     disable --now {program} && mv {path} /root`"
-                ));
-            }
-        }
-    }
-    Ok(found)
+    let reason = |OtherProgram { service, unit, started }| {
+        format!(
+            "{unit} starts {started} instead of the program of the package: run `systemctl \
+             disable --now {service} && mv {unit} /root`"
+        )
+    };
+    Ok(other_programs(host).await?.into_iter().map(reason).collect())
 }
 
 /// The files of k3s and others are elsewhere, and their network would be taken for leftovers.

@@ -1,0 +1,147 @@
+//! Finds the parts of a node that are not where kubeadm's packages have them, as with Kubespray.
+
+use quorate_proto::layout::OtherLayout;
+
+use crate::host::{Host, Result};
+use crate::kubeadm::{KUBELET_CONF, KUBELET_CONFIG, KUBELET_FLAGS, PKI, manifest};
+
+/// Units in these directories hide those of the packages.
+const UNITS: [&str; 2] = ["/etc/systemd/system", "/usr/local/lib/systemd/system"];
+/// Every release writes one of these when it prepares a node.
+const OF_QUORATE: [&str; 2] =
+    ["/etc/modules-load.d/k8s.conf", "/etc/modules-load.d/zzz-quorate.conf"];
+
+/// A service that does not start the program of its package.
+pub(crate) struct OtherProgram {
+    pub(crate) service: &'static str,
+    /// The path of the unit or the drop-in.
+    pub(crate) unit: String,
+    pub(crate) started: String,
+}
+
+/// Returns the differences of a joined node; `None` if it has none.
+pub(super) async fn of(host: &dyn Host) -> Result<Option<OtherLayout>> {
+    if host.read(KUBELET_CONF).await?.is_none() {
+        return Ok(None);
+    }
+    let mut differences = Vec::new();
+    for OtherProgram { unit, started, .. } in other_programs(host).await? {
+        differences.push(format!("{unit} starts {started}, which no package upgrades"));
+    }
+    differences.extend(kubelet_settings(host).await?);
+    for directory in ["/etc/kubernetes", PKI] {
+        if host.is_link(directory).await? {
+            differences.push(format!(
+                "{directory} is a symbolic link, through which quorate writes no certificate"
+            ));
+        }
+    }
+    if differences.is_empty() {
+        return Ok(None);
+    }
+    let mut is_managed = false;
+    for path in OF_QUORATE {
+        is_managed |= text(host, path).await.starts_with("# Written by quorate");
+    }
+    Ok(Some(OtherLayout::new(differences, is_managed)))
+}
+
+/// Returns the services of an installation from archives.
+pub(crate) async fn other_programs(host: &dyn Host) -> Result<Vec<OtherProgram>> {
+    let mut found = Vec::new();
+    for service in ["containerd", "kubelet"] {
+        let units = UNITS.map(|directory| format!("{directory}/{service}.service"));
+        for unit in drop_ins(host, service).await?.into_iter().chain(units) {
+            let text = text(host, &unit).await;
+            let started = values(&text, "ExecStart=").next();
+            if let Some(other) = started.filter(|path| *path != format!("/usr/bin/{service}")) {
+                found.push(OtherProgram { service, unit, started: other.to_owned() });
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// Returns the paths of the administrator's drop-ins for a service.
+pub(crate) async fn drop_ins(host: &dyn Host, service: &str) -> Result<Vec<String>> {
+    let folder = format!("/etc/systemd/system/{service}.service.d");
+    let names = host.list(&folder).await?.into_iter().filter(|name| name.ends_with(".conf"));
+    Ok(names.map(|name| format!("{folder}/{name}")).collect())
+}
+
+async fn kubelet_settings(host: &dyn Host) -> Result<Vec<String>> {
+    let mut files = Vec::new();
+    for directory in UNITS {
+        let unit = text(host, &format!("{directory}/kubelet.service")).await;
+        // A copy of the package's unit has no such line, and one of its drop-in has kubeadm's file.
+        if !unit.contains(KUBELET_FLAGS) {
+            files.extend(values(&unit, "EnvironmentFile=").map(str::to_owned));
+        }
+    }
+    let kubelets = host.processes("kubelet").await?;
+    let used =
+        kubelets.iter().filter_map(|kubelet| manifest::process_args(kubelet).remove("config"));
+    let used = Vec::from_iter(used);
+    // A pod may run a kubelet too.
+    if !used.iter().any(|path| path == KUBELET_CONFIG) {
+        files.extend(used.into_iter().take(1));
+    }
+    let difference = |path| {
+        format!("the kubelet has settings in {path}, which quorate neither reads nor changes")
+    };
+    Ok(files.into_iter().map(difference).collect())
+}
+
+/// A masked unit is a link to /dev/null, which cannot be read.
+async fn text(host: &dyn Host, path: &str) -> String {
+    host.text(path).await.ok().flatten().unwrap_or_default()
+}
+
+/// Returns the first word of each line of a unit that sets this key.
+fn values<'a>(unit: &'a str, key: &'a str) -> impl Iterator<Item = &'a str> {
+    let words =
+        unit.lines().filter_map(move |line| line.strip_prefix(key)?.split_whitespace().next());
+    words.map(|word| word.trim_start_matches('-'))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::host::fake::FakeHost;
+
+    const KUBELET: &str = "/etc/systemd/system/kubelet.service";
+
+    #[tokio::test]
+    async fn node_of_kubespray_differs_once_it_has_joined() {
+        let host = FakeHost::bare();
+        host.state().put(
+            KUBELET,
+            "EnvironmentFile=-/etc/kubernetes/kubelet.env\nExecStart=/usr/local/bin/kubelet $A\n",
+        );
+        host.state()
+            .put("/etc/systemd/system/containerd.service", "ExecStart=/usr/local/bin/containerd\n");
+        host.state().images.links.insert(PKI.to_owned(), "ssl".to_owned());
+        assert_eq!(of(&host).await.unwrap(), None);
+
+        host.state().put(KUBELET_CONF, "");
+        host.state().put(OF_QUORATE[0], "overlay\n");
+        let layout = of(&host).await.unwrap().unwrap();
+        insta::assert_snapshot!(layout.differences.join("\n"));
+        assert!(!layout.is_managed);
+        host.state().put(OF_QUORATE[1], crate::node::WRITTEN);
+        assert!(of(&host).await.unwrap().unwrap().is_managed);
+    }
+
+    #[tokio::test]
+    async fn copy_of_the_packaged_unit_is_no_difference() {
+        let host = FakeHost::bare();
+        host.state().put(KUBELET_CONF, "");
+        host.state().put(
+            KUBELET,
+            &format!(
+                "EnvironmentFile=-{KUBELET_FLAGS}\nExecStart=\nExecStart=/usr/bin/kubelet $A\n"
+            ),
+        );
+        assert_eq!(of(&host).await.unwrap(), None);
+    }
+}
