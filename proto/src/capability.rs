@@ -106,8 +106,12 @@ impl Capability {
     pub const OWN_CHECK: Self = Self::new("own-check", "0.4.0", "the plan of a large cluster");
     /// Reports how a joined node differs from kubeadm's layout.
     pub const LAYOUT: Self = Self::new("layout", "0.4.0", "the check of an adopted node");
+    /// Joins a control plane without the label that excludes it from load balancers.
+    pub const TRAFFIC: Self =
+        Self::new("traffic", "0.4.0", "a control plane that takes the traffic of Services");
 
     const ALL: &[Self] = &[
+        Self::TRAFFIC,
         Self::LAYOUT,
         Self::OWN_CHECK,
         Self::WAVES,
@@ -245,7 +249,9 @@ impl Capability {
             dns: _,
             mounts_audit_log: _,
             without_pod_subnet: _,
+            takes_traffic,
         } = custom;
-        (!custom.is_default()).then_some(Self::CUSTOMISATION).into_iter()
+        let of_any = (!custom.is_default()).then_some(Self::CUSTOMISATION);
+        of_any.into_iter().chain(takes_traffic.then_some(Self::TRAFFIC))
     }
 }

@@ -17,7 +17,7 @@ use quorate_proto::diagnosis::{
     Budget, Cause, Component, Disk, DnsAnswer, Evidence, Link, ManifestFile, NodeObject, Objects,
     PodObject, PortState, Practice, Readiness, RestrictedFolder, RunState, Severity,
 };
-use quorate_proto::goal::Kind;
+use quorate_proto::goal::{Customisation, Kind};
 use quorate_proto::{Drift, Finding};
 use quorate_tests::sim::{Rules, SimCluster, name, observe, sample};
 
@@ -583,4 +583,24 @@ fn package_key_warns_before_and_after_its_end() {
             assert_eq!((warns, has_ended), expected, "{days}");
         }
     }
+}
+
+#[test]
+fn exclusion_counts_on_untainted_control_planes() {
+    let label = Customisation::NO_TRAFFIC.to_owned();
+    let mut cluster = Examined::healthy();
+    for (taints, verdict) in
+        [(vec!["a".to_owned()], Verdict::Followed), (vec![], Verdict::NotFollowed)]
+    {
+        for object in &mut cluster.gathered.objects.as_mut().unwrap().nodes {
+            object.labels.insert(label.clone(), String::new());
+            object.taints.clone_from(&taints);
+        }
+        assert_eq!(cluster.verdict(Practice::ServiceTraffic), verdict);
+    }
+    for node in cluster.spec.nodes.iter_mut().filter(|node| node.main_role() == Role::ControlPlane)
+    {
+        node.labels.labels.insert(label.clone(), String::new());
+    }
+    assert_eq!(cluster.verdict(Practice::ServiceTraffic), Verdict::Followed);
 }

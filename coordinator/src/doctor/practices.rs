@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_proto::diagnosis::{Fsync, Link, Objects, Practice, Recommendation};
+use quorate_proto::goal::Customisation;
 use quorate_proto::{Capability, EtcdData, Facts, Version, openpgp};
 use serde::Serialize;
 
@@ -100,6 +101,7 @@ fn against(practice: Practice, cluster: Cluster<'_>) -> Option<Vec<String>> {
         Practice::Certificates => certificates(running?),
         Practice::Disks => disks(cluster),
         Practice::PodLimits => pod_limits(objects?),
+        Practice::ServiceTraffic => service_traffic(spec, objects?),
         Practice::Balancers => balancers(spec).into_iter().collect(),
         Practice::ContainerdVersion => containerd_version(cluster)?,
         Practice::PlannedRestarts => planned_restarts(cluster)?,
@@ -109,6 +111,20 @@ fn against(practice: Practice, cluster: Cluster<'_>) -> Option<Vec<String>> {
             end_of_life(oldest_version(cluster), cluster.now_s).into_iter().collect()
         }
     })
+}
+
+/// An administrator may also have removed the taint with kubectl.
+fn service_traffic(spec: &ClusterSpec, objects: &Objects) -> Vec<String> {
+    let is_excluded = |node: &&NodeSpec| {
+        let object = objects.nodes.iter().find(|object| object.name == node.name.as_str());
+        !node.labels.labels.contains_key(Customisation::NO_TRAFFIC)
+            && object.is_some_and(|object| {
+                (node.labels.untainted || object.taints.is_empty())
+                    && object.labels.contains_key(Customisation::NO_TRAFFIC)
+            })
+    };
+    let excluded = spec.with_role(Role::ControlPlane).filter(is_excluded);
+    excluded.map(|node| format!("load balancers such as MetalLB ignore {}", node.name)).collect()
 }
 
 fn etcd_odd(spec: &ClusterSpec) -> Option<String> {

@@ -106,4 +106,9 @@ table! {
             "let quorate install the updates with spec.maintenance.update, then run `systemctl \
              disable --now TIMER` on these nodes",
             "https://documentation.ubuntu.com/server/how-to/software/automatic-updates/");
+    ServiceTraffic "service-traffic"
+        => row("control planes that run workloads also take the traffic of their Services",
+            "run `kubectl label node NODE node.kubernetes.io/exclude-from-external-load-balancers-`, \
+             or list that label in `labels` of cluster.yaml",
+            "https://metallb.io/troubleshooting/");
 }

@@ -29,9 +29,15 @@ pub struct Customisation {
     /// The network plugin alone knows the addresses of pods. The `pod_subnet` beside this field
     /// then only has their families.
     pub without_pod_subnet: bool,
+    /// This control plane runs workloads, so it joins without [`Self::NO_TRAFFIC`].
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub takes_traffic: bool,
 }
 
 impl Customisation {
+    /// The label with which kubeadm keeps the load balancers of Services away from a control plane.
+    pub const NO_TRAFFIC: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
+
     /// Returns whether it changes nothing.
     pub fn is_default(&self) -> bool {
         *self == Self::default()

@@ -97,6 +97,7 @@ fn kubeadm_differences(node: &KubeNode, mut found: Value) -> Vec<Difference> {
         dns: _,
         mounts_audit_log: _,
         without_pod_subnet: _,
+        takes_traffic: _,
     } = &*node.cluster.custom;
     // v1beta3 has a map of arguments, which contains removed ones.
     let (removable, defaults) =

@@ -2,8 +2,9 @@
 
 use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
-use quorate_proto::goal::KubeNode;
+use quorate_proto::goal::{Customisation, KubeNode};
 use quorate_proto::{Drift, Finding};
+use serde_json::json;
 
 use crate::goal::Work;
 use crate::host::{Host, Result};
@@ -18,8 +19,15 @@ pub(super) async fn check(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
     }))
 }
 
+/// The check ignores the label for load balancers, which an administrator may want. After an
+/// interruption right before its removal, `quorate doctor` names it.
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<()> {
-    phase::init(host, work, node, "mark-control-plane").await
+    phase::init(host, work, node, "mark-control-plane").await?;
+    if node.cluster.custom.takes_traffic {
+        let labels = json!({Customisation::NO_TRAFFIC: null});
+        nodes::patch(host, &node.node, json!({"metadata": {"labels": labels}})).await?;
+    }
+    Ok(())
 }
 
 /// kubeadm sets the label together with the taint. Administrators may remove the taint, so that
@@ -32,8 +40,6 @@ fn drifts(node: &Node) -> Vec<Drift> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]

@@ -1,7 +1,7 @@
 //! The steps of control planes: credentials, static pods, the member of etcd, the Node object.
 
 use quorate_proto::goal::{EtcdGoal, HostGoal, KubeNode, KubeadmGoal, Material, Service};
-use quorate_proto::{EtcdData, Goal, NodeFacts, StepId};
+use quorate_proto::{Capability, EtcdData, Goal, NodeFacts, StepId};
 
 use super::bootstrap::BootstrapAccess;
 use super::{ClusterSteps, packages};
@@ -221,10 +221,22 @@ impl<'a> ClusterSteps<'a> {
         chain.before = [after, std::slice::from_ref(&plane.serving)].concat();
         chain.phase(&mut self.builder, KubeadmGoal::KubeletCertificate, &[]);
         let registered = self.register(plane.node, &chain.before);
-        let joined =
-            chain.phase(&mut self.builder, KubeadmGoal::ControlPlaneMarked, registered.as_slice());
+        let marked = self.marking(plane.node);
+        let joined = chain.then(
+            &mut self.builder,
+            ConcurrencyGroup::Unlimited,
+            marked,
+            registered.as_slice(),
+        );
         chain.phase(&mut self.builder, KubeadmGoal::AdminKubeconfig, &[]);
         ControlPlane { joined, ..plane }
+    }
+
+    fn marking(&self, node: &NodeSpec) -> Goal {
+        let mut kube = self.kube(node);
+        kube.cluster.custom.takes_traffic =
+            node.takes_traffic() && self.observed.supports(&node.name, Capability::TRAFFIC);
+        Goal::Kubeadm(KubeadmGoal::ControlPlaneMarked, kube)
     }
 }
 

@@ -6,8 +6,8 @@ use std::net::{IpAddr, SocketAddr};
 
 use quorate_proto::diagnosis::Practice;
 use quorate_proto::goal::{
-    ApiServerFiles, Archive, Backups, BalancerProgram, Containerd, Endpoint, EtcdRelease, Manifest,
-    NodeLabels, Package, PackageSource, Proxy, Registry, Subnets,
+    ApiServerFiles, Archive, Backups, BalancerProgram, Containerd, Customisation, Endpoint,
+    EtcdRelease, Manifest, NodeLabels, Package, PackageSource, Proxy, Registry, Subnets,
 };
 use quorate_proto::{NodeName, Secret, Version};
 use schemars::JsonSchema;
@@ -225,6 +225,11 @@ impl NodeSpec {
     /// Whether it is a node of Kubernetes, and not only a load balancer or a member of etcd.
     pub fn has_kubelet(&self) -> bool {
         matches!(self.main_role(), Role::ControlPlane | Role::Worker)
+    }
+
+    /// Returns whether it is a control plane that runs workloads, and so has to take their traffic.
+    pub(crate) fn takes_traffic(&self) -> bool {
+        self.labels.untainted && !self.labels.labels.contains_key(Customisation::NO_TRAFFIC)
     }
 
     /// Returns whether the node is a worker without another role.
