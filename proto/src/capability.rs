@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::Goal;
-use crate::goal::{ClusterGoal, Customisation, HostGoal, Kind, RuntimeGoal};
+use crate::goal::{ClusterGoal, Customisation, HostGoal, Kind, NodeFile, RuntimeGoal};
 
 /// An ability that an agent reports in its facts. An agent rejects goals that need one it lacks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -109,8 +109,11 @@ impl Capability {
     /// Joins a control plane without the label that excludes it from load balancers.
     pub const TRAFFIC: Self =
         Self::new("traffic", "0.4.0", "a control plane that takes the traffic of Services");
+    /// Serves its metrics at the address of cluster.yaml.
+    pub const METRICS_ADDRESS: Self = Self::new("metrics-address", "0.4.0", "spec.metrics");
 
     const ALL: &[Self] = &[
+        Self::METRICS_ADDRESS,
         Self::TRAFFIC,
         Self::LAYOUT,
         Self::OWN_CHECK,
@@ -224,6 +227,9 @@ impl Capability {
             (Kind::Mended, _) if goal.accepts_data() => Some(Self::ETCD_ACCEPT),
             (_, Goal::Host(HostGoal::Mended(it))) if it.action.needs_trials() => {
                 Some(Self::REPAIR_TRIALS)
+            }
+            (_, Goal::Host(HostGoal::Files(files))) if files.has(NodeFile::METRICS_ADDRESS) => {
+                Some(Self::METRICS_ADDRESS)
             }
             (Kind::Packages, _) if pins_containerd() => Some(Self::CONTAINERD_VERSION),
             (_, Goal::Host(HostGoal::PackageSource(it))) if it.upstream.is_some() => {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{FutureExt as _, StreamExt as _};
+use quorate_proto::goal::NodeFile;
 use quorate_proto::metrics::{Metric, Readings};
 use quorate_proto::{NodeName, in_one_line};
 use quorate_trust::{ScrapeTlsError, listen, scrape_config, serve_scrapes};
@@ -19,11 +20,14 @@ use crate::socket::{Call, Execute, Reply, Request};
 
 /// The executor waits up to five seconds for other servers, and Prometheus ten for a scrape.
 const EXECUTOR_TIMEOUT: Duration = Duration::from_secs(8);
+const ADDRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Why metrics cannot be served.
 #[derive(Debug, thiserror::Error)]
 pub enum MetricsError {
-    #[error("cannot listen at {0}: if another program uses the port, change `metrics.listen`")]
+    #[error(
+        "cannot listen at {0}: if another program uses the port, change `metrics` in cluster.yaml or agent.yaml"
+    )]
     Listen(SocketAddr, #[source] io::Error),
     #[error("{0} of `metrics.tls` does not exist")]
     Missing(String),
@@ -49,6 +53,11 @@ pub async fn tls(
     Ok(Some(scrape_config(file(0).unwrap_or_default(), file(1).unwrap_or_default(), file(2))?))
 }
 
+async fn metrics_address(host: &dyn Host, default: SocketAddr) -> SocketAddr {
+    let specified = host.text(NodeFile::METRICS_ADDRESS).await.ok().flatten();
+    specified.and_then(|line| line.trim().parse().ok()).unwrap_or(default)
+}
+
 /// What the front end needs to observe its node.
 #[derive(Clone)]
 pub(crate) struct Monitor {
@@ -61,15 +70,49 @@ pub(crate) struct Monitor {
 }
 
 impl Monitor {
-    /// Starts to serve metrics, unless the settings turn them off.
-    pub(crate) async fn serve_metrics(
-        self,
+    /// Serves metrics at the address of cluster.yaml or else of the settings, unless these turn them
+    /// off. It follows a change, because a restart would disconnect the run that makes it.
+    pub(crate) async fn serve_metrics(self, settings: MetricsSettings) {
+        let Some(default) = settings.listen else { return };
+        loop {
+            let address = metrics_address(&*self.host, default).await;
+            let changed = async {
+                while metrics_address(&*self.host, default).await == address {
+                    self.host.pause(ADDRESS_INTERVAL).await;
+                }
+            };
+            let serving = async {
+                // The node has to stay manageable, and Prometheus notices the missing metrics.
+                if let Err(error) = self.serve_at(address, &settings).await {
+                    tracing::error!("serves no metrics: {}", in_one_line(&error));
+                }
+                std::future::pending::<()>().await;
+            };
+            tokio::select! {
+                () = serving => {}
+                () = changed => {}
+            }
+        }
+    }
+
+    async fn serve_at(
+        &self,
+        address: SocketAddr,
         settings: &MetricsSettings,
     ) -> Result<(), MetricsError> {
-        let Some(address) = settings.listen else { return Ok(()) };
         let tls = tls(&*self.host, settings).await?;
-        let listener = listen(address).map_err(|error| MetricsError::Listen(address, error))?;
-        tokio::spawn(serve_scrapes(listener, tls, Box::new(move || self.clone().scrape().boxed())));
+        let listener = loop {
+            match listen(address) {
+                // After a boot, the node may not have its address yet. A taken port is not retried,
+                // because its owner would lose it at its next restart.
+                Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable => {
+                    self.host.pause(ADDRESS_INTERVAL).await
+                }
+                bound => break bound.map_err(|error| MetricsError::Listen(address, error))?,
+            }
+        };
+        let monitor = self.clone();
+        serve_scrapes(listener, tls, Box::new(move || monitor.clone().scrape().boxed())).await;
         Ok(())
     }
 

@@ -88,10 +88,7 @@ pub async fn serve(
     if let Some(every) = settings.drift.every.0 {
         tokio::spawn(monitor.clone().check_drift(every));
     }
-    // The node has to stay manageable, and Prometheus notices the missing metrics.
-    if let Err(error) = monitor.serve_metrics(&settings.metrics).await {
-        tracing::error!("serves no metrics: {}", in_one_line(&error));
-    }
+    tokio::spawn(monitor.serve_metrics(settings.metrics.clone()));
     let team = server::team_service(Arc::clone(&executor), node.clone(), trust.access());
     let service = server::service(executor, node, trust.access());
     let incoming = incoming(listener, trust.config());

@@ -16,13 +16,13 @@ pub(super) enum MetricsCommand {
 /// Print the agents of a cluster as targets for Prometheus
 ///
 /// The alerting rules need the labels of these targets. Agents serve metrics only to their own
-/// machine, until metrics.listen in their /etc/quorate/agent.yaml has another address.
+/// machine, unless cluster.yaml has `metrics: {}`.
 #[derive(Debug, clap::Args)]
 #[command(mut_arg("state", |arg| arg.hide(true)))]
 pub(super) struct TargetsArgs {
-    /// Use this port of metrics.listen
-    #[arg(long, default_value_t = METRICS_PORT)]
-    port: u16,
+    /// Use this port [default: that of spec.metrics, or 7445]
+    #[arg(long)]
+    port: Option<u16>,
     /// Select what to print
     #[arg(long, value_enum, default_value_t)]
     format: Format,
@@ -42,7 +42,9 @@ enum Format {
 impl MetricsCommand {
     pub(super) fn run(&self) -> Result<Exit, CliError> {
         let Self::Targets(TargetsArgs { port, format, site }) = self;
-        let document = document(&site.load()?.spec, *port, *format);
+        let spec = site.load()?.spec;
+        let port = port.or(spec.custom.upkeep.metrics_port).unwrap_or(METRICS_PORT);
+        let document = document(&spec, port, *format);
         site.output.print_data(&document, &format!("{document:#}"));
         Ok(Exit::Success)
     }

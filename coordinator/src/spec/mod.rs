@@ -208,7 +208,7 @@ fn cluster(
         Some((subnets?, plugin?))
     });
     if let Some(serving) = &serving {
-        ports::check(serving, &file.kubeadm, &nodes, report);
+        ports::check(serving, file, &nodes, report);
     }
     let kubeadm = kubeadm::kubeadm(file, version, report);
     let files = api_server_files::files(file, hardening::files(file), folder, report);

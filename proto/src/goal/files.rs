@@ -63,6 +63,8 @@ impl NodeFile {
     /// Gives them to containerd.
     pub const PROXY_DROP_IN: &str =
         "/etc/systemd/system/containerd.service.d/quorate-proxy-credentials.conf";
+    /// `ADDRESS:PORT` of the agent's metrics, which overrides that of agent.yaml.
+    pub const METRICS_ADDRESS: &str = "/etc/quorate/metrics-address";
 
     /// Returns a file of root that restarts nothing.
     pub fn new(path: &str, content: &[u8], mode: u32) -> Self {
@@ -101,7 +103,12 @@ impl NodeFile {
         };
         let is_below = |all: &[&str]| all.iter().any(|it| within.starts_with(&format!("{it}/")));
         let is_hook = path.rsplit_once('/').is_some_and(|(it, _)| it == HookPoint::FOLDER);
-        let is_given = [Self::BACKUP_CREDENTIALS, Self::PROXY_CREDENTIALS, Self::PROXY_DROP_IN];
+        let is_given = [
+            Self::BACKUP_CREDENTIALS,
+            Self::PROXY_CREDENTIALS,
+            Self::PROXY_DROP_IN,
+            Self::METRICS_ADDRESS,
+        ];
         if is_hook || is_given.contains(&path) {
             None
         } else if is_below(&["/dev", "/proc", "/run", "/sys", "/var/run"]) {

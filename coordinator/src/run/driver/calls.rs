@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorate_proto::goal::{ClusterGoal, HostGoal, Material, NodeFiles};
+use quorate_proto::goal::{AddonContent, ClusterGoal, HostGoal, Material, NodeFiles};
 use quorate_proto::redact::Lines;
 use quorate_proto::{Event, Goal, JoinMaterial, NodeName, Redactor, Secret, Term, wire};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
@@ -200,9 +200,11 @@ impl Orders {
             return Ok(Some(JoinMaterial { addons: addons.into_iter().collect(), ..empty }));
         }
         if let Goal::Host(HostGoal::Files(own)) = goal {
-            let mut content =
-                self.material.addons.get(NodeFiles::MATERIAL).cloned().unwrap_or_default();
-            content.files.retain(|digest, _| own.files.iter().any(|it| it.digest == *digest));
+            let all = self.material.addons.get(NodeFiles::MATERIAL);
+            let needed = own.files.iter().filter_map(|file| {
+                Some((file.digest.clone(), all?.files.get(&file.digest)?.clone()))
+            });
+            let content = AddonContent { files: needed.collect(), ..AddonContent::default() };
             let addons = [(NodeFiles::MATERIAL.to_owned(), content)].into();
             return Ok(Some(JoinMaterial { addons, ..empty }));
         }

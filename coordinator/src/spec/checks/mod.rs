@@ -19,6 +19,7 @@ pub(super) mod kubeadm;
 pub(super) mod labels;
 pub(super) mod maintenance;
 pub(super) mod manifest;
+pub(super) mod metrics;
 pub(super) mod network;
 pub(super) mod node_files;
 pub(super) mod nodes;

@@ -1,4 +1,5 @@
-//! The files of nodes: those of `files`, and the credentials of backups and of the proxy.
+//! The files of nodes: those of `files`, the credentials of backups and of the proxy, and the
+//! address of the metrics.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -68,6 +69,7 @@ pub(in crate::spec) struct Entry {
 pub(crate) struct Files {
     /// A later list replaces the files of an earlier one. `None` stands for all nodes.
     lists: Vec<(Option<BTreeSet<NodeName>>, Vec<NodeFile>)>,
+    metrics_addresses: BTreeMap<NodeName, NodeFile>,
     pub(crate) contents: AddonContent,
     /// For a repair: the files that nodes got from the last apply, which replace their lists.
     pub(crate) applied: BTreeMap<NodeName, Vec<NodeFile>>,
@@ -80,9 +82,10 @@ impl Files {
             .lists
             .iter()
             .filter(|(nodes, _)| nodes.as_ref().is_none_or(|it| it.contains(node)));
+        let listed = lists.flat_map(|(_, all)| all).chain(self.metrics_addresses.get(node));
         let files = match self.applied.get(node) {
             Some(applied) => BTreeMap::from_iter(applied.iter().map(|file| (&file.path, file))),
-            None => BTreeMap::from_iter(lists.flat_map(|(_, all)| all).map(|it| (&it.path, it))),
+            None => BTreeMap::from_iter(listed.map(|file| (&file.path, file))),
         };
         let is_in_set =
             |it: &&NodeFile| EARLY.iter().any(|start| it.path.starts_with(start)) == is_early;
@@ -118,6 +121,8 @@ impl Files {
                     "list a static pod in spec.kubeadm.staticPods"
                 } else if target.starts_with("/etc/kubernetes/") {
                     "list a file of the API server, such as an audit policy, in spec.kubeadm.files"
+                } else if target == "/etc/quorate/agent.yaml" {
+                    "write the address of the agents' metrics into spec.metrics"
                 } else {
                     "choose another path; `quorate spec explain` lists the fields for what quorate manages"
                 };
@@ -220,6 +225,13 @@ pub(in crate::spec) fn files(
         let mut drop_in = all.add(NodeFile::PROXY_DROP_IN, text.as_bytes(), 0o644);
         (own.restart, drop_in.restart) = (Some("containerd".into()), Some("containerd".into()));
         all.lists.push((names(&|node, _| node.has_kubelet()), vec![own, drop_in]));
+    }
+    if let Some(metrics) = &spec.metrics {
+        for (node, _) in nodes {
+            let line = format!("{}\n", metrics.address_of(node));
+            let file = all.add(NodeFile::METRICS_ADDRESS, line.as_bytes(), 0o644);
+            all.metrics_addresses.insert(node.name.clone(), file);
+        }
     }
     if all.contents.files.values().map(|it| it.expose().len()).sum::<usize>() > LARGEST / 3 * 4 + 4
     {

@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use super::components::{Setting, Settings};
 use super::endpoint::{API_PORT, PORT, Serving};
 use super::kubeadm::Kubeadm;
+use super::metrics::Metrics;
 use crate::spec::model::cluster::{NodeSpec, Role};
+use crate::spec::parser::file;
 use crate::spec::parser::report::Report;
 
 /// A program at a port.
@@ -19,14 +21,16 @@ struct Listener {
 /// Reports each field whose port is taken, for the first node on which it is.
 pub(in crate::spec) fn check(
     serving: &Serving,
-    kubeadm: &Kubeadm,
+    spec: &file::Spec,
     nodes: &[(NodeSpec, String)],
     report: &mut Report,
 ) {
     let mut reported = BTreeSet::new();
     for (node, path) in nodes {
-        let mut all = listeners(serving, kubeadm, node);
+        let mut all = listeners(serving, &spec.kubeadm, node);
         all.push(set("the agent", node.agent_port, &format!("{path}.agentPort")));
+        let of_metrics = spec.metrics.as_ref().map(Metrics::port);
+        all.extend(of_metrics.map(|port| set("the agent's metrics", port, "spec.metrics.port")));
         for (at, Listener { program, port, path }) in all.iter().enumerate() {
             let Some(other) = all.iter().take(at).find(|other| other.port == *port) else {
                 continue;

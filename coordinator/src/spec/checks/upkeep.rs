@@ -6,6 +6,7 @@ use std::path::Path;
 use quorate_proto::goal::{Gate, Proxy};
 
 use super::gates;
+use super::metrics::Metrics;
 use super::node_files::{self, Files};
 use super::version::is_dns_name;
 use crate::spec::model::cluster::NodeSpec;
@@ -19,6 +20,8 @@ pub struct Upkeep {
     /// `None` in an applied specification, which has no contents. The nodes then keep their files.
     pub(crate) files: Option<Files>,
     pub(crate) ntp_servers: Vec<String>,
+    /// `None` if the agents have the port of their own settings.
+    pub(crate) metrics_port: Option<u16>,
 }
 
 pub(in crate::spec) fn upkeep(
@@ -52,5 +55,6 @@ pub(in crate::spec) fn upkeep(
         files: (!spec.is_without_files)
             .then(|| node_files::files(spec, nodes, proxy, folder, report)),
         ntp_servers: spec.ntp_servers.clone(),
+        metrics_port: spec.metrics.as_ref().map(Metrics::port),
     }
 }

@@ -172,6 +172,7 @@ pub const FIELDS: &[Field] = &[
     field("spec.updates", Free, "applies to later changes"),
     field("spec.maintenance", Free, "the service uses it from the next `apply` on"),
     field("spec.timeSync", Free, "an NTP client starts"),
+    field("spec.metrics", Free, "the agents listen there within five seconds"),
     field("spec.ntpServers", Free, "the NTP clients restart"),
     field("spec.firewall", Free, "rules are added"),
     field("spec.doctor", Free, "only `quorate doctor` reads it"),

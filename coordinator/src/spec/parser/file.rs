@@ -26,6 +26,7 @@ use crate::spec::checks::custom::Custom;
 use crate::spec::checks::doctor::Doctor;
 use crate::spec::checks::kubeadm::{Kubeadm, WrittenArguments};
 use crate::spec::checks::maintenance::Maintenance;
+use crate::spec::checks::metrics::Metrics;
 use crate::spec::checks::proxy::Proxy;
 use crate::spec::checks::registries::Registry;
 use crate::spec::checks::ssh::Ssh;
@@ -132,6 +133,8 @@ pub(in crate::spec) struct Spec {
     pub(in crate::spec) updates: Updates,
     #[serde(default)]
     pub(in crate::spec) maintenance: Maintenance,
+    /// Where the agents serve metrics. Default: as in their agent.yaml, so at 127.0.0.1:7445.
+    pub(in crate::spec) metrics: Option<Metrics>,
     /// How nodes synchronise their clocks. Default: ntp, an NTP client on each node; with none,
     /// quorate configures nothing.
     pub(in crate::spec) time_sync: Option<TimeSync>,

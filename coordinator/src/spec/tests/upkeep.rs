@@ -118,3 +118,20 @@ fn query_that_can_do_both_is_accepted() {
         assert_eq!(parsed(&query(text, more)).unwrap().warnings.len(), warnings, "{text}");
     }
 }
+
+#[test]
+fn each_agent_gets_its_address_for_metrics() {
+    for (metrics, line) in
+        [("{}", "10.0.0.12:7445\n"), ("{address: all, port: 9445}", "[::]:9445\n")]
+    {
+        let spec = parsed(&with(&format!("  metrics: {metrics}\n"))).unwrap().spec;
+        let files = spec.custom.upkeep.files.unwrap().of(&"cp-2".parse().unwrap(), false).files;
+        assert_eq!(files, [NodeFile::new(NodeFile::METRICS_ADDRESS, line.as_bytes(), 0o644)]);
+    }
+    for port in [80, 7443, 10250] {
+        assert_eq!(
+            only_problem(&with(&format!("  metrics: {{port: {port}}}\n"))).path,
+            "spec.metrics.port"
+        );
+    }
+}
