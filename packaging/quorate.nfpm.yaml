@@ -36,6 +36,9 @@ contents:
 - src: packaging/quorate-serve.service
   dst: /usr/lib/systemd/system/quorate-serve.service
   file_info: {mode: 0644}
+- src: packaging/quorate-serve@.service
+  dst: /usr/lib/systemd/user/quorate-serve@.service
+  file_info: {mode: 0644}
 - src: packaging/quorate.sysusers
   dst: /usr/lib/sysusers.d/quorate.conf
   file_info: {mode: 0644}

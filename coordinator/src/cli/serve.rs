@@ -1,6 +1,6 @@
 //! `quorate serve`: runs the enrolment service, and on request looks after the clusters.
 
-use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use super::dashboard::WebArgs;
 use super::terminal::Terminal;
 use super::{CliError, Exit, SiteArgs};
+use crate::context::Contexts;
 use crate::metrics;
 use crate::plan::Observed;
 use crate::run::Fate;
@@ -34,7 +35,8 @@ const ANYWHERE: SocketAddr = SocketAddr::new(IpAddr::V6(Ipv6Addr::UNSPECIFIED), 
 
 /// Accept node enrolments and, with --maintain, automate maintenance
 ///
-/// It runs until Ctrl-C or SIGTERM. The unit quorate-serve.service runs it with --maintain.
+/// It runs until Ctrl-C or SIGTERM. The user unit quorate-serve@CONTEXT.service and the system unit
+/// quorate-serve.service run it with --maintain.
 #[derive(Debug, clap::Args)]
 pub(super) struct ServeArgs {
     /// Listen on this address
@@ -48,6 +50,12 @@ pub(super) struct ServeArgs {
     /// Those about nodes need --file or a context.
     #[arg(long, value_name = "ADDRESS:PORT")]
     metrics_listen: Option<SocketAddr>,
+    /// Use the context's own ports for enrolments and metrics, which `quorate context status` shows
+    ///
+    /// They are chosen at the first start, and stay the same. They replace the ports, but not the
+    /// addresses, of --listen and --metrics-listen.
+    #[arg(long)]
+    context_ports: bool,
     /// Join each worker of the specification as soon as it has enrolled
     ///
     /// Other nodes wait for `quorate apply`, and so do other edits of the file.
@@ -117,7 +125,8 @@ pub(super) fn listen_at(address: SocketAddr, flag: &str) -> Result<TcpListener, 
 
 impl ServeArgs {
     pub(super) async fn run(&self) -> Result<Exit, CliError> {
-        if let Some(address) = self.metrics_listen {
+        let (enrolments, metrics) = self.addresses()?;
+        if let Some(address) = metrics {
             self.serve_metrics(address)?;
         }
         self.web.serve(&self.site)?;
@@ -154,10 +163,28 @@ impl ServeArgs {
             )
             .await
         };
-        let served = self.serve(Arc::new(SystemTime::now), stop, notify, sender).err_into();
+        let served =
+            self.serve(enrolments, Arc::new(SystemTime::now), stop, notify, sender).err_into();
         let ((), abandoned, ()) = tokio::try_join!(served, joins, upkeep)?;
         // A worker of months ago must not let the stop of a service fail.
         Ok(if abandoned.is_empty() || self.upkeep.maintain { Exit::Success } else { Exit::Failed })
+    }
+
+    /// Returns where it accepts enrolments, and where it serves metrics.
+    fn addresses(&self) -> Result<(SocketAddr, Option<SocketAddr>), CliError> {
+        if !self.context_ports {
+            return Ok((self.listen, self.metrics_listen));
+        }
+        let context = self.site.context.as_ref().ok_or_else(|| {
+            CliError::message(Exit::Usage, "--context-ports needs a context")
+                .hint("select one with --context")
+        })?;
+        let enrolments_at = |port| SocketAddr::new(self.listen.ip(), port);
+        let ports = Contexts::of_user()?
+            .assign_ports(&context.name, |port| listen(enrolments_at(port)).is_ok())?;
+        let of_metrics =
+            self.metrics_listen.map_or_else(|| Ipv4Addr::LOCALHOST.into(), |address| address.ip());
+        Ok((enrolments_at(ports.enrolment), Some(SocketAddr::new(of_metrics, ports.metrics))))
     }
 
     /// Returns the settings of the service; `None` without `--maintain`.
@@ -172,7 +199,13 @@ impl ServeArgs {
     }
 
     fn serve_metrics(&self, address: SocketAddr) -> Result<(), CliError> {
-        let spec = self.site.chosen_file().map(|_| self.site.load()).transpose()?;
+        // An unfinished edit of the context's file must not keep its service from starting.
+        let file = if self.context_ports {
+            self.site.chosen.file.as_deref()
+        } else {
+            self.site.chosen_file()
+        };
+        let spec = file.map(|_| self.site.load()).transpose()?;
         let listener = listen_at(address, "--metrics-listen")?;
         let paths = Paths { state: self.site.state.clone(), credentials: None };
         let maintains = self.upkeep.maintain;
@@ -190,14 +223,15 @@ impl ServeArgs {
     /// value and as a line, and `enrolled` the names of nodes.
     async fn serve(
         &self,
+        address: SocketAddr,
         clock: Clock,
         stop: impl Future<Output = ()>,
         notify: impl Fn(Value, &str),
         enrolled: UnboundedSender<NodeName>,
     ) -> Result<(), SiteError> {
         let site = Arc::new(Site::open(&self.site.state)?);
-        let failed = |source| SiteError::Listen { address: self.listen.to_string(), source };
-        let listener = listen(self.listen).map_err(failed)?;
+        let failed = |source| SiteError::Listen { address: address.to_string(), source };
+        let listener = listen(address).map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
         notify(
             json!({ "listening": address, "site": site.id() }),
@@ -259,7 +293,6 @@ async fn scrape(
 #[cfg(test)]
 mod tests {
     use std::cell::RefCell;
-    use std::net::Ipv4Addr;
 
     use quorate_proto::RunId;
 
@@ -295,6 +328,7 @@ mod tests {
             until_enrolled: Vec::new(),
             site: SiteArgs::at(state.clone()),
             metrics_listen: None,
+            context_ports: false,
             join: false,
             upkeep: UpkeepArgs::default(),
             web: WebArgs::default(),
@@ -304,13 +338,21 @@ mod tests {
         let output = RefCell::new(String::new());
         let notify = |_: Value, text: &str| output.borrow_mut().push_str(text);
         let early = args
-            .serve(Arc::clone(&clock), std::future::ready(()), notify, unbounded_channel().0)
+            .serve(
+                listen,
+                Arc::clone(&clock),
+                std::future::ready(()),
+                notify,
+                unbounded_channel().0,
+            )
             .await;
         assert!(matches!(early, Err(SiteError::Missing { .. })), "{early:?}");
         assert!(output.borrow().is_empty());
 
         Site::create(&state, now).unwrap();
-        args.serve(clock, std::future::ready(()), notify, unbounded_channel().0).await.unwrap();
+        args.serve(listen, clock, std::future::ready(()), notify, unbounded_channel().0)
+            .await
+            .unwrap();
         assert!(output.borrow().contains("127.0.0.1:"), "{output:?}");
     }
 }

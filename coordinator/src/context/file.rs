@@ -75,13 +75,7 @@ pub(super) fn change<T>(
     folder: &Path,
     edit: impl FnOnce(&mut Document) -> Result<T, ContextError>,
 ) -> Result<(Document, T), ContextError> {
-    DirBuilder::new()
-        .recursive(true)
-        .mode(0o700)
-        .create(folder)
-        .map_err(failed("create", folder))?;
-    let lock = File::open(folder).map_err(failed("open", folder))?;
-    lock.lock().map_err(failed("lock", folder))?;
+    let _lock = lock(folder)?;
     let mut document = read(folder)?;
     let result = edit(&mut document)?;
     let path = folder.join(NAME);
@@ -89,6 +83,18 @@ pub(super) fn change<T>(
     let path = path.canonicalize().unwrap_or(path);
     write(&path, &document).map_err(failed("write", &path))?;
     Ok((document, result))
+}
+
+/// Locks the directory until the result is dropped.
+pub(super) fn lock(folder: &Path) -> Result<File, ContextError> {
+    DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(folder)
+        .map_err(failed("create", folder))?;
+    let lock = File::open(folder).map_err(failed("open", folder))?;
+    lock.lock().map_err(failed("lock", folder))?;
+    Ok(lock)
 }
 
 fn write(path: &Path, document: &Document) -> io::Result<()> {

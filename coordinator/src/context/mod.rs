@@ -4,6 +4,7 @@
 //! a command uses.
 
 mod file;
+mod ports;
 mod selection;
 #[cfg(test)]
 mod tests;
@@ -18,6 +19,7 @@ pub use selection::{Choices, DEFAULT_FILE, SYSTEM_STATE, Selection};
 use serde::{Deserialize, Serialize};
 
 use self::file::Document;
+pub(crate) use self::ports::Ports;
 
 /// A cluster, and the means to operate it. All paths are absolute.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -21,7 +21,7 @@ pub(super) fn lock(state: &Path) -> Result<File, WorkflowError> {
         Err(TryLockError::Error(error)) => Err(folder::failed("lock", &path)(error).into()),
         Err(TryLockError::WouldBlock) => {
             let message = format!("another `quorate serve --maintain` uses {}", state.display());
-            Err(Problem::blocked(message).hint("see `systemctl status quorate-serve`").into())
+            Err(Problem::blocked(message).hint("see `systemctl status quorate-serve`, or `systemctl --user status 'quorate-serve@*'`").into())
         }
     }
 }
