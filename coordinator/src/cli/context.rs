@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use serde_json::json;
 
 use super::args::OutputArgs;
+use super::context_status::StatusOfAllArgs;
 use super::{CliError, Exit, load};
 use crate::context::{Context, Contexts, DEFAULT_FILE};
 use crate::site::Site;
@@ -15,6 +16,7 @@ pub(super) enum ContextCommand {
     /// List the contexts, and mark the current one
     #[command(visible_alias = "ls")]
     List(OutputArgs),
+    Status(StatusOfAllArgs),
     /// Make a context the current one
     ///
     /// Commands use it unless they have --context, --file or --state, or their working directory
@@ -60,7 +62,7 @@ pub(super) struct AddArgs {
 }
 
 impl ContextCommand {
-    pub(super) fn run(&self) -> Result<Exit, CliError> {
+    pub(super) async fn run(&self) -> Result<Exit, CliError> {
         let mut contexts = Contexts::of_user()?;
         match self {
             Self::List(OutputArgs { output }) => {
@@ -68,6 +70,7 @@ impl ContextCommand {
                 let list = json!({ "current": current, "contexts": contexts.all() });
                 output.print_result(&list, || context_text::list(&contexts));
             }
+            Self::Status(args) => return args.run(&contexts).await,
             Self::Use(NameArgs { name, format }) => {
                 contexts.set_current(name)?;
                 let text = || format!("the current context is {name}\n");

@@ -13,6 +13,7 @@ mod cluster;
 mod completion;
 mod confirm;
 mod context;
+mod context_status;
 mod cordon;
 mod dashboard;
 mod destroy;
@@ -158,7 +159,7 @@ impl Cli {
             Command::Agent(args) => Box::pin(args.run()).await,
             Command::Logs(args) => args.run().await,
             Command::Destroy(args) => Box::pin(args.run()).await,
-            Command::Context(args) => args.run(),
+            Command::Context(args) => Box::pin(args.run()).await,
             Command::Completion(args) => Ok(args.run()),
             Command::Plan(args) => args.run().await,
             Command::Apply(args) => Box::pin(args.run()).await,

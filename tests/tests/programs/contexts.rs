@@ -120,3 +120,16 @@ fn bash_completes_nodes_and_contexts() {
     assert_eq!(completed("status --context s"), "staging");
     assert_eq!(completed("context use ''"), "production staging");
 }
+
+#[test]
+fn broken_context_hides_no_other() {
+    let (site, _, _agent) = one_node();
+    add_contexts(&site);
+    fs::write(site.path("staging.yaml"), "spec: [").unwrap();
+    let report = site.report("context status");
+    let [production, staging] = [0, 1].map(|index| &report["contexts"][index]);
+    assert_eq!(production["cluster"]["reachable"], 1);
+    assert_eq!(production["cluster"]["health"]["state"], "absent");
+    assert!(staging["cluster"].is_null() && staging["error"].is_string(), "{staging}");
+    site.exits(1, "context status --strict");
+}
