@@ -133,3 +133,15 @@ fn broken_context_hides_no_other() {
     assert!(staging["cluster"].is_null() && staging["error"].is_string(), "{staging}");
     site.exits(1, "context status --strict");
 }
+
+#[test]
+fn new_specification_warns_of_a_taken_name() {
+    let (site, _, _agent) = one_node();
+    add_contexts(&site);
+    let warns = |name: &str| {
+        let output = site.quorate(&format!("spec new --control-planes 192.0.2.1 --name {name}"));
+        assert!(output.status.success(), "{}", text(&output));
+        text(&output).contains("staging.yaml")
+    };
+    assert_eq!([warns("staging"), warns("third")], [true, false]);
+}

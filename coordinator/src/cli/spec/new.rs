@@ -8,6 +8,7 @@ use quorate_proto::{Diagnostic, Version};
 
 use crate::cli::args::OutputArgs;
 use crate::cli::{CliError, Exit};
+use crate::context::Contexts;
 use crate::spec::{
     self, Hosts, NetworkPlugin, Problem, Problems, Resolver, Severity, SshSpec, Template, Variant,
 };
@@ -98,6 +99,18 @@ impl NewArgs {
         }
         for Problem { message, hint, .. } in warnings {
             ui::print_error(&ui::hints::warning(&Diagnostic::new("doubtful", message).hint(hint)));
+        }
+        // Contexts that cannot be read are no reason to withhold the file.
+        if let Ok(other) = Contexts::of_user().unwrap_or_default().get(&self.name) {
+            let message = format!(
+                "context {} already has this name, for {}",
+                other.name,
+                other.file.display()
+            );
+            let hint = "name another cluster with --name, because that cannot change later";
+            ui::print_error(&ui::hints::warning(
+                &Diagnostic::new("context-exists", message).hint(hint),
+            ));
         }
         super::print_document(self.output.output, &text, Output::Yaml);
         Ok(Exit::Success)
