@@ -17,12 +17,13 @@ pub use checks::custom::Custom;
 pub use checks::kubeadm::{ExtraArgs, Kubeadm};
 pub use checks::maintenance::RebootWindow;
 pub(crate) use checks::maintenance::UpdateClass;
+pub(crate) use checks::oidc::Login;
 pub use checks::pool::Pool;
 pub use checks::ssh::SshSpec;
 pub use checks::upkeep::Upkeep;
 use checks::{
     addons, agents, api_server_files, backup, bundle, custom, doctor, endpoint, etcd, hardening,
-    images, kubeadm, maintenance, network, nodes, packages, patches, plugin, ports, proxy,
+    images, kubeadm, maintenance, network, nodes, oidc, packages, patches, plugin, ports, proxy,
     registries, ssh, updates, upkeep, version,
 };
 pub(crate) use generators::adopted::adopted_with;
@@ -151,6 +152,7 @@ pub(crate) fn parse_as(
         }
         normal::normalise(&mut file, &mut report);
         if let Some(spec) = &mut file.spec {
+            oidc::expand(spec, &mut report);
             hardening::expand(spec, &mut report);
         }
         let spec = cluster(&file, text, folder, &mut report).filter(|_| !report.has_errors())?;
@@ -211,14 +213,16 @@ fn cluster(
         ports::check(serving, file, &nodes, report);
     }
     let kubeadm = kubeadm::kubeadm(file, version, report);
-    let files = api_server_files::files(file, hardening::files(file), folder, report);
+    let (login, of_oidc) = oidc::oidc(file, folder, report).unzip();
+    let own_files = hardening::files(file).into_iter().chain(of_oidc).collect();
+    let files = api_server_files::files(file, own_files, folder, report);
     let mut custom = custom::custom(file, version, folder, report);
     let encryption = kubeadm::encryption(file, report);
     let containerd = kubeadm::containerd(&file.containerd, &file.kubeadm, version, report);
     let packages = packages::packages(file, version, folder, report);
     let images = images::archives(&file.images, folder, &mut architectures.images, report);
     let proxy = proxy::proxy(file.proxy.as_ref(), report);
-    custom.upkeep = upkeep::upkeep(file, &nodes, &proxy, folder, report);
+    custom.upkeep = upkeep::upkeep(file, &nodes, &proxy, login, folder, report);
     let registries = registries::registries(&file.registries, folder, report);
     let backups = if custom.kubeadm.unmanaged_etcd.is_some() {
         None

@@ -5,12 +5,12 @@ mod departures;
 
 use quorate_proto::Version;
 use quorate_proto::goal::{ApiServerFiles, Arguments, ConfigFile};
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::components::Settings;
 use super::kubeadm::{EXTRA_ARGS, ExtraArgs, KUBELET_PATH};
-use crate::spec::parser::file;
 use crate::spec::parser::report::Report;
+use crate::spec::parser::{file, yaml};
 
 /// With forward secrecy and authenticated encryption. Those of TLS 1.3 cannot be chosen.
 const CIPHERS: &str = "\
@@ -21,10 +21,9 @@ const ANONYMOUS: (&str, &str) =
     ("authentication-config", "/etc/kubernetes/files/cis-authentication.yaml");
 const POLICY: (&str, &str) = ("audit-policy-file", "/etc/kubernetes/files/cis-audit-policy.yaml");
 const KUBELET_CA: (&str, &str) = ("kubelet-certificate-authority", "/etc/kubernetes/pki/ca.crt");
-const FILES: [(&str, &str); 2] = [
-    (ANONYMOUS.1, include_str!("hardening/authentication.yaml")),
-    (POLICY.1, include_str!("hardening/audit-policy.yaml")),
-];
+const AUTHENTICATION: &str = include_str!("hardening/authentication.yaml");
+const FILES: [(&str, &str); 2] =
+    [(ANONYMOUS.1, AUTHENTICATION), (POLICY.1, include_str!("hardening/audit-policy.yaml"))];
 
 /// The number of a control, a section of `extraArgs`, and a flag with its value.
 const FLAGS: [(&str, &str, (&str, &str)); 13] = [
@@ -64,22 +63,23 @@ pub(in crate::spec) fn expand(spec: &mut file::Spec, report: &mut Report) {
         return;
     }
     let is_signed = kubelet(spec, report);
-    let version =
-        spec.kubernetes.as_ref().and_then(|it| it.version.as_ref()?.parse::<Version>().ok());
-    let has_oidc =
-        spec.kubeadm.extra_args.api_server.iter().any(|(name, _)| name.starts_with("oidc-"));
-    let limits_anonymous = !has_oidc && version.is_none_or(|version| version.minor >= 32);
+    let limits_anonymous = can_limit_anonymous(spec);
     for (control, section, setting @ (flag, value)) in FLAGS {
         let path = format!("{EXTRA_ARGS}.{section}.{flag}");
         let flags = flags(&mut spec.kubeadm.extra_args, section);
         match flags.get(flag) {
-            Some(_) => {}
-            None if setting == ANONYMOUS && !limits_anonymous => {
+            given
+                if setting == ANONYMOUS
+                    && !limits_anonymous
+                    && (given.is_none() || spec.oidc.is_some()) =>
+            {
                 let message =
                     "anonymous requests are not limited to health checks (CIS control 1.2.1)";
-                let hint = "that needs v1.32, and OIDC in an authentication-config, not in flags";
+                let hint = "that needs v1.32, and OIDC in spec.oidc, not in flags";
                 report.warn("spec.hardening", message, hint);
+                continue;
             }
+            Some(_) => {}
             None if setting == KUBELET_CA && !is_signed => {
                 depart("spec.hardening", control, report);
             }
@@ -98,6 +98,23 @@ pub(in crate::spec) fn expand(spec: &mut file::Spec, report: &mut Report) {
         spec.encryption.get_or_insert(file::Encryption { _provider: None, key: None });
         spec.custom.hardening.insert("1.2.27".to_owned(), "Secrets are encrypted".to_owned());
     }
+}
+
+fn can_limit_anonymous(spec: &file::Spec) -> bool {
+    let version =
+        spec.kubernetes.as_ref().and_then(|it| it.version.as_ref()?.parse::<Version>().ok());
+    let has_oidc =
+        spec.kubeadm.extra_args.api_server.iter().any(|(name, _)| name.starts_with("oidc-"));
+    !has_oidc && version.is_none_or(|version| version.minor >= 32)
+}
+
+/// Returns the AuthenticationConfiguration to which `oidc` adds its issuer.
+pub(super) fn authentication(spec: &file::Spec) -> Map<String, Value> {
+    let mut fields = yaml::value(AUTHENTICATION).as_object().cloned().unwrap_or_default();
+    if spec.custom.hardening.is_empty() || !can_limit_anonymous(spec) {
+        fields.remove("anonymous");
+    }
+    fields
 }
 
 /// Adds the settings of kubelets, and returns whether the cluster signs their certificates.

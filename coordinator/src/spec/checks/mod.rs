@@ -23,6 +23,7 @@ pub(super) mod metrics;
 pub(super) mod network;
 pub(super) mod node_files;
 pub(super) mod nodes;
+pub(super) mod oidc;
 pub(super) mod packages;
 pub(super) mod patches;
 pub(super) mod plugin;

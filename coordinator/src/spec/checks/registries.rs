@@ -75,7 +75,7 @@ fn url(name: &str, mirror: Option<&str>, path: &str, report: &mut Report) -> Str
     mirror.to_owned()
 }
 
-fn authority(file: &Path) -> Result<String, String> {
+pub(super) fn authority(file: &Path) -> Result<String, String> {
     let pem = read(file, LARGEST).map_err(|error| error.to_string())?;
     if pem.contains("PRIVATE KEY") || !pem.contains("-----BEGIN CERTIFICATE-----") {
         return Err(format!("{} has no certificate, or also a private key", file.display()));

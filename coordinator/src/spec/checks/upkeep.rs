@@ -1,4 +1,4 @@
-//! What keeps a running cluster in order: gates, and the files and NTP servers of nodes.
+//! What keeps a running cluster in order: gates, logins, metrics, and the files and NTP servers of nodes.
 
 use std::net::IpAddr;
 use std::path::Path;
@@ -8,12 +8,13 @@ use quorate_proto::goal::{Gate, Proxy};
 use super::gates;
 use super::metrics::Metrics;
 use super::node_files::{self, Files};
+use super::oidc::Login;
 use super::version::is_dns_name;
 use crate::spec::model::cluster::NodeSpec;
 use crate::spec::parser::file;
 use crate::spec::parser::report::Report;
 
-/// The gates of a cluster, and the files and NTP servers of its nodes.
+/// The gates, logins and metrics of a cluster, and the files and NTP servers of its nodes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Upkeep {
     pub(crate) gates: Vec<Gate>,
@@ -22,12 +23,14 @@ pub struct Upkeep {
     pub(crate) ntp_servers: Vec<String>,
     /// `None` if the agents have the port of their own settings.
     pub(crate) metrics_port: Option<u16>,
+    pub(crate) login: Option<Login>,
 }
 
 pub(in crate::spec) fn upkeep(
     spec: &file::Spec,
     nodes: &[(NodeSpec, String)],
     proxy: &Proxy,
+    login: Option<Login>,
     folder: &Path,
     report: &mut Report,
 ) -> Upkeep {
@@ -56,5 +59,6 @@ pub(in crate::spec) fn upkeep(
             .then(|| node_files::files(spec, nodes, proxy, folder, report)),
         ntp_servers: spec.ntp_servers.clone(),
         metrics_port: spec.metrics.as_ref().map(Metrics::port),
+        login,
     }
 }

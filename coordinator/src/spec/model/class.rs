@@ -146,6 +146,7 @@ pub const FIELDS: &[Field] = &[
     field("spec.kubeadm.dns", Rolling, "the pods of CoreDNS are replaced"),
     field("spec.kubeadm.dns.disabled", Free, "a missing CoreDNS is installed; none is deleted"),
     field("spec.hardening", Rolling, "control planes and kubelets restart; Secrets stay encrypted"),
+    field("spec.oidc", Rolling, "API servers restart"),
     field("spec.encryption", Rolling, "API servers restart twice; it cannot be removed"),
     field("spec.backup", Free, "the timers of the nodes get the schedule"),
     field("spec.containerd", Rolling, "containerd restarts; containers keep running"),

@@ -27,6 +27,7 @@ use crate::spec::checks::doctor::Doctor;
 use crate::spec::checks::kubeadm::{Kubeadm, WrittenArguments};
 use crate::spec::checks::maintenance::Maintenance;
 use crate::spec::checks::metrics::Metrics;
+use crate::spec::checks::oidc::Oidc;
 use crate::spec::checks::proxy::Proxy;
 use crate::spec::checks::registries::Registry;
 use crate::spec::checks::ssh::Ssh;
@@ -95,6 +96,8 @@ pub(in crate::spec) struct Spec {
     /// With cis, the settings of the CIS benchmark that belong to an installer: see docs/CIS.md.
     /// Default: none.
     pub(in crate::spec) hardening: Option<Hardening>,
+    /// Lets people log in with an OpenID Connect provider. Default: none.
+    pub(in crate::spec) oidc: Option<Oidc>,
     /// What `patches` and `hardening` stand for, once they are read.
     #[serde(skip)]
     pub(in crate::spec) custom: Custom,

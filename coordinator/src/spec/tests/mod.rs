@@ -9,6 +9,7 @@ mod forms;
 mod good;
 mod kubectl;
 mod limits;
+mod oidc;
 mod plugins;
 mod references;
 mod sources;
