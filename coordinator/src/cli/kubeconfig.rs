@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::args::duration;
 use super::{CliError, ClusterArgs, Exit};
 use crate::fleet::FleetError;
-use crate::kubeconfig::{self, Access, Merged, User};
+use crate::kubeconfig::{self, Access, Entries, Merged, User};
 use crate::site::replace_private;
 use crate::spec::{ClusterSpec, NodeSpec, Role as NodeRole};
 use crate::ui::{self, Console};
@@ -26,7 +26,7 @@ const LONGEST: Duration = Duration::from_hours(24 * 365);
 
 /// Print a kubeconfig, write it to a file, or merge it into kubectl's
 ///
-/// Without --user it is the admin kubeconfig, which grants full access to the cluster: protect it
+/// Without --user or --oidc it is the admin kubeconfig, which grants full access to the cluster: protect it
 /// like the root password.
 #[derive(Debug, clap::Args)]
 pub(super) struct KubeconfigArgs {
@@ -41,6 +41,9 @@ pub(super) struct KubeconfigArgs {
     /// All other entries stay. The previous content is kept in FILE.quorate-backup.
     #[arg(long)]
     merge: bool,
+    /// Log in by kubelogin at the provider of spec.oidc; the file has no secret
+    #[arg(long, conflicts_with = "user")]
+    oidc: bool,
     /// Issue a certificate for this user, who has the rights that RBAC grants
     ///
     /// Kubernetes cannot revoke it before it expires. This machine has to reach the endpoint.
@@ -65,16 +68,17 @@ fn lifetime(text: &str) -> Result<Duration, String> {
 impl KubeconfigArgs {
     pub(super) async fn run(&self) -> Result<Exit, CliError> {
         let (session, output) = (self.cluster.open_tolerantly()?, &self.cluster.output);
-        let (admin, cluster) = (fetch(&session).await?, &session.loaded.spec.name);
+        let cluster = &session.loaded.spec.name;
         let access = match &self.user {
             Some(name) => {
                 let user = User { name, groups: &self.groups, lifetime: self.ttl };
-                kubeconfig::issue(&Access::of(&admin)?, user).await?
+                kubeconfig::issue(&Access::of(&fetch(&session).await?)?, user).await?.entries()
             }
-            None if self.merge => Access::of(&admin)?,
-            None => return hand_out(&admin, self.out.as_deref(), output),
+            None if self.oidc => for_login(&session).await?,
+            None if self.merge => Access::of(&fetch(&session).await?)?.entries(),
+            None => return hand_out(&fetch(&session).await?, self.out.as_deref(), output),
         };
-        let user = self.user.as_deref();
+        let user = if self.oidc { Some("oidc") } else { self.user.as_deref() };
         if let Some(user) = user.filter(|_| !self.merge) {
             return hand_out(&access.document(cluster, user), self.out.as_deref(), output);
         }
@@ -92,7 +96,7 @@ pub(super) async fn merge(session: &Session, output: &Console) -> Result<Merged,
     let merged = kubeconfig::merge(
         &path,
         &kubeconfig::listed_files(),
-        &access,
+        &access.entries(),
         &session.loaded.spec.name,
         None,
     )
@@ -113,21 +117,44 @@ async fn fetch(session: &Session) -> Result<Secret, CliError> {
     let mut error = CliError::message(Exit::Failed, "no control plane returned a kubeconfig");
     for node in session.loaded.spec.with_role(NodeRole::ControlPlane) {
         match session.fleet.kubeconfig(&node.name).await {
-            Ok(kubeconfig) => return Ok(for_this_machine(kubeconfig, &session.loaded.spec, node)),
+            Ok(kubeconfig) => return Ok(for_this_machine(&kubeconfig, &session.loaded.spec, node)),
             Err(refused) => error = error.because(because(&refused)),
         }
     }
     Err(error.hint("run `quorate status` to see which control planes are running, and `quorate apply` to complete them"))
 }
 
-/// Replaces an endpoint that exists only on the nodes by the API server of one.
-fn for_this_machine(kubeconfig: Secret, spec: &ClusterSpec, node: &NodeSpec) -> Secret {
-    if spec.node_local().is_none() {
-        return kubeconfig;
+/// The cluster's authority is public, so a viewer may ask for this.
+async fn for_login(session: &Session) -> Result<Entries, CliError> {
+    let spec = &session.loaded.spec;
+    let login = spec.custom.upkeep.login.as_ref().ok_or_else(|| {
+        CliError::message(Exit::Spec, "cluster.yaml has no spec.oidc")
+            .hint("add it as in docs/tasks/logins.md, and run `quorate apply`")
+    })?;
+    let mut error = CliError::message(Exit::Failed, "no control plane returned the cluster's CA");
+    for node in spec.with_role(NodeRole::ControlPlane) {
+        match session.fleet.describe(&node.name, None).await.map(|facts| facts.kubernetes.ca) {
+            Ok(Some(ca)) => {
+                return Ok(kubeconfig::for_kubelogin(server(spec, node), &ca.pem, login));
+            }
+            Ok(None) => error = error.because(format!("{} has not joined", node.name)),
+            Err(refused) => error = error.because(because(&refused)),
+        }
     }
-    let server = SocketAddr::new(node.address, spec.api_port);
+    Err(error.hint("run `quorate status` to see which control planes are running"))
+}
+
+/// Returns the URL of the endpoint or, if that exists only on the nodes, of this control plane.
+fn server(spec: &ClusterSpec, node: &NodeSpec) -> String {
+    match spec.node_local() {
+        Some(_) => format!("https://{}", SocketAddr::new(node.address, spec.api_port)),
+        None => format!("https://{}", spec.endpoint),
+    }
+}
+
+fn for_this_machine(kubeconfig: &Secret, spec: &ClusterSpec, node: &NodeSpec) -> Secret {
     let endpoint = format!("https://{}", spec.endpoint);
-    Secret::new(kubeconfig.expose().replace(&endpoint, &format!("https://{server}")))
+    Secret::new(kubeconfig.expose().replace(&endpoint, &server(spec, node)))
 }
 
 fn hand_out(kubeconfig: &Secret, out: Option<&Path>, output: &Console) -> Result<Exit, CliError> {
@@ -169,7 +196,11 @@ fn is_of_same_cluster(old: &[u8], new: &str) -> bool {
     let lasting = |text: &str| {
         let mut file: Value = serde_saphyr::from_str(text).ok()?;
         *file.pointer_mut("/clusters/0/cluster/server")? = Value::Null;
-        let user = file.pointer_mut("/users/0/user")?.as_object_mut()?;
+        let user = file.pointer_mut("/users/0/user")?;
+        if kubeconfig::is_unedited_login(user) {
+            *user = Value::Null;
+            return Some(file);
+        }
         for field in ["client-certificate-data", "client-key-data"] {
             *user.get_mut(field)? = Value::Null;
         }

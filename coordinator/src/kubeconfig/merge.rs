@@ -10,7 +10,7 @@ use std::time::Duration;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::{Access, KubeconfigError, yaml};
+use super::{Entries, KubeconfigError, is_unedited_login, yaml};
 use crate::site::replace_like;
 
 /// kubectl holds its lock for milliseconds.
@@ -49,7 +49,7 @@ fn file_of(list: Option<OsString>, home: Option<PathBuf>) -> Option<PathBuf> {
 pub(crate) async fn merge(
     path: &Path,
     listed: &[PathBuf],
-    access: &Access,
+    access: &Entries,
     cluster: &str,
     user: Option<&str>,
 ) -> Result<Merged, KubeconfigError> {
@@ -157,7 +157,7 @@ struct Names {
 fn add(
     file: &mut Value,
     others: &[Value],
-    access: &Access,
+    access: &Entries,
     cluster: &str,
     user: Option<&str>,
 ) -> String {
@@ -174,7 +174,7 @@ fn add(
     };
     let excluded = ["certificate-authority", "insecure-skip-tls-verify"];
     set(file, "cluster", &names.cluster, &access.cluster(), &excluded);
-    set(file, "user", &names.user, &access.user(), &[]);
+    set(file, "user", &names.user, &access.user, &[]);
     set(
         file,
         "context",
@@ -192,7 +192,7 @@ fn add(
 ///
 /// A cluster keeps its authority when its endpoint changes, and its endpoint when it is built again
 /// or its authority is rotated.
-fn are_available(file: &Value, names: &Names, access: &Access) -> bool {
+fn are_available(file: &Value, names: &Names, access: &Entries) -> bool {
     let named = |kind, name| entries(file, kind).find(|(found, _)| found == name).map(|(_, it)| it);
     let has = |entry: &Value, key, value: &String| entry.get(key).is_some_and(|it| it == value);
     let is_our_cluster = |it| {
@@ -203,10 +203,13 @@ fn are_available(file: &Value, names: &Names, access: &Access) -> bool {
     let is_certificate = |it: &Value| {
         it.as_object().is_some_and(|it| it.len() == 2 && it.contains_key("client-key-data"))
     };
+    let is_login = is_unedited_login(&access.user);
+    let is_our_user =
+        |user: &Value| if is_login { is_unedited_login(user) } else { is_certificate(user) };
     let mut contexts = entries(file, "context").map(|(_, it)| it);
     named("cluster", &names.cluster).is_none_or(is_our_cluster)
         && named("context", &names.context).is_none_or(is_our_context)
-        && named("user", &names.user).is_none_or(is_certificate)
+        && named("user", &names.user).is_none_or(is_our_user)
         && contexts.all(|it| !has(it, "user", &names.user) || is_our_context(it))
 }
 
@@ -249,6 +252,8 @@ mod tests {
     use quorate_proto::Secret;
 
     use super::*;
+    use crate::kubeconfig::{Access, for_kubelogin};
+    use crate::spec::Login;
 
     const OTHERS: &str = "\
 apiVersion: v1
@@ -263,7 +268,7 @@ contexts:
 current-context: cloud
 ";
 
-    fn access(server: &str, authority: &str) -> Access {
+    fn access(server: &str, authority: &str) -> Entries {
         let (server, authority) = (server.to_owned(), authority.to_owned());
         Access {
             server,
@@ -271,6 +276,7 @@ current-context: cloud
             authority,
             key: Secret::new("k".to_owned()),
         }
+        .entries()
     }
 
     #[tokio::test]
@@ -301,6 +307,25 @@ current-context: cloud
         let ours = access("https://lab", "one");
         let merged = merge(&listed[0], &listed, &ours, "cloud", None).await.unwrap();
         assert_eq!(merged.context, "cloud-2");
+    }
+
+    #[test]
+    fn login_is_updated_unless_it_was_edited() {
+        let add_with = |file: &mut Value, client: &str| {
+            let login = Login {
+                issuer: "https://id".into(),
+                client_id: client.into(),
+                authority_pem: None,
+                scopes: vec![],
+            };
+            add(file, &[], &for_kubelogin("https://lab".into(), "one", &login), "lab", Some("oidc"))
+        };
+        let mut file = parse("").unwrap();
+        assert_eq!(["a", "b"].map(|client| add_with(&mut file, client)), ["oidc@lab"; 2]);
+        let arguments = file["users"][0]["user"]["exec"]["args"].as_array_mut().unwrap();
+        assert_eq!(arguments[3], "--oidc-client-id=b");
+        arguments.push(json!("--oidc-client-secret=kept"));
+        assert_eq!(add_with(&mut file, "c"), "oidc@lab-2");
     }
 
     #[test]

@@ -1,7 +1,8 @@
-//! Kubeconfigs for people: merged into kubectl's file, or with a certificate of their own.
+//! Kubeconfigs for people: merged into kubectl's file, with a certificate of their own, or for a login.
 
 mod api;
 mod expiry;
+mod login;
 mod merge;
 mod user;
 
@@ -11,6 +12,7 @@ use std::path::PathBuf;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 pub(crate) use expiry::expiring;
+pub(crate) use login::{for_kubelogin, is_unedited_login};
 pub(crate) use merge::{Merged, default_file, listed_files, merge};
 use quorate_proto::{Diagnose, Diagnostic, Secret};
 use serde_json::{Value, json};
@@ -23,6 +25,13 @@ pub(crate) struct Access {
     authority: String,
     certificate: String,
     key: Secret,
+}
+
+/// A server with its authority, and a `user` of a kubeconfig, which may have a key.
+pub(crate) struct Entries {
+    server: String,
+    authority: String,
+    user: Value,
 }
 
 /// Why a kubeconfig cannot be created or stored.
@@ -127,6 +136,15 @@ impl Access {
         })
     }
 
+    pub(crate) fn entries(self) -> Entries {
+        let Self { server, authority, certificate, key } = self;
+        let user =
+            json!({ "client-certificate-data": certificate, "client-key-data": key.expose() });
+        Entries { server, authority, user }
+    }
+}
+
+impl Entries {
     /// Returns a kubeconfig with nothing else.
     pub(crate) fn document(&self, cluster: &str, user: &str) -> Secret {
         let name = format!("{user}@{cluster}");
@@ -134,7 +152,7 @@ impl Access {
             "apiVersion": "v1",
             "kind": "Config",
             "clusters": [{ "name": cluster, "cluster": self.cluster() }],
-            "users": [{ "name": name, "user": self.user() }],
+            "users": [{ "name": name, "user": self.user }],
             "contexts": [{ "name": name, "context": { "cluster": cluster, "user": name } }],
             "current-context": name,
         });
@@ -143,10 +161,6 @@ impl Access {
 
     fn cluster(&self) -> Value {
         json!({ "server": self.server, "certificate-authority-data": self.authority })
-    }
-
-    fn user(&self) -> Value {
-        json!({ "client-certificate-data": self.certificate, "client-key-data": self.key.expose() })
     }
 }
 
