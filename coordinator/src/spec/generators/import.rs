@@ -4,6 +4,7 @@ mod inventory;
 mod kubeadm;
 mod kubespray;
 mod nodes;
+mod oidc;
 mod order;
 mod source;
 #[cfg(test)]
@@ -146,6 +147,7 @@ impl Import {
     pub(crate) fn run(&self) -> Result<Imported, ImportError> {
         let mut draft = self.read()?;
         self.add_machines(&mut draft);
+        oidc::from_flags(&mut draft);
         let document = self.document(&mut draft);
         let Draft { mut not_carried_over, assumed, .. } = draft;
         order::sort(&mut not_carried_over);

@@ -49,6 +49,15 @@ const SPEC: [Row; 3] = [
     ("http_proxy", Text, "/proxy/http"),
     ("https_proxy", Text, "/proxy/https"),
 ];
+const OIDC: [Row; 6] = [
+    ("kube_oidc_url", Text, "/oidc-issuer-url"),
+    ("kube_oidc_client_id", Text, "/oidc-client-id"),
+    ("kube_oidc_username_claim", Text, "/oidc-username-claim"),
+    ("kube_oidc_username_prefix", Text, "/oidc-username-prefix"),
+    ("kube_oidc_groups_claim", Text, "/oidc-groups-claim"),
+    ("kube_oidc_groups_prefix", Text, "/oidc-groups-prefix"),
+];
+const OWN_AUTHENTICATION: &str = "kube_apiserver_use_authentication_config_file";
 const BALANCER: &str = "loadbalancer_apiserver";
 
 pub(super) fn cluster(draft: &mut Draft, variables: &mut Taken<'_>) {
@@ -58,6 +67,12 @@ pub(super) fn cluster(draft: &mut Draft, variables: &mut Taken<'_>) {
     draft.cluster = json!({"clusterName": name, "networking": {
         "dnsDomain": name, "podSubnet": "10.233.64.0/18", "serviceSubnet": "10.233.0.0/18",
     }});
+    // With a file of its own, Kubespray ignores the other variables.
+    if variables.take(OWN_AUTHENTICATION, Condition) == true {
+        variables.refused.push(OWN_AUTHENTICATION);
+    } else if variables.take("kube_oidc_auth", Condition) == true {
+        put(&mut draft.cluster, "/apiServer/extraArgs", oidc_flags(variables));
+    }
     variables.carry(&CLUSTER, &mut draft.cluster);
     for (.., pointer) in CLUSTER.iter().filter(|row| row.0.ends_with("_extra_volumes")) {
         let volumes = draft.cluster.pointer_mut(pointer).and_then(Value::as_array_mut);
@@ -96,6 +111,16 @@ pub(super) fn cluster(draft: &mut Draft, variables: &mut Taken<'_>) {
     }
     let endpoint = endpoint(draft, variables);
     put(&mut draft.cluster, "/controlPlaneEndpoint", endpoint.to_string().into());
+}
+
+fn oidc_flags(variables: &mut Taken<'_>) -> Value {
+    let mut flags = Value::Null;
+    variables.carry(&OIDC, &mut flags);
+    // Usually a template for a path on the nodes, of which only the presence matters.
+    if variables.has("kube_oidc_ca_file") {
+        put(&mut flags, "/oidc-ca-file", "/etc/kubernetes/pki/oidc-ca.crt".into());
+    }
+    flags
 }
 
 fn endpoint(draft: &mut Draft, variables: &mut Taken<'_>) -> Endpoint {

@@ -65,6 +65,12 @@ impl<'a> Taken<'a> {
         value.unwrap_or_default()
     }
 
+    /// Returns whether the host has a variable, whose value is not needed.
+    pub(super) fn has(&mut self, name: &'static str) -> bool {
+        self.asked.push(name);
+        self.scope.get(name).is_some_and(|value| !value.is_null() && value != "")
+    }
+
     /// Takes the first of these synonyms that the host has.
     pub(super) fn take_first(&mut self, names: [&'static str; 2], wanted: Type) -> Value {
         self.asked.extend(names);

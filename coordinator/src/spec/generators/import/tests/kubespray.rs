@@ -142,3 +142,32 @@ fn inventory_beyond_a_limit_is_refused() {
     }
     assert!(of("[a:children]\nb\nkube_node\n[b:children]\na\n", "").valid, "a cycle ends");
 }
+
+#[test]
+fn oidc_users_keep_their_names() {
+    let common =
+        "kube_oidc_auth: true\nkube_oidc_url: https://id.example\nkube_oidc_client_id: kube\n";
+    for (more, field, value) in [
+        ("", "usernamePrefix", "https://id.example#"),
+        ("kube_oidc_username_claim: email", "usernamePrefix", ""),
+        ("kube_oidc_username_prefix: '-'", "usernamePrefix", ""),
+        ("kube_oidc_groups_claim: groups", "groupsPrefix", ""),
+        ("kube_oidc_ca_file: '{{ kube_cert_dir }}/ca.pem'", "caFile", "oidc-ca.crt"),
+        (
+            "kube_kubeadm_apiserver_extra_args: {oidc-required-claim: hd=a=b}",
+            "requiredClaims/hd",
+            "a=b",
+        ),
+    ] {
+        let found = of("", &format!("{common}{more}\n"));
+        assert_eq!(
+            yaml::value(&found.text).pointer(&format!("/spec/oidc/{field}")),
+            Some(&json!(value))
+        );
+        assert_eq!((found.valid, found.not_carried_over), (field != "caFile", vec![]), "{more}");
+    }
+    let with_file = format!("{common}kube_apiserver_use_authentication_config_file: true\n");
+    for ignored in [common.replace("true", "false"), with_file] {
+        assert!(!of("", &ignored).text.contains("oidc"));
+    }
+}
