@@ -741,4 +741,9 @@ table! {
              fetch both from one that works, run `quorate apply`, and restart the API server, the \
              controller manager, and pods whose tokens are rejected")
             .manual(INTENDED);
+    IssuerUnusable "issuer-unusable"
+        => row("API servers cannot verify logins by the OIDC issuer {}",
+            "start the issuer and let the control planes reach it, or correct its URL and its CA in \
+             cluster.yaml; the admin's kubeconfig works meanwhile")
+            .manual("the identity provider is not quorate's to change");
 }

@@ -80,6 +80,7 @@ impl Cause {
             Self::WebhookDown
                 | Self::ApiServiceDown
                 | Self::HostPortClosed
+                | Self::IssuerUnusable
                 | Self::NamespaceStuck
                 | Self::StartupTaintLeft
         )

@@ -26,7 +26,7 @@ fn missing_plugin_explains_pods_that_do_not_start() {
 
 #[test]
 fn objects_of_others_are_peripheral() {
-    for cause in [Cause::WebhookDown, Cause::ApiServiceDown] {
+    for cause in [Cause::WebhookDown, Cause::ApiServiceDown, Cause::IssuerUnusable] {
         let mut examined = Examined::healthy();
         examined.node("cp-2").outcomes.cluster = Some(reported(cause, "policy"));
         let report = examined.report();

@@ -1,6 +1,7 @@
 //! Whether the cluster does its job, and the node its part. All requests are reads or dry runs.
 
 mod admission;
+mod issuers;
 mod kubelets;
 mod names;
 mod resolver;
@@ -101,6 +102,11 @@ async fn of_cluster(
         ("the list of namespaces", Awaits::Api, admission::stuck_namespaces(host).boxed()),
         ("the Service kube-dns", Awaits::Api, resolver::unselected(host).boxed()),
         ("a call of the kubelets", Awaits::Others, kubelets::unreachable(host).boxed()),
+        (
+            "the review of an OIDC token",
+            Awaits::Others,
+            issuers::unusable(host, latency > PROMPT).boxed(),
+        ),
         ("a query for an outside name", Awaits::Others, names::unresolved(host, dns).boxed()),
     ];
     let mut bounded = Vec::new();
