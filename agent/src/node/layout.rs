@@ -1,12 +1,19 @@
 //! Finds the parts of a node that are not where kubeadm's packages have them, as with Kubespray.
 
+use std::collections::BTreeMap;
+
 use quorate_proto::layout::OtherLayout;
 
 use crate::host::{Host, Result};
 use crate::kubeadm::{KUBELET_CONF, KUBELET_CONFIG, KUBELET_FLAGS, PKI, manifest};
 
-/// Units in these directories hide those of the packages.
-const UNITS: [&str; 2] = ["/etc/systemd/system", "/usr/local/lib/systemd/system"];
+/// A file in an earlier directory hides one of the same name. Packages use the last two.
+const UNITS: [&str; 4] = [
+    "/etc/systemd/system",
+    "/usr/local/lib/systemd/system",
+    "/usr/lib/systemd/system",
+    "/lib/systemd/system",
+];
 /// Every release writes one of these when it prepares a node.
 const OF_QUORATE: [&str; 2] =
     ["/etc/modules-load.d/k8s.conf", "/etc/modules-load.d/zzz-quorate.conf"];
@@ -50,33 +57,53 @@ pub(super) async fn of(host: &dyn Host) -> Result<Option<OtherLayout>> {
 pub(crate) async fn other_programs(host: &dyn Host) -> Result<Vec<OtherProgram>> {
     let mut found = Vec::new();
     for service in ["containerd", "kubelet"] {
-        let units = UNITS.map(|directory| format!("{directory}/{service}.service"));
-        for unit in drop_ins(host, service).await?.into_iter().chain(units) {
-            let text = text(host, &unit).await;
-            let started = values(&text, "ExecStart=").next();
-            if let Some(other) = started.filter(|path| *path != format!("/usr/bin/{service}")) {
-                found.push(OtherProgram { service, unit, started: other.to_owned() });
-            }
-        }
+        let files = unit_files(host, service).await?;
+        let last = files
+            .iter()
+            .rev()
+            .find_map(|(unit, text)| Some((unit, values(text, "ExecStart=").last()?)));
+        // /bin is a link to /usr/bin.
+        let other =
+            last.filter(|(_, path)| path.trim_start_matches("/usr") != format!("/bin/{service}"));
+        found.extend(other.map(|(unit, path)| OtherProgram {
+            service,
+            unit: unit.clone(),
+            started: path.to_owned(),
+        }));
     }
     Ok(found)
 }
 
-/// Returns the paths of the administrator's drop-ins for a service.
-pub(crate) async fn drop_ins(host: &dyn Host, service: &str) -> Result<Vec<String>> {
-    let folder = format!("/etc/systemd/system/{service}.service.d");
-    let names = host.list(&folder).await?.into_iter().filter(|name| name.ends_with(".conf"));
-    Ok(names.map(|name| format!("{folder}/{name}")).collect())
+/// Returns the paths and texts of a unit and its drop-ins, in the order in which systemd applies them.
+async fn unit_files(host: &dyn Host, service: &str) -> Result<Vec<(String, String)>> {
+    let mut files = Vec::new();
+    let mut drop_ins = BTreeMap::new();
+    for directory in UNITS {
+        let unit = format!("{directory}/{service}.service");
+        for name in host.list(&format!("{unit}.d")).await? {
+            drop_ins.entry(name).or_insert_with_key(|name| format!("{unit}.d/{name}"));
+        }
+        if files.is_empty()
+            && let Ok(Some(text)) = host.text(&unit).await
+        {
+            files.push((unit, text));
+        }
+    }
+    for path in drop_ins.into_values().filter(|path| path.ends_with(".conf")) {
+        let text = text(host, &path).await;
+        files.push((path, text));
+    }
+    Ok(files)
 }
 
 async fn kubelet_settings(host: &dyn Host) -> Result<Vec<String>> {
     let mut files = Vec::new();
-    for directory in UNITS {
-        let unit = text(host, &format!("{directory}/kubelet.service")).await;
-        // A copy of the package's unit has no such line, and one of its drop-in has kubeadm's file.
-        if !unit.contains(KUBELET_FLAGS) {
-            files.extend(values(&unit, "EnvironmentFile=").map(str::to_owned));
-        }
+    for (_, text) in unit_files(host, "kubelet").await? {
+        files.extend(values(&text, "EnvironmentFile=").map(str::to_owned));
+    }
+    // Beside kubeadm's file, others add to its flags.
+    if files.iter().any(|path| path == KUBELET_FLAGS) {
+        files.clear();
     }
     let kubelets = host.processes("kubelet").await?;
     let used =
@@ -92,7 +119,7 @@ async fn kubelet_settings(host: &dyn Host) -> Result<Vec<String>> {
     Ok(files.into_iter().map(difference).collect())
 }
 
-/// A masked unit is a link to /dev/null, which cannot be read.
+/// A masked drop-in is a link to /dev/null, which cannot be read.
 async fn text(host: &dyn Host, path: &str) -> String {
     host.text(path).await.ok().flatten().unwrap_or_default()
 }
@@ -118,8 +145,10 @@ mod tests {
             KUBELET,
             "EnvironmentFile=-/etc/kubernetes/kubelet.env\nExecStart=/usr/local/bin/kubelet $A\n",
         );
-        host.state()
-            .put("/etc/systemd/system/containerd.service", "ExecStart=/usr/local/bin/containerd\n");
+        host.state().put(
+            "/usr/lib/systemd/system/containerd.service",
+            "ExecStart=/usr/local/bin/containerd\n",
+        );
         host.state().images.links.insert(PKI.to_owned(), "ssl".to_owned());
         assert_eq!(of(&host).await.unwrap(), None);
 
@@ -133,11 +162,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn copy_of_the_packaged_unit_is_no_difference() {
+    async fn unit_that_kubeadm_overrides_is_no_difference() {
         let host = FakeHost::bare();
         host.state().put(KUBELET_CONF, "");
+        host.state().put(KUBELET, "EnvironmentFile=/etc/environment\nExecStart=/opt/kubelet\n");
         host.state().put(
-            KUBELET,
+            "/lib/systemd/system/kubelet.service.d/10-kubeadm.conf",
             &format!(
                 "EnvironmentFile=-{KUBELET_FLAGS}\nExecStart=\nExecStart=/usr/bin/kubelet $A\n"
             ),

@@ -46,8 +46,8 @@ impl AdoptArgs {
         let fleet = site.fleet(&agents, SystemTime::now())?;
         let ask = async |node: &NodeName| (node.clone(), fleet.describe(node, None).await);
         let answers: Answers = join_all(agents.keys().map(ask)).await.into_iter().collect();
-        require_layout(&answers)?;
         let control_plane = self.control_plane(&answers)?;
+        require_layout(control_plane, &answers)?;
         let settings = fleet.settings(&control_plane.node).await.map_err(|error| {
             let message = format!("cannot read the settings of {}", control_plane.node);
             CliError::message(Exit::Failed, message).because(error.why())
@@ -103,12 +103,17 @@ impl AdoptArgs {
 }
 
 /// Refuses nodes whose programs and files are not where kubeadm's packages have them.
-fn require_layout(answers: &Answers) -> Result<(), CliError> {
-    let mut warnings = check_layout(answers.values().flatten()).map_err(|reasons| {
+fn require_layout(control_plane: &Facts, answers: &Answers) -> Result<(), CliError> {
+    // The site may also have nodes of other clusters.
+    let members =
+        control_plane.nodes.iter().flatten().filter_map(|member| {
+            answers.get(&member.name.parse::<NodeName>().ok()?)?.as_ref().ok()
+        });
+    let mut warnings = check_layout(members.clone()).map_err(|reasons| {
         let message = "quorate cannot manage this cluster: its nodes do not have kubeadm's layout";
         CliError::message(Exit::Blocked, message).diagnosed(reasons, None)
     })?;
-    let older = answers.values().flatten().filter(|facts| !facts.supports(Capability::LAYOUT));
+    let older = members.filter(|facts| !facts.supports(Capability::LAYOUT));
     let older = Vec::from_iter(older.map(|facts| facts.node.to_string()));
     if !older.is_empty() {
         let message = format!("the layout of {} was not checked", first_few(&older, 4));

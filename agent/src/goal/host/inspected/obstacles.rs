@@ -10,7 +10,7 @@ use super::{cgroups, cni_files, kubelet_flags};
 use crate::host::{Command, Host, Result};
 use crate::kubeadm::{CA, MANIFESTS, manifest};
 use crate::node::facts::mounts;
-use crate::node::layout::{OtherProgram, drop_ins, other_programs};
+use crate::node::layout::{OtherProgram, other_programs};
 
 /// kubeadm selects it on nodes that run systemd-resolved.
 const OF_RESOLVED: &str = "/run/systemd/resolve/resolv.conf";
@@ -98,6 +98,13 @@ async fn name_servers(host: &dyn Host, goal: &Inspection) -> Result<Option<Strin
     )))
 }
 
+/// Returns the paths of the administrator's drop-ins for a service.
+async fn drop_ins(host: &dyn Host, service: &str) -> Result<Vec<String>> {
+    let folder = format!("/etc/systemd/system/{service}.service.d");
+    let names = host.list(&folder).await?.into_iter().filter(|name| name.ends_with(".conf"));
+    Ok(names.map(|name| format!("{folder}/{name}")).collect())
+}
+
 async fn other_units(host: &dyn Host) -> Result<Vec<String>> {
     let reason = |OtherProgram { service, unit, started }| {
         format!(
@@ -105,7 +112,10 @@ async fn other_units(host: &dyn Host) -> Result<Vec<String>> {
              disable --now {service} && mv {unit} /root`"
         )
     };
-    Ok(other_programs(host).await?.into_iter().map(reason).collect())
+    let mut others = other_programs(host).await?;
+    // The package replaces a unit in its own directory.
+    others.retain(|other| !other.unit.trim_start_matches("/usr").starts_with("/lib/"));
+    Ok(others.into_iter().map(reason).collect())
 }
 
 /// The files of k3s and others are elsewhere, and their network would be taken for leftovers.
