@@ -109,6 +109,6 @@ table! {
     ServiceTraffic "service-traffic"
         => row("control planes that run workloads also take the traffic of their Services",
             "run `kubectl label node NODE node.kubernetes.io/exclude-from-external-load-balancers-`, \
-             or list that label in `labels` of cluster.yaml",
+             or, to keep the node excluded, list that label in `labels` of cluster.yaml",
             "https://metallb.io/troubleshooting/");
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_proto::goal::{NodeLabels, Taint};
+use quorate_proto::goal::{Customisation, NodeLabels, Taint};
 
 use super::version::is_dns_name;
 use crate::spec::model::cluster::{NodeSpec, Role};
@@ -77,6 +77,13 @@ pub(in crate::spec) fn labels(entry: &file::Node, path: &str, report: &mut Repor
         let message =
             "only control planes and workers are nodes of Kubernetes with labels and taints";
         report.error(&format!("{path}.roles"), message, "remove them");
+    }
+    if labels.get(Customisation::NO_TRAFFIC).is_some_and(|value| value == "false") {
+        let message = format!(
+            "MetalLB ignores a node with {}, also if that is false",
+            Customisation::NO_TRAFFIC
+        );
+        report.warn(&format!("{path}.labels"), message, "remove the label");
     }
     untainted &= entry.has(Role::ControlPlane);
     NodeLabels { labels, annotations: entry.annotations.clone(), taints, untainted }

@@ -128,3 +128,9 @@ fn empty_list_or_its_removal_ends_the_taint() {
         assert_eq!(parsed(&text).unwrap().spec.nodes[1].labels.untainted, untainted, "{taints}");
     }
 }
+
+#[test]
+fn false_exclusion_has_a_warning() {
+    let label = "[control-plane], labels: {node.kubernetes.io/exclude-from-external-load-balancers: 'false'}";
+    assert_eq!(only_problem(&swapped("[control-plane]", label)).severity, Severity::Warning);
+}
