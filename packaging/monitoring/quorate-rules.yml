@@ -378,7 +378,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "The duty {{ $labels.duty }} of the service is overdue for {{ $labels.cluster }}"
-      description: "It waits for a healthy cluster or for a person. `journalctl -u quorate-serve` shows for what."
+      description: "It waits for a healthy cluster or for a person. `journalctl -t quorate` shows for what."
       runbook_url: file:///usr/share/doc/quorate/MONITORING.md#alerts
   - alert: ClusterNotHealthy
     expr: quorate_cluster_healthy == 0
@@ -402,7 +402,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "The service does not answer"
-      description: "No certificate is renewed meanwhile. `systemctl status quorate-serve` shows why."
+      description: "No certificate is renewed meanwhile. `journalctl -t quorate` shows why."
       runbook_url: file:///usr/share/doc/quorate/MONITORING.md#alerts
   - alert: AuthorityExpiresSoon
     expr: quorate_authority_expiry_timestamp_seconds - time() < 90 * 86400

@@ -17,6 +17,7 @@ use super::repair::RejoinArgs;
 use super::replace::ReplaceArgs;
 use super::updates::UpdatesArgs;
 use super::{CliError, Exit, SiteArgs};
+use crate::context::Contexts;
 use crate::site::TokenTerms;
 use crate::spec::{self, Role};
 use crate::store::Approval;
@@ -119,10 +120,18 @@ impl TokenArgs {
             ),
         };
         let minutes = ttl.as_secs() / 60;
+        let ports = site
+            .context
+            .as_ref()
+            .and_then(|context| Contexts::of_user().ok()?.ports().ok()?.remove(&context.name));
+        let (serve, port) = match ports {
+            Some(ports) => ("keep the context's service running", ports.enrolment),
+            None => ("run `quorate serve`", ENROL_PORT),
+        };
         let hint = format!(
             "{replaces}the token is valid for one enrolment of {name}, for {minutes} min\n\
-             next: run `quorate serve` here and, as root on {name}, with the token on standard input:\n\
-             \x20 quorate-agent enrol --coordinator THIS-MACHINE:{ENROL_PORT} --token-file -\n\
+             next: {serve} here and, as root on {name}, with the token on standard input:\n\
+             \x20 quorate-agent enrol --coordinator THIS-MACHINE:{port} --token-file -\n\
              {approval}"
         );
         Ok((token.text, hint))

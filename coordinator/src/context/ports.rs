@@ -5,7 +5,7 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
-use quorate_proto::stored;
+use quorate_proto::{ENROL_PORT, stored};
 use serde::{Deserialize, Serialize};
 
 use super::file::{self, failed};
@@ -13,8 +13,9 @@ use super::{ContextError, Contexts};
 use crate::site::replace_private;
 
 const NAME: &str = "ports.json";
-/// Above the default ports, which stay free for `quorate serve` and the system's service.
-const FIRST: u16 = 7450;
+/// Those of the system's service, and of the samples for cloud-init and Prometheus.
+const USUAL: [u16; 2] = [ENROL_PORT, 7446];
+const FURTHER: u16 = 7450;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Ports {
@@ -35,7 +36,7 @@ impl Contexts {
         Ok(read(&folders.config.join(NAME))?.contexts)
     }
 
-    /// Returns the ports of a context. At first, these are the lowest two that nothing else has.
+    /// Returns the ports of a context. At first, these are the first pair that nothing else has.
     pub(crate) fn assign_ports(
         &self,
         name: &str,
@@ -52,8 +53,11 @@ impl Contexts {
         let taken = Vec::from_iter(
             document.contexts.values().flat_map(|ports| [ports.enrolment, ports.metrics]),
         );
-        let mut free = (FIRST..u16::MAX).filter(|port| !taken.contains(port) && is_free(*port));
-        let Some((enrolment, metrics)) = free.next().zip(free.next()) else {
+        let further = (FURTHER..u16::MAX).step_by(2).map(|port| [port, port + 1]);
+        let mut pairs = std::iter::once(USUAL).chain(further);
+        let free =
+            pairs.find(|pair| pair.iter().all(|port| !taken.contains(port) && is_free(*port)));
+        let Some([enrolment, metrics]) = free else {
             return Err(failed("find free ports for", &path)(ErrorKind::AddrInUse.into()));
         };
         let ports = Ports { enrolment, metrics };

@@ -138,8 +138,9 @@ fn each_context_keeps_ports_of_its_own() {
     let (home, contexts) = two();
     let recorded = include_str!("../../../tests/compat/contexts-1/ports.json");
     fs::write(home.path().join("config/ports.json"), recorded).unwrap();
-    let staging = contexts.assign_ports("staging", |port| port != 7452).unwrap();
-    assert_eq!(staging, Ports { enrolment: 7453, metrics: 7454 });
+    let staging = contexts.assign_ports("staging", |port| port != 7446).unwrap();
+    assert_eq!(staging, Ports { enrolment: 7452, metrics: 7453 });
+    assert_eq!(contexts.assign_ports("third", |_| true).unwrap().enrolment, 7444);
     assert_eq!(contexts.assign_ports("staging", |_| false).unwrap(), staging);
     assert_eq!(contexts.ports().unwrap()["prod"], Ports { enrolment: 7450, metrics: 7451 });
 }
