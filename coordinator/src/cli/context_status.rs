@@ -6,19 +6,22 @@ use serde_json::json;
 use super::args::OutputArgs;
 use super::{CliError, Exit};
 use crate::context::{Context, Contexts, Ports};
-use crate::health::{Health, State};
+use crate::health::Health;
 use crate::run::driver::{last_survey, now_ms};
 use crate::service::Ledger;
 use crate::spec::{self, Variant};
 use crate::ui::context_text::{self, ClusterLine, ContextStatus, ServiceLine};
 use crate::workflow::{Paths, Session};
 
+/// As in the alert ServiceStalled.
+const STALLED_S: i64 = 3 * 3_600;
+
 /// Show the health of each context's cluster, and when its service has last checked it
 ///
 /// Like `quorate status`, it reads the facts of nodes. `quorate doctor` examines more.
 #[derive(Debug, clap::Args)]
 pub(super) struct StatusOfAllArgs {
-    /// Exit with 1 unless all clusters are healthy
+    /// Exit with 1 unless all clusters are healthy, and no service has failed or stopped
     #[arg(long)]
     strict: bool,
     #[command(flatten)]
@@ -34,8 +37,7 @@ impl StatusOfAllArgs {
         self.format
             .output
             .print_result(&json!({ "contexts": all }), || context_text::status(&all, now_ms()));
-        let is_healthy =
-            !all.is_empty() && all.iter().all(|status| status.state() == State::Healthy);
+        let is_healthy = !all.is_empty() && all.iter().all(ContextStatus::is_in_order);
         Ok(if self.strict && !is_healthy { Exit::Failed } else { Exit::Success })
     }
 }
@@ -70,10 +72,29 @@ async fn complete(status: &mut ContextStatus, context: &Context) -> Result<(), C
         reachable: observed.all_facts().count(),
     });
     let ledger = Ledger::read(state, &spec.name)?;
-    let failed = ledger.duties.iter().filter_map(|(duty, due)| {
-        due.failure.as_ref().map(|why| format!("duty {duty} has failed: {why}"))
-    });
-    let service = ServiceLine { checked_s: ledger.checked_s, failures: failed.collect() };
+    let now_s = i64::try_from(now_ms() / 1_000).unwrap_or(i64::MAX);
+    let service = ServiceLine { checked_s: ledger.checked_s, failures: failures(&ledger, now_s) };
     status.service = (service.checked_s > 0).then_some(service);
     Ok(())
+}
+
+fn failures(ledger: &Ledger, now_s: i64) -> Vec<String> {
+    if now_s - ledger.checked_s > STALLED_S {
+        return vec!["its service has stopped or stalled".to_owned()];
+    }
+    let failures = ledger.duties.iter().filter_map(|(duty, due)| match &due.failure {
+        Some(why) => Some(format!("duty {duty} has failed: {why}")),
+        None => ledger.is_overdue(*duty, now_s).then(|| format!("duty {duty} is overdue")),
+    });
+    failures.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stopped_service_is_a_failure() {
+        assert_eq!([600, 86_400].map(|now_s| failures(&Ledger::default(), now_s).len()), [0, 1]);
+    }
 }

@@ -40,7 +40,11 @@ pub(crate) struct ServiceLine {
 }
 
 impl ContextStatus {
-    pub(crate) fn state(&self) -> State {
+    pub(crate) fn is_in_order(&self) -> bool {
+        self.state() == State::Healthy && self.remarks().next().is_none()
+    }
+
+    fn state(&self) -> State {
         self.cluster.as_ref().map_or(State::Unknown, |cluster| cluster.health.state)
     }
 
