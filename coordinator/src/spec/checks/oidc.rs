@@ -76,7 +76,7 @@ pub(in crate::spec) fn expand(spec: &mut file::Spec, report: &mut Report) {
     let conflicts = |flag: &str| flag == FLAG || flag.starts_with("oidc-");
     for (flag, _) in flags.iter().filter(|(flag, _)| conflicts(flag)) {
         let message = format!("API servers accept either {flag} or spec.oidc");
-        report.error(&format!("{EXTRA_ARGS}.apiServer.{flag}"), message, "remove one of them");
+        report.error(&format!("{EXTRA_ARGS}.apiServer.{flag}"), message, "remove one of them; spec.oidc has other default prefixes: see docs/tasks/logins.md#move-from-flags");
     }
     flags.retain(|flag, _| !conflicts(flag));
     flags.set(FLAG, &format!("{}/{FILE}", ApiServerFiles::MOUNT));
@@ -130,6 +130,7 @@ impl Oidc {
             report.error("spec.oidc.issuer", message, hint);
         }
         self.check_names(report);
+        self.check_claims(report);
         let authority_pem = self.ca_file.as_ref().and_then(|file| {
             let hint = "write the path of a certificate in PEM, relative to this file";
             report.parsed("spec.oidc.caFile", authority(&locate(folder, file)), hint)
@@ -137,7 +138,7 @@ impl Oidc {
         // Without its scope, a standard claim is in no token (OpenID Connect Core, 5.4).
         let of_claim = match self.username_claim.as_deref() {
             Some("email") => Some("email"),
-            Some("name" | "nickname" | "preferred_username") => Some("profile"),
+            Some("name" | "nickname" | "preferred_username" | "oid" | "upn") => Some("profile"),
             _ => None,
         };
         let scopes = self.scopes.iter().flat_map(|item| item.split_whitespace()).chain(of_claim);
@@ -174,6 +175,27 @@ impl Oidc {
         }
     }
 
+    /// API servers accept these settings, and then reject or misread each token.
+    fn check_claims(&self, report: &mut Report) {
+        for (claim, value) in &self.required_claims {
+            let is_list = ["amr", "groups", "roles"].contains(&claim.as_str())
+                || self.groups_claim.as_ref() == Some(claim);
+            if is_list || value.parse::<bool>().is_ok() {
+                let message = format!("if {claim} is a list or a boolean, no token matches");
+                report.warn(
+                    "spec.oidc.requiredClaims",
+                    message,
+                    "remove it, and grant access by RBAC",
+                );
+            }
+        }
+        let nested = self.groups_claim.as_deref().and_then(|claim| claim.split_once('.'));
+        if let Some(("realm_access" | "resource_access", _)) = nested {
+            let hint = "add a mapper in Keycloak that writes the roles into a claim without a dot";
+            report.warn("spec.oidc.groupsClaim", "API servers read no nested claim", hint);
+        }
+    }
+
     fn mappings(&self, report: &mut Report) -> Value {
         let claim = report.or("spec.oidc.usernameClaim", self.username_claim.as_deref(), "sub");
         let username =
@@ -196,7 +218,7 @@ impl Oidc {
 
 fn mapping(claim: &str, path: &str, prefix: Option<&str>, report: &mut Report) -> Value {
     let prefix = report.or(path, prefix, PREFIX);
-    if prefix == "-" {
+    if prefix == "-" && path.ends_with("usernamePrefix") {
         report.error(path, "only the API server's flag takes \"-\" for no prefix", "write ''");
     } else if claim != "email" && (prefix.is_empty() || prefix.starts_with("system:")) {
         let message =

@@ -167,6 +167,8 @@ fn cause_in(line: &str) -> Option<&'static str> {
         Some("put a value with brackets in quotes, as in name: \"cp-[1-3]\"")
     } else if line.contains(['“', '”', '‘', '’', '\u{a0}']) {
         Some("replace the typographic quotes or no-break spaces in this line with plain ones")
+    } else if line.split_once(": ").is_some_and(|(_, value)| value.trim_end().ends_with(':')) {
+        Some("put a value that ends with a colon in quotes")
     } else {
         None
     }

@@ -65,3 +65,15 @@ fn setting_that_stops_an_api_server_is_an_error() {
     ];
     assert_snapshot!(messages(Severity::Error, &cases));
 }
+
+#[test]
+fn claim_that_cannot_work_has_a_warning() {
+    for fields in [
+        "requiredClaims: {email_verified: true}",
+        "requiredClaims: {groups: a}",
+        "groupsClaim: realm_access.roles",
+        "groupsClaim: groups, groupsPrefix: ''",
+    ] {
+        assert_eq!(only_problem(&with_oidc(fields)).severity, Severity::Warning, "{fields}");
+    }
+}
