@@ -106,7 +106,7 @@ impl Monitor {
                 // After a boot, the node may not have its address yet. A taken port is not retried,
                 // because its owner would lose it at its next restart.
                 Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable => {
-                    self.host.pause(ADDRESS_INTERVAL).await
+                    self.host.pause(ADDRESS_INTERVAL).await;
                 }
                 bound => break bound.map_err(|error| MetricsError::Listen(address, error))?,
             }
