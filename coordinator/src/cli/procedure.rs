@@ -48,7 +48,7 @@ pub(super) async fn assess(
     procedure: &Procedure,
 ) -> Result<(Plan, Option<Diagnostic>), CliError> {
     let terminal = Terminal::new(&args.output);
-    let assessed = session.assess_for(procedure, Some(&terminal)).await;
+    let assessed = session.assess_for(procedure, Some(&terminal), None).await;
     let Assessment { observed, plan } = assessed.map_err(|error| terminal.explained(&error))?;
     if *procedure != Procedure::BringUp {
         return Ok((plan, None));

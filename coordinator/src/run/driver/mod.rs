@@ -23,7 +23,7 @@ use std::time::Duration;
 
 pub use lock::{LockError, LockHolder, RunLock};
 pub use observe::{assess, check, now_ms, survey};
-pub(crate) use observe::{assess_as_data, assess_surveyed, last_survey};
+pub(crate) use observe::{assess_as_data, last_survey};
 pub use past::past_runs;
 use quorate_proto::goal::NodeFiles;
 use quorate_proto::{Diagnostic, OperationId, RunId, Secret, Term};

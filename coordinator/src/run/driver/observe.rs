@@ -127,15 +127,24 @@ pub async fn assess(
     spec: &ClusterSpec,
     procedure: &Procedure,
 ) -> Result<Assessment, Vec<String>> {
-    assess_as_data(fleet, spec, procedure).await.map_err(|blocked| blocked.reasons())
+    assess_as_data(fleet, spec, procedure, None).await.map_err(|blocked| blocked.reasons())
 }
 
 /// Does the same, and returns the reasons as a value.
+///
+/// `recent` has facts that were just read. If they block the plan, newer ones have to confirm that.
 pub(crate) async fn assess_as_data(
     fleet: &Arc<dyn Fleet>,
     spec: &ClusterSpec,
     procedure: &Procedure,
+    recent: Option<&Survey>,
 ) -> Result<Assessment, Blocked> {
+    if let Some(recent) = recent {
+        let checks = Box::pin(check(fleet, spec, procedure, recent.clone())).await;
+        if let Ok(assessment) = checks.and_then(|checks| checks.assess(procedure)) {
+            return Ok(assessment);
+        }
+    }
     let once = async || {
         let (survey, unchanged) = if *procedure == Procedure::BringUp && spec.nodes.len() > LARGE {
             survey_with_checks(fleet, spec).await
@@ -150,17 +159,6 @@ pub(crate) async fn assess_as_data(
         assessed = once().await;
     }
     assessed
-}
-
-/// Plans with facts that were just read. Returns `None` if that is blocked, which newer facts have to
-/// confirm.
-pub(crate) async fn assess_surveyed(
-    fleet: &Arc<dyn Fleet>,
-    spec: &ClusterSpec,
-    procedure: &Procedure,
-    survey: &Survey,
-) -> Option<Assessment> {
-    check(fleet, spec, procedure, survey.clone()).await.ok()?.assess(procedure).ok()
 }
 
 /// Checks every goal of a procedure on all reachable nodes.

@@ -288,10 +288,11 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
         let assessed = self.caller.unless_interrupted(async {
             // Together, so that silent nodes cost one timeout.
             let trust = session.update_trust(self.caller.observer);
-            let assessed = session.assess_for(procedure, Some(self.caller.observer));
+            let assessed = session.assess_for(procedure, Some(self.caller.observer), None);
             let (updated, assessed) = tokio::join!(trust, assessed);
             if updated? {
-                return Box::pin(session.assess_for(procedure, Some(self.caller.observer))).await;
+                return Box::pin(session.assess_for(procedure, Some(self.caller.observer), None))
+                    .await;
             }
             assessed
         });

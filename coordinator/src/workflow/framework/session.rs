@@ -246,14 +246,15 @@ impl Session {
 
     /// Checks all nodes without a claim, and plans the pending steps of a procedure.
     pub async fn assess(&self, procedure: &Procedure) -> Result<Assessment, WorkflowError> {
-        self.assess_for(procedure, None).await
+        self.assess_for(procedure, None, None).await
     }
 
-    /// Does the same, and tells an observer why the plan is blocked.
+    /// Does the same, and tells an observer why the plan is blocked. `recent` saves a survey.
     pub(crate) async fn assess_for(
         &self,
         procedure: &Procedure,
         observer: Option<&dyn Observer>,
+        recent: Option<&Survey>,
     ) -> Result<Assessment, WorkflowError> {
         let Self { loaded, fleet, .. } = self;
         // Without the store of the site it is unknown how nodes were enrolled.
@@ -266,7 +267,7 @@ impl Session {
             procedure.applies_specification() || matches!(procedure.plain(), Procedure::Upgrade(_));
         let shared = async { if uses_file { self.shared(None).await } else { Shared::default() } };
         let (assessed, shared) =
-            tokio::join!(assess_as_data(fleet, &loaded.spec, procedure), Box::pin(shared));
+            tokio::join!(assess_as_data(fleet, &loaded.spec, procedure, recent), Box::pin(shared));
         let undone =
             shared.applied.iter().flat_map(|it| it.undone_by(loaded, &self.author().operator));
         let of_record = Vec::from_iter(undone.chain(shared.warning.clone()));

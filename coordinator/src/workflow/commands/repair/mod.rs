@@ -30,10 +30,10 @@ use self::patience::Patience;
 use self::rejoin::{Options, Progress, Rebuild, await_not_ready, rebuild};
 use self::treatment::{Treatment, changes};
 use crate::doctor::prescription::{Prescription, RepairReport, Replaced};
-use crate::plan::Observed;
+use crate::plan::{Observed, Plan};
 use crate::procedure::{Procedure, RepairWork};
 use crate::run::Outcome;
-use crate::run::driver::{Survey, assess_surveyed, watch_as_observed};
+use crate::run::driver::{Survey, watch_as_observed};
 use crate::workflow::install::InstallRequest;
 use crate::workflow::storage::unprobed;
 use crate::workflow::{Flow, Notice, Observer, Problem, Session, Workflow, WorkflowError};
@@ -329,12 +329,14 @@ impl RepairRequest {
         attendant: &dyn Attendant,
         has_acted: bool,
     ) -> Result<Outcome, WorkflowError> {
-        let session @ Session { fleet, loaded, .. } = &baseline.session;
-        let checked = Box::pin(assess_surveyed(fleet, &loaded.spec, &self.checks(), survey)).await;
-        let observed = if let Some(complete) = checked.filter(|found| found.plan.is_complete()) {
-            complete.observed
+        let session = &baseline.session;
+        let checked = Box::pin(session.assess_for(&self.checks(), None, Some(survey))).await?;
+        let observed = if checked.plan.is_complete() {
+            checked.observed
         } else {
-            let outcome = Box::pin(self.await_checks(baseline, flow, attendant, has_acted)).await?;
+            let outcome =
+                Box::pin(self.await_checks(baseline, checked.plan, flow, attendant, has_acted))
+                    .await?;
             if outcome != Outcome::Satisfied {
                 return Ok(outcome);
             }
@@ -356,12 +358,12 @@ impl RepairRequest {
     async fn await_checks(
         &self,
         baseline: &Baseline,
+        plan: Plan,
         flow: &mut Flow<'_, Progress>,
         attendant: &dyn Attendant,
         has_acted: bool,
     ) -> Result<Outcome, WorkflowError> {
         let checks = self.checks();
-        let plan = baseline.session.assess(&checks).await?.plan;
         if !has_acted && changes(&plan) {
             let report =
                 RepairReport { remedies: vec![Prescription::of_dns()], ..Default::default() };
@@ -374,9 +376,6 @@ impl RepairRequest {
             {
                 return Ok(flow.interrupted());
             }
-        }
-        if plan.is_complete() {
-            return Ok(Outcome::Satisfied);
         }
         flow.run_in(&baseline.session, checks).await
     }

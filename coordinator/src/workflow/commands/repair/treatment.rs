@@ -12,7 +12,7 @@ use crate::doctor::Case;
 use crate::doctor::prescription::Referral;
 use crate::plan::{Blocked, Observed, PendingStep, Plan};
 use crate::procedure::{BackUp, Defrag, Procedure, Renewal, RepairWork};
-use crate::run::driver::{Assessment, Survey, assess_as_data, assess_surveyed};
+use crate::run::driver::{Assessment, Survey, assess_as_data};
 use crate::workflow::Session;
 
 /// A remedy with what it would change.
@@ -109,15 +109,9 @@ async fn try_out(
         return Err(Referral::of(case, lacking.to_string(), Some(hint)));
     }
     // The run reads the facts again. A rebuild also depends on those from before its first run.
-    let surveyed = if matches!(treatment.choice.means, Means::Rebuild(..)) {
-        None
-    } else {
-        Box::pin(assess_surveyed(&session.fleet, situation.spec, &procedure, survey)).await
-    };
-    let assessed = match surveyed {
-        Some(assessment) => Ok(assessment),
-        None => Box::pin(assess_as_data(&session.fleet, situation.spec, &procedure)).await,
-    };
+    let recent = (!matches!(treatment.choice.means, Means::Rebuild(..))).then_some(survey);
+    let assessed =
+        Box::pin(assess_as_data(&session.fleet, situation.spec, &procedure, recent)).await;
     let Assessment { plan, observed } =
         assessed.map_err(|why| blocked(case, treatment.choice.remedy, &why))?;
     match &treatment.choice.means {
