@@ -111,8 +111,11 @@ impl Capability {
         Self::new("traffic", "0.4.0", "a control plane that takes the traffic of Services");
     /// Serves its metrics at the address of cluster.yaml.
     pub const METRICS_ADDRESS: Self = Self::new("metrics-address", "0.4.0", "spec.metrics");
+    /// Also derives the encryption keys of a cluster whose keys were rotated.
+    pub const KEY_ROTATION: Self = Self::new("key-rotation", "0.4.0", "the rotation of keys");
 
     const ALL: &[Self] = &[
+        Self::KEY_ROTATION,
         Self::METRICS_ADDRESS,
         Self::TRAFFIC,
         Self::LAYOUT,
@@ -179,6 +182,16 @@ impl Capability {
 
     fn of_kind(kind: Kind) -> Option<Self> {
         const ADDED: &[(Capability, &[Kind])] = &[
+            (
+                Capability::KEY_ROTATION,
+                &[
+                    Kind::NextKeys,
+                    Kind::NextKeysSealed,
+                    Kind::KeysChanged,
+                    Kind::TokensRenewed,
+                    Kind::RetiredAuthoritiesRemoved,
+                ],
+            ),
             (Capability::OWN_CHECK, &[Kind::Unchanged]),
             (Capability::WAVES, &[Kind::WaveSize]),
             (Capability::DOWNLOADS, &[Kind::PackagesDownloaded]),

@@ -15,6 +15,7 @@ use crate::digest::Sha256;
 use crate::etcd_data::EtcdData;
 use crate::etcd_database::EtcdDatabase;
 use crate::goal::{Addition, TransferFacts};
+use crate::goal::{KeyFacts, KeyProgress};
 use crate::goal_id::GoalId;
 use crate::id::{NodeName, OperationId, Term};
 use crate::inquiry::UpdateBacklog;
@@ -182,9 +183,17 @@ pub struct KubernetesFacts {
     /// `None` if the node has kubeadm's layout or has not joined, or the agent is older than 0.4.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub other_layout: Option<OtherLayout>,
+    /// `None` if the keys of the cluster were never rotated.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keys: Option<KeyFacts>,
 }
 
 impl KubernetesFacts {
+    /// Returns the rotation of keys that is under way on the node.
+    pub fn key_rotation(&self) -> Option<&KeyProgress> {
+        self.keys.as_ref()?.rotation.as_ref()
+    }
+
     /// Returns whether the node has something that quorate has to undo if it is not specified.
     pub fn has(&self, addition: Addition) -> bool {
         self.additions.iter().any(|name| name == addition.as_str())

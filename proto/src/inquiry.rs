@@ -44,6 +44,8 @@ pub enum Inquiry {
     AppliedFiles,
     /// Whether a pod of this image starts on each of these nodes in time. The pods are deleted again.
     Probe { nodes: Vec<NodeName>, image: String, timeout_s: u16 },
+    /// What depends on the service account key, and does not follow its rotation by itself.
+    TokenUsers,
 }
 
 impl Inquiry {
@@ -106,6 +108,10 @@ pub enum Item {
     /// One item, unless the node has no complete `quorate apply` on record.
     AppliedFiles(Vec<NodeFile>),
     Probed(NodeName, ProbeResult),
+    /// A Secret with a service account token that never expires, as `NAMESPACE/NAME`.
+    LegacyToken(String),
+    /// A sign that a system outside the API servers verifies tokens.
+    Verifier(String),
 }
 
 /// A file, or a setting of an object, that a goal would replace.

@@ -21,7 +21,7 @@ mod temporary_etcd;
 
 use quorate_proto::goal::BackupPlan;
 use quorate_proto::{
-    Backup, BackupRecord, Occasion, Redactor, RestoreStage, SavedEtcd, Sha256, in_one_line,
+    Backup, BackupRecord, Occasion, Redactor, RestoreStage, SavedEtcd, in_one_line,
 };
 use serde::de::DeserializeOwned;
 
@@ -32,7 +32,7 @@ use crate::etcd_data;
 use crate::host::{Command, Host, HostError, Result, stored};
 use crate::kubeadm::external_etcd;
 use crate::kubeadm::{
-    ETCD_CA, ETCD_CA_KEY, ETCD_CONFIG, KUBELET_CONFIG, KUBELET_FLAGS, etcd_folder, manifest,
+    ETCD_CA_KEY, ETCD_CONFIG, KUBELET_CONFIG, KUBELET_FLAGS, etcd_folder, etcd_origin, manifest,
 };
 
 /// The plan, which `quorate apply` writes.
@@ -79,6 +79,14 @@ pub(crate) async fn outdate(host: &dyn Host) -> Result<()> {
     // One that cannot be read already counts as a failed backup, and must not stop a restore.
     let Ok(Some(record)) = record(host).await else { return Ok(()) };
     set_record(host, &BackupRecord { at_s: None, ..record }).await
+}
+
+/// Records that the backups lack the node's new keys, so that the next plan has another one.
+pub(crate) async fn require_another(host: &dyn Host) -> Result<()> {
+    if host.read(SETTINGS).await?.is_some() {
+        host.write(REQUESTED, b"", 0o600).await?;
+    }
+    outdate(host).await
 }
 
 /// Makes a backup, and records the result.
@@ -201,7 +209,7 @@ async fn back_up(host: &dyn Host, plan: &BackupPlan, repository: &Repository<'_>
     let request = host.text(REQUESTED).await?;
     let before = Occasion::ALL.into_iter().find(|it| Some(it.to_string()) == request);
     let is_wanted = has_authority || request.is_some();
-    let cluster = host.read(ETCD_CA).await?.map(|authority| Sha256::of(&authority));
+    let cluster = etcd_origin::read(host).await?;
     if plan.backups.is_shared() && !is_wanted {
         let is_other = |backup: &Backup| {
             let age_s = now_s - backup.at_s;

@@ -175,8 +175,12 @@ impl<'a> Repository<'a> {
         let snapshots = self.snapshots().await?;
         let newest = snapshots.iter().rfind(has_it).and_then(|it| it.get("id")?.as_str());
         let Some(id) = newest else { return Ok(()) };
-        let args = ["restore", "--include", ETCD_CA_KEY, "--target", target, "--", id];
-        self.run(&args).await.map(drop)
+        self.restore_path(id, ETCD_CA_KEY, target).await
+    }
+
+    /// Restores one file or directory of a snapshot below a directory.
+    pub(super) async fn restore_path(&self, id: &str, path: &str, target: &str) -> Result<()> {
+        self.run(&["restore", "--include", path, "--target", target, "--", id]).await.map(drop)
     }
 
     /// Tags a snapshot with the contents of the backup. That changes its ID.

@@ -5,11 +5,9 @@ use quorate_proto::{Backup, Version};
 
 use super::RESTORED;
 use crate::host::{Host, HostError, Result};
-use crate::kubeadm::ETCD_CA;
+use crate::kubeadm::keyring::{Keyring, SA_KEY};
 use crate::kubeadm::manifest::{self, StaticPod};
-
-/// Files that differ between clusters, and stay when the authority of Kubernetes is replaced.
-const IDENTITY: [&str; 2] = ["/etc/kubernetes/pki/sa.pub", ETCD_CA];
+use crate::kubeadm::{ETCD_CA, etcd_origin};
 
 /// Checks a backup whose files have been read. `etcd` is the version that will restore its data.
 pub(super) async fn check(
@@ -19,14 +17,10 @@ pub(super) async fn check(
     etcd: Version,
 ) -> Result<()> {
     let refused = |why: String| Err(HostError::Refused(format!("backup {} {why}", backup.id)));
-    for path in IDENTITY {
-        let (own, saved) = (host.read(path).await?, host.read(&format!("{RESTORED}{path}")).await?);
-        if own.zip(saved).is_some_and(|(own, saved)| own != saved) {
-            return refused(format!(
-                "is of another cluster with the same name, as its {path} differs; choose another \
-                 one with --snapshot, or restore it on new machines"
-            ));
-        }
+    if let Some(why) = other_keys(host).await? {
+        return refused(format!(
+            "{why}; choose another one with --snapshot, or restore it on new machines"
+        ));
     }
     if let Some(version) = backup.kubernetes.filter(|it| !plan.kubernetes.reads_data_of(*it)) {
         return refused(format!(
@@ -52,6 +46,27 @@ pub(super) async fn check(
         )),
         None => Ok(()),
     }
+}
+
+/// Returns why the node's keys are neither those of the backup nor their successors. A restore keeps
+/// them, so it brings no retired key back.
+async fn other_keys(host: &dyn Host) -> Result<Option<String>> {
+    let foreign =
+        |path| Some(format!("is of another cluster with the same name, as its {path} differs"));
+    let saved =
+        host.read(&format!("{RESTORED}{ETCD_CA}")).await?.map(|file| etcd_origin::of(&file));
+    if etcd_origin::read(host).await?.zip(saved).is_some_and(|(own, saved)| own != saved) {
+        return Ok(foreign(ETCD_CA));
+    }
+    let own = Keyring::read(host).await?.seeds;
+    let saved = Keyring::below(host, RESTORED).await?.seeds;
+    Ok(if own.is_empty() || own.starts_with(&saved) {
+        None
+    } else if own.first() == saved.first() {
+        Some("is from after a rotation of keys that this node has missed".to_owned())
+    } else {
+        foreign(SA_KEY)
+    })
 }
 
 #[cfg(test)]

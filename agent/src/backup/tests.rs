@@ -1,12 +1,13 @@
 //! Backups on a fake machine with a repository.
 
 use quorate_proto::goal::{Backups, RestorePlan};
-use quorate_proto::{EtcdMember, Restore, RestoreSource};
+use quorate_proto::{EtcdMember, Restore, RestoreSource, Sha256};
 
 use super::*;
 use crate::host::fake::FakeHost;
 use crate::host::fake::etcd::Database;
 use crate::host::fake::restic::Snapshot;
+use crate::kubeadm::ETCD_CA;
 
 fn plan(repository: &str) -> BackupPlan {
     BackupPlan {

@@ -4,14 +4,14 @@ use quorate_proto::{ClusterIdentity, Contradiction, Sha256};
 use serde::{Deserialize, Serialize};
 
 use crate::host::{Host, Result, stored};
-use crate::kubeadm::ETCD_CA;
+pub(super) use crate::kubeadm::etcd_origin::read as authority;
 
 pub(crate) const PATH: &str = "/var/lib/quorate-executor/etcd-identity.json";
 
 /// The content of the file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Record {
-    /// The digest of etcd's CA certificate. After `kubeadm reset` the record no longer applies.
+    /// The digest of etcd's first CA certificate. After `kubeadm reset` the record no longer applies.
     pub(crate) authority: Sha256,
     /// The key that only this node writes. Its last write has the revision of the identity.
     pub(crate) key: String,
@@ -32,8 +32,4 @@ pub(crate) async fn read(host: &dyn Host) -> Result<Option<Record>> {
 
 pub(super) async fn write(host: &dyn Host, record: &Record) -> Result<()> {
     stored::write(host, PATH, record).await
-}
-
-pub(super) async fn authority(host: &dyn Host) -> Result<Option<Sha256>> {
-    Ok(host.read(ETCD_CA).await?.map(|certificate| Sha256::of(&certificate)))
 }

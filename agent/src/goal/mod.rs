@@ -12,6 +12,7 @@ mod hopeless;
 mod host;
 mod immutable;
 mod inquiry;
+mod keys;
 mod kubeadm;
 mod merge;
 mod objects;

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use quorate_proto::{CaFacts, Sha256};
 use rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use rustls::pki_types::pem::PemObject as _;
@@ -112,8 +114,20 @@ pub fn created_s(pem: &str) -> Option<i64> {
     Some(parsed(&pem).ok()?.validity().not_before.timestamp())
 }
 
-fn spki(pem: &str) -> Result<Sha256, NotACertificate> {
-    Ok(Sha256::of(parsed(&first(pem.as_bytes())?)?.public_key().raw))
+/// Returns a PEM block.
+pub(crate) fn pem(label: &str, content: &[u8]) -> String {
+    let lines = Vec::from_iter(content.chunks(48).map(|line| STANDARD.encode(line)));
+    format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", lines.join("\n"))
+}
+
+/// Returns the public key of a certificate as DER.
+pub(crate) fn public_key(pem: &str) -> Result<Vec<u8>, NotACertificate> {
+    Ok(parsed(&first(pem.as_bytes())?)?.public_key().raw.to_vec())
+}
+
+/// Returns the digest of a certificate's public key.
+pub(crate) fn spki(pem: &str) -> Result<Sha256, NotACertificate> {
+    Ok(Sha256::of(&public_key(pem)?))
 }
 
 /// Returns the problem of a certificate that `ca` must have signed; `None` if it is valid.

@@ -17,6 +17,7 @@ use serde_json::Value;
 use crate::host::systemd::ServiceState;
 use crate::host::{Command, Host, Result, within};
 use crate::kubeadm::external_etcd;
+use crate::kubeadm::keyring::Keyring;
 use crate::kubeadm::kubeconfig::Kubeconfig;
 use crate::kubeadm::{
     ADMIN_CONF, CA_KEY, CONTROLLER_MANAGER_CONF, ETCD_CA, ETCD_CA_KEY, ETCD_CLIENT, ETCD_CONFIG,
@@ -74,6 +75,7 @@ pub async fn kubernetes(host: &dyn Host) -> Result<KubernetesFacts> {
         updates: super::updates::backlog(host).await,
         has_firewall: firewall::is_in_use(host).await.ok(),
         transfer: transfer::facts(host).await?,
+        keys: Keyring::read(host).await?.facts(),
         other_layout: super::layout::of(host).await?,
         ..KubernetesFacts::default()
     };

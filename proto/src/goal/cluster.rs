@@ -63,6 +63,8 @@ pub enum ClusterGoal {
     GatesOpen(Gates),
     /// The cluster records on how many workers at a time kube-proxy and the network plugin restart.
     WaveSize(usize),
+    /// Aggregated API servers trust no CA that a rotation has retired.
+    RetiredAuthoritiesRemoved,
 }
 
 /// Nodes can join with the join material of the operation.

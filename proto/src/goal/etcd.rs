@@ -233,10 +233,16 @@ impl Goal {
         if let Self::Kubeadm(KubeadmGoal::NextAuthority, node) = self {
             return node.cluster.ca_rotation.as_ref().map(|rotation| &rotation.holder);
         }
-        if let Self::Host(HostGoal::AuthoritiesSealed(it) | HostGoal::AuthoritiesReceived(it)) =
-            self
+        if let Self::Host(
+            HostGoal::AuthoritiesSealed(it)
+            | HostGoal::AuthoritiesReceived(it)
+            | HostGoal::NextKeysSealed(it),
+        ) = self
         {
             return Some(&it.peer);
+        }
+        if let Self::Host(HostGoal::NextKeys(goal)) = self {
+            return goal.id.as_ref().map(|_| &goal.transfer.peer);
         }
         let Self::Etcd(goal) = self else { return None };
         if let EtcdGoal::EtcdCertificateIssued(signing) = goal {
@@ -258,10 +264,14 @@ impl Goal {
             rotation.sealed_key = sealed.unwrap_or_default();
         }
         let of_peer = facts.kubernetes.transfer.as_ref();
-        if let Self::Host(HostGoal::AuthoritiesSealed(goal)) = self {
+        if let Self::Host(HostGoal::AuthoritiesSealed(goal) | HostGoal::NextKeysSealed(goal)) = self
+        {
             goal.of_peer = of_peer.and_then(|it| it.request.clone());
         } else if let Self::Host(HostGoal::AuthoritiesReceived(goal)) = self {
             goal.of_peer = of_peer.and_then(|it| it.sealed.get(&goal.on.node).cloned());
+        } else if let Self::Host(HostGoal::NextKeys(goal)) = self {
+            let sealed = of_peer.and_then(|peer| peer.sealed.get(&goal.transfer.on.node));
+            goal.transfer.of_peer = sealed.cloned();
         }
         let (pki, Self::Etcd(goal)) = (&facts.kubernetes.etcd_pki, self) else { return };
         if let EtcdGoal::EtcdCertificateIssued(signing) = goal {

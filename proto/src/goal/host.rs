@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::custom::EtcdFolder;
 use super::files::{NodeFiles, TimeServers};
+use super::keys::{KeyChange, NextKeys};
 use super::kubeadm::KubeNode;
 use super::repair::{Mending, Vacating};
 use super::transfer::Transfer;
@@ -66,6 +67,13 @@ pub enum HostGoal {
     /// The goals that the node checks for drift have this digest, and are satisfied. It stands for
     /// them in a check, and is never a step.
     Unchanged(Sha256),
+    /// A control plane or an external etcd member has the keys of a rotation.
+    NextKeys(Box<NextKeys>),
+    /// They are encrypted for a node that has requested them.
+    NextKeysSealed(Box<Transfer>),
+    KeysChanged(Box<KeyChange>),
+    /// The service account tokens on the node are signed by the key with this digest.
+    TokensRenewed(Sha256),
 }
 
 /// A control plane has these static pods beside those of kubeadm, and no other that quorate wrote.

@@ -10,6 +10,7 @@ mod etcd;
 mod files;
 mod gates;
 mod host;
+mod keys;
 mod kubeadm;
 mod repair;
 mod runtime;
@@ -46,6 +47,7 @@ pub use host::{
     Hardening, Hook, HookPoint, HostGoal, Hosts, Injection, Inspection, KernelModules, Package,
     PackageSource, Packages, Proxy, Reboot, Reset, RpmRepository, Service, Sysctls, Upstream,
 };
+pub use keys::{KeyChange, KeyFacts, KeyProgress, KeyStage, NextKeys};
 pub use kubeadm::{
     CaRotation, CaStage, Cluster, Endpoint, Entry, ExternalEtcd, ExtraArgs, KubeNode, KubeadmGoal,
     Peer, REGISTRY, SIGNING_CA, encryption_keys, encryption_path, kubelet_managers, node_ip,
@@ -109,9 +111,13 @@ impl Goal {
             Self::Host(HostGoal::Mended(goal)) => Some(&goal.on),
             Self::Host(HostGoal::Vacated(goal)) => Some(&goal.on),
             Self::Host(HostGoal::Updated(goal)) => Some(&goal.on),
-            Self::Host(HostGoal::AuthoritiesSealed(goal) | HostGoal::AuthoritiesReceived(goal)) => {
-                Some(&goal.on)
-            }
+            Self::Host(
+                HostGoal::AuthoritiesSealed(goal)
+                | HostGoal::AuthoritiesReceived(goal)
+                | HostGoal::NextKeysSealed(goal),
+            ) => Some(&goal.on),
+            Self::Host(HostGoal::NextKeys(goal)) => Some(&goal.transfer.on),
+            Self::Host(HostGoal::KeysChanged(goal)) => Some(&goal.on),
             Self::Etcd(EtcdGoal::Rehearsed(goal)) => Some(&goal.on),
             Self::Host(_)
             | Self::Runtime(_)
@@ -202,6 +208,9 @@ impl Goal {
                 .iter()
                 .any(|it| it.restart.is_some())
                 .then_some(Interruption::Service);
+        }
+        if matches!(self, Self::Host(HostGoal::KeysChanged(goal)) if !goal.stage.restarts()) {
+            return None;
         }
         // The first certificate of a worker's kubelet needs no restart.
         let is_first = matches!(

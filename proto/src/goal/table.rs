@@ -345,6 +345,19 @@ table! {
         AuthoritiesReceived "authorities-received"
             => text("receiving the certificate authorities", "the certificate authorities are received")
                 .by_hand("ls /etc/kubernetes/pki");
+        NextKeys "next-keys"
+            => text("preparing the new keys", "the new keys are prepared").by_admin();
+        NextKeysSealed "next-keys-sealed" named |transfer| transfer.peer.as_str(),
+            => text("encrypting the new keys for {}", "the new keys are encrypted for {}")
+                .within_s(60).by_admin().lives(Lifetime::WhileNeeded);
+        KeysChanged "keys-changed" named |change| change.stage.id(),
+            shown |change| change.stage.meaning().to_owned(),
+            => text("rotating keys, next: {}", "key rotation: {}")
+                .by_hand("grep -c BEGIN /etc/kubernetes/pki/etcd/ca.crt /etc/kubernetes/pki/sa.pub")
+                .within_s(900).by_admin().interrupts(Interruption::Etcd);
+        TokensRenewed "tokens-renewed"
+            => text("renewing the tokens of pods", "pods have tokens of the new key")
+                .within_s(600).by_admin().interrupts(Interruption::Kubelet);
     }
 
     Runtime(RuntimeGoal) {
@@ -641,6 +654,10 @@ table! {
         GatesOpen "gates-open" named |goal| goal.turn.as_str(), shown |goal| goal.node().to_owned(),
             => text("waiting for the gates before {}", "the gates are open for {}")
                 .awaited().lives(Lifetime::WhileNeeded);
+        RetiredAuthoritiesRemoved "retired-authorities-removed"
+            => text("removing retired CAs for aggregated API servers", "aggregated API servers trust no retired CA")
+                .by_hand("kubectl -n kube-system get configmap extension-apiserver-authentication -o yaml")
+                .within_s(60);
     }
 }
 

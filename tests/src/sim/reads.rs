@@ -48,8 +48,10 @@ impl SimCluster {
     /// Lets reads fail or succeed again, on one control plane or everywhere. Returns a description.
     pub(super) fn change_reads(&mut self, random: &mut Random) -> String {
         let kinds = Kind::ALL.iter().filter(|kind| kind.traits().interrupts.is_some());
-        // No plan has these: simulated members report no seal, and no story repairs.
-        let kinds = kinds.filter(|kind| ![Kind::EtcdSealed, Kind::Mended].contains(kind));
+        // No plan has these: simulated members report no seal, and no story repairs or rotates keys.
+        let kinds = kinds.filter(|kind| {
+            ![Kind::EtcdSealed, Kind::Mended, Kind::KeysChanged, Kind::TokensRenewed].contains(kind)
+        });
         let unread = match random.below(10) {
             0..3 => Unread::Nodes,
             3 => Unread::Members,

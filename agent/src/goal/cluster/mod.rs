@@ -36,6 +36,7 @@ mod wave_size;
 use quorate_proto::goal::ClusterGoal;
 
 use super::addon::{installed, ready, removed};
+use super::keys::retired_authorities;
 use super::modules;
 
 modules!(ClusterGoal {
@@ -56,6 +57,7 @@ modules!(ClusterGoal {
     ClusterGoal::DnsSpread => dns_spread(),
     ClusterGoal::NodeRemoved(removal) => node_removed(removal),
     ClusterGoal::RemovalRecorded(record) => removal_recorded(record),
+    ClusterGoal::RetiredAuthoritiesRemoved => retired_authorities(),
     ClusterGoal::SecretsEncrypted(key) => secrets_encrypted(*key),
     ClusterGoal::NodeScheduling(goal) => node_scheduling(goal),
     ClusterGoal::NodeDrained(drain) => node_drained(drain),

@@ -15,6 +15,7 @@ use serde_json::json;
 
 use crate::goal::Work;
 use crate::host::{Host, HostError, Result, Upkeep};
+use crate::kubeadm::keyring::Keyring;
 use crate::kubernetes::{all, by_quorate, config_maps, list, namespaced};
 use crate::node::etcd_space;
 
@@ -36,7 +37,7 @@ const NEIGHBOURS: u64 = 3;
 
 pub(super) async fn check(host: &dyn Host, key: u16) -> Result<Finding> {
     let found = config_maps::value(host, RECORD, "key").await?;
-    let wanted = format!("key-{key}");
+    let wanted = Keyring::read(host).await?.settled_key_name(key);
     let found = found.as_deref().map_or("none", |it| if it.is_empty() { "begun" } else { it });
     let drift = || Drift::new("encryption of Secrets", found, &wanted);
     Ok(Finding::from_drifts((found != wanted).then(drift)))
@@ -74,7 +75,8 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, key: u16) -> Result<
             uncompacted += u64::try_from(bytes).unwrap_or(LARGEST);
         }
     }
-    config_maps::record(host, RECORD, json!({"key": format!("key-{key}")})).await
+    let name = Keyring::read(host).await?.settled_key_name(key);
+    config_maps::record(host, RECORD, json!({"key": name})).await
 }
 
 /// Frees former revisions, which the API server would do only after five minutes.

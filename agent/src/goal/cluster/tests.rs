@@ -24,6 +24,7 @@ mod endpoint;
 mod fault;
 mod fence;
 mod guards;
+mod keys;
 mod kubelet;
 mod older_config;
 mod parts;
@@ -82,6 +83,7 @@ pub(in crate::goal) fn ordered() -> Vec<Goal> {
     goals.extend(upkeep::goals());
     goals.extend(remedies::goals());
     goals.extend(transfer::goals());
+    goals.extend(keys::goals());
     goals.push(Goal::Kubeadm(KubeadmGoal::NodeRegistered, sample::node(Entry::Init)));
     goals.push(readiness::pod_network());
     goals.push(upgrade::apis_of("v1.36.4"));

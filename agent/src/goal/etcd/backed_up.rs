@@ -176,7 +176,7 @@ fn shortcoming(
         return Some("none".to_owned());
     }
     if record.at_s.is_none() {
-        return Some("none since the restore".to_owned());
+        return Some("none since the restore or the rotation of keys".to_owned());
     }
     if record.schedule != plan.backups.schedule {
         return Some("none by this schedule".to_owned());

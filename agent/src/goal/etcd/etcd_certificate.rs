@@ -2,17 +2,25 @@
 //!
 //! etcd and API servers read their certificates at each handshake, so a renewal restarts nothing.
 
-use quorate_proto::goal::{EtcdIssued, EtcdSubject};
-use quorate_proto::{ActivityKind, Drift, Finding};
-use quorate_trust::certificate_matches;
+use std::time::{Duration, UNIX_EPOCH};
 
+use quorate_proto::goal::{EtcdIssued, EtcdSubject, KubeNode};
+use quorate_proto::{ActivityKind, Drift, Finding};
+use quorate_trust::{EtcdAuthority, NodeKey, TrustError, certificate_matches};
+
+use super::etcd_key::refused;
 use crate::goal::{Work, own_file};
 use crate::host::{Host, HostError, Result};
-use crate::kubeadm::{ETCD_CA, ETCD_DATA, manifest, pki};
+use crate::kubeadm::keyring::Pair;
+use crate::kubeadm::{ETCD_CA, ETCD_DATA, etcd_origin, manifest, pki};
 
 pub(super) async fn check(host: &dyn Host, goal: &EtcdIssued) -> Result<Finding> {
     let path = goal.subject.path("crt");
-    let of_goal = |own: &String| goal.authority_pem.is_empty() || goal.authority_pem == *own;
+    // During a rotation, the files of two nodes may be a stage apart.
+    let of_goal = |own: &String| {
+        let is_signing = |trusted: &String| pki::have_same_key(trusted, &goal.authority_pem);
+        goal.authority_pem.is_empty() || pki::certificates(own).iter().any(is_signing)
+    };
     let found = match (host.text(&path).await?, host.text(ETCD_CA).await?) {
         (Some(_), Some(own)) if !of_goal(&own) => Some("signed by another authority".to_owned()),
         (Some(certificate), Some(authority)) => {
@@ -37,10 +45,16 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &EtcdIssued) -
             subject.node
         )));
     }
+    let is_rotating =
+        |file: &str| etcd_origin::noted(file).is_some() && pki::certificates(file).len() > 1;
+    let own = host.text(ETCD_CA).await?;
+    if is_rotating(authority_pem) || own.as_deref().is_some_and(is_rotating) {
+        let why = "the CA of etcd is being rotated: complete `quorate certs rotate-keys` first";
+        return Err(HostError::Refused(why.to_owned()));
+    }
     if authority_pem.matches("BEGIN CERTIFICATE").count() != 1 {
         return Err(HostError::Refused("the authority of etcd has not one certificate".to_owned()));
     }
-    let own = host.text(ETCD_CA).await?;
     let is_in_use = !host.list(ETCD_DATA).await?.is_empty()
         || manifest::read(host, "kube-apiserver").await?.is_some();
     if own.is_some_and(|own| own != *authority_pem) && is_in_use {
@@ -53,6 +67,35 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &EtcdIssued) -
     }
     own_file::put(host, ETCD_CA, authority_pem).await?;
     own_file::put(host, &subject.path("crt"), certificate_pem).await
+}
+
+/// Gives the node a new key, and a certificate from the CA of a rotation, unless it has them. Backups
+/// have the previous key.
+pub(in crate::goal) async fn follow_rotation(
+    host: &dyn Host,
+    on: &KubeNode,
+    authority: &Pair,
+) -> Result<()> {
+    let member = !on.is_control_plane();
+    let subject =
+        EtcdSubject { node: on.node.clone(), address: on.address, member, renew_before_s: None };
+    let present = host.read(&subject.path("crt")).await?.unwrap_or_default();
+    if pki::is_issued_by(&present, authority.public.as_bytes()) {
+        return Ok(());
+    }
+    let now = UNIX_EPOCH + Duration::from_millis(host.clock_ms().await);
+    let issue = || -> std::result::Result<_, TrustError> {
+        let key = NodeKey::generate()?;
+        let request = key.request_pem()?;
+        let authority = EtcdAuthority::load(&authority.public, &authority.key)?;
+        let certificate =
+            authority.sign(&request, &common_name(&subject), &hosts(&subject), now)?;
+        Ok((key.to_pem(), request, certificate))
+    };
+    let (key, request, certificate) = issue().map_err(|error| refused(&error))?;
+    host.write(&subject.path("csr"), request.as_bytes(), 0o644).await?;
+    host.write(&subject.path("key"), key.expose().as_bytes(), 0o600).await?;
+    host.write(&subject.path("crt"), certificate.as_bytes(), 0o644).await
 }
 
 /// Returns the common name of a certificate. Those of clients are kubeadm's.

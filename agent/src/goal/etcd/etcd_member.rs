@@ -5,7 +5,7 @@
 //! membership again right before a change, because the plan's information may be minutes old.
 
 pub(super) mod external;
-pub(super) mod loading;
+pub(in crate::goal) mod loading;
 pub(in crate::goal) mod upgrade;
 
 use std::time::Duration;

@@ -5,7 +5,7 @@ mod backed_up;
 mod backup_made;
 mod backups_ended;
 mod drilled;
-mod etcd_certificate;
+pub(in crate::goal) mod etcd_certificate;
 mod etcd_certificate_issued;
 mod etcd_defragmented;
 mod etcd_disarmed;
@@ -33,7 +33,7 @@ pub(in crate::goal) mod tests;
 
 use quorate_proto::goal::EtcdGoal;
 
-pub(in crate::goal) use self::etcd_member::{hand_over_lead, upgrade as member_upgrade};
+pub(in crate::goal) use self::etcd_member::{hand_over_lead, loading, upgrade as member_upgrade};
 use super::modules;
 
 modules!(EtcdGoal {

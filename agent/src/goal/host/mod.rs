@@ -40,6 +40,7 @@ pub(in crate::goal) mod updated;
 use quorate_proto::goal::HostGoal;
 
 use self::agent::{confirmed as agent_confirmed, installed as agent_installed};
+use super::keys::{keys_changed, next_keys, next_keys_sealed, tokens_renewed};
 use super::kubeadm::transfer::{received, requested, sealed};
 use super::modules;
 use super::repair::{mended, vacated};
@@ -79,4 +80,8 @@ modules!(HostGoal {
     HostGoal::Files(goal) => files(goal),
     HostGoal::TimeServers(goal) => time_servers(goal),
     HostGoal::Updated(goal) => updated(goal),
+    HostGoal::NextKeys(goal) => next_keys(goal),
+    HostGoal::NextKeysSealed(goal) => next_keys_sealed(goal),
+    HostGoal::KeysChanged(goal) => keys_changed(goal),
+    HostGoal::TokensRenewed(key) => tokens_renewed(key),
 });

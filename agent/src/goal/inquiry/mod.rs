@@ -2,6 +2,7 @@
 
 mod clients;
 mod placement;
+mod token_users;
 
 use std::collections::BTreeMap;
 
@@ -30,6 +31,7 @@ pub(crate) async fn answer(host: &dyn Host, inquiry: &Inquiry) -> Result<Vec<Ite
         }
         Inquiry::Unplaced(nodes) => Box::pin(placement::unplaced(host, nodes)).await,
         Inquiry::Clients(version) => clients::of_removed_apis(host, *version).await,
+        Inquiry::TokenUsers => Box::pin(token_users::find(host)).await,
         Inquiry::Releases => Box::pin(release::deployed(host)).await,
         Inquiry::Budgets => closed_budgets(host, false).await,
         Inquiry::OperatedBudgets => closed_budgets(host, true).await,

@@ -104,6 +104,21 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> 
     wait::until(check, host, work, &what, RELOAD_TIMEOUT).await
 }
 
+/// Replaces the certificates of the front proxy and a stacked etcd, with their keys, unless the
+/// signing CAs have issued them.
+pub(in crate::goal) async fn follow_rotation(
+    host: &dyn Host,
+    work: &Work<'_>,
+    node: &KubeNode,
+) -> Result<()> {
+    for Flaw { leaf, .. } in flaws(host, node).await? {
+        if leaf.authority != "ca" {
+            phase::renew(host, work, node, &leaf.name.replace('/', "-")).await?;
+        }
+    }
+    Ok(())
+}
+
 /// Runs the checks of `kubeadm join` or `kubeadm init`, unless the node has files of a cluster.
 pub(super) async fn preflight(
     host: &dyn Host,

@@ -6,11 +6,10 @@ use quorate_proto::goal::{Entry, KubeNode};
 use quorate_proto::{JoinMaterial, Sha256};
 
 use crate::host::{Host, HostError, Result};
+use crate::kubeadm::keyring::SA_KEY;
 use crate::kubeadm::kubeconfig::Kubeconfig;
 use crate::kubeadm::{ADMIN_CONF, CA, CA_KEY, KUBELET_CONF, etcd_folder, pki};
 use crate::node::facts;
-
-const SERVICE_ACCOUNT_KEY: &str = "/etc/kubernetes/pki/sa.key";
 
 const REMEDY: &str = "if it is to join this cluster, move /var/lib/etcd/member to a safe place, run \
                       `kubeadm reset` on the node, empty /etc/kubernetes and /var/lib/kubelet, then \
@@ -67,8 +66,7 @@ pub(super) async fn foreign_data(
 /// certificate authority, but kubeadm creates the key for service accounts.
 pub(in crate::goal) async fn is_pristine(host: &dyn Host) -> Result<bool> {
     let has_own_authority = host.read(CA_KEY).await?.is_some();
-    let files =
-        [if has_own_authority { SERVICE_ACCOUNT_KEY } else { CA }, KUBELET_CONF, ADMIN_CONF];
+    let files = [if has_own_authority { SA_KEY } else { CA }, KUBELET_CONF, ADMIN_CONF];
     for file in files {
         if host.read(file).await?.is_some() {
             return Ok(false);

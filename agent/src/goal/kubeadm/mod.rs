@@ -4,12 +4,12 @@
 pub(in crate::goal) mod admin_kubeconfig;
 pub(in crate::goal) mod api_server;
 mod ca_rotation;
-mod certificates;
+pub(in crate::goal) mod certificates;
 mod cipher;
 mod controllers;
 pub(in crate::goal) mod controllers_ready;
 pub(in crate::goal) mod crashes;
-mod encryption_config;
+pub(in crate::goal) mod encryption_config;
 pub(in crate::goal) mod guard;
 mod kubeconfigs;
 mod kubelet_certificate;

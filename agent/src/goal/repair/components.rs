@@ -71,7 +71,11 @@ pub(super) async fn answers(host: &dyn Host, component: Component, node: &KubeNo
 }
 
 /// Returns whether a component does its work.
-pub(super) async fn serves(host: &dyn Host, component: Component, node: &KubeNode) -> Result<bool> {
+pub(in crate::goal) async fn serves(
+    host: &dyn Host,
+    component: Component,
+    node: &KubeNode,
+) -> Result<bool> {
     if let Some((name, port)) = CONTROLLERS.into_iter().find(|(name, _)| *name == component.id()) {
         return is_healthy(host, node, name, port).await;
     }
@@ -148,7 +152,7 @@ pub(super) async fn runs(host: &dyn Host, component: Component, node: &KubeNode)
     Ok(ServiceState::of(host, component.id()).await?.active())
 }
 
-pub(super) async fn processes(
+pub(in crate::goal) async fn processes(
     host: &dyn Host,
     component: Component,
     node: &KubeNode,
@@ -167,7 +171,11 @@ pub(super) async fn processes(
     Ok(found)
 }
 
-pub(super) async fn kill(host: &dyn Host, component: Component, node: &KubeNode) -> Result<()> {
+pub(in crate::goal) async fn kill(
+    host: &dyn Host,
+    component: Component,
+    node: &KubeNode,
+) -> Result<()> {
     for process in processes(host, component, node).await? {
         host.kill(component.id(), &process.arguments).await?;
     }

@@ -1,7 +1,7 @@
 //! The goals of `quorate repair` and `quorate node rejoin`, and the records that they need.
 
 mod checkpoints;
-mod components;
+pub(super) mod components;
 pub(super) mod cordons;
 mod dns;
 mod dns_working;

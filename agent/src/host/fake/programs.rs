@@ -68,6 +68,12 @@ impl State {
                 Ok(printed(newest_first.collect::<Vec<_>>().join("\n")))
             }
             "tail" => Ok(printed(self.text(args.last().copied().unwrap_or_default()))),
+            "grep" if args.contains(&"--recursive") => {
+                let paths =
+                    self.files.keys().filter(|path| args.iter().any(|arg| path.starts_with(arg)));
+                let lines = Vec::from_iter(paths.map(|path| format!("{path}:{}", self.text(path))));
+                Ok(printed(lines.join("\n")))
+            }
             "restic" => restic::run(self, &args),
             "systemd-run" if args.contains(&etcd::FIRST_START) => etcd::first_start(self, &args),
             "systemd-run" => Ok(restic::start(self, &args)),

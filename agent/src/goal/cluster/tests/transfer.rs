@@ -20,7 +20,7 @@ pub(super) fn goals() -> [Goal; 3] {
 }
 
 /// Adds the message of the peer, as the coordinator does.
-async fn completed(goal: &Goal, peer: &FakeHost) -> Goal {
+pub(super) async fn completed(goal: &Goal, peer: &FakeHost) -> Goal {
     let facts = json!({
         "node": "peer",
         "agent_version": "",

@@ -14,7 +14,7 @@ const BYTES_PER_S: u64 = 12 << 20;
 const LEAST_S: u64 = 60;
 
 /// Like [`wait::until`], with further time for the data that the member has or is receiving.
-pub(in crate::goal::etcd) async fn until<F>(
+pub(in crate::goal) async fn until<F>(
     check: impl Fn() -> F + Send + Sync,
     host: &dyn Host,
     work: &Work<'_>,

@@ -13,9 +13,11 @@ use aws_lc_rs::hkdf::{HKDF_SHA256, Salt};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use quorate_proto::Secret;
+use quorate_proto::goal::Transfer;
 
 use super::cipher;
-use crate::host::HostError;
+use crate::host::{Host, HostError, Result};
+use crate::kubeadm::transfer::{KEY, sealed_for};
 
 /// Returns a new private key, in base64.
 fn new_key() -> Option<Secret> {
@@ -55,6 +57,22 @@ fn seal(recipient: &str, text: &Secret) -> Option<String> {
 fn open(own: &Secret, message: &str) -> Option<Secret> {
     let (sender, sealed) = message.split_once('.')?;
     cipher::open(&agree(own, sender, [sender, &public(own)?])?, sealed)
+}
+
+/// Encrypts a text for the peer, to which the coordinator passes it from the facts of this node.
+pub(in crate::goal) async fn send(host: &dyn Host, goal: &Transfer, text: &Secret) -> Result<()> {
+    let Transfer { peer, of_peer, .. } = goal;
+    let sealed = of_peer.as_ref().and_then(|recipient| seal(recipient, text));
+    let sealed = sealed.ok_or_else(|| interrupted(&format!("{peer} reports no key")))?;
+    host.write(&sealed_for(peer), sealed.as_bytes(), 0o600).await
+}
+
+/// Decrypts the text of the peer.
+pub(in crate::goal) async fn receive(host: &dyn Host, goal: &Transfer) -> Result<Secret> {
+    let Transfer { on, peer, of_peer, .. } = goal;
+    let key = host.read_secret(KEY).await?;
+    let opened = key.zip(of_peer.as_ref()).and_then(|(key, sealed)| open(&key, sealed));
+    opened.ok_or_else(|| interrupted(&format!("{peer} has no message for the key of {}", on.node)))
 }
 
 fn interrupted(fact: &str) -> HostError {

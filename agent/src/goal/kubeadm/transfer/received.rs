@@ -21,14 +21,11 @@ pub(in crate::goal) async fn apply(
     work: &Work<'_>,
     goal: &Transfer,
 ) -> Result<()> {
-    let Transfer { on, peer, of_peer, .. } = goal;
+    let Transfer { on, peer, .. } = goal;
     if shared_drifts(host, on).await?.is_empty() {
         return transfer::end(host).await;
     }
-    let key = host.read_secret(transfer::KEY).await?;
-    let opened = key.zip(of_peer.as_ref()).and_then(|(key, sealed)| super::open(&key, sealed));
-    let lost = || super::interrupted(&format!("{peer} has no message for the key of {}", on.node));
-    let opened = opened.ok_or_else(lost)?;
+    let opened = super::receive(host, goal).await?;
     let mut files = Vec::from_iter(shared_paths(on).into_iter().zip(opened.expose().split('\0')));
     let pem = files.iter().find(|(path, _)| path == CA).map(|(_, pem)| *pem);
     let ca = pem.and_then(|pem| pki::authority(pem).ok()).map(|authority| authority.spki);

@@ -18,17 +18,15 @@ pub(in crate::goal) async fn check(host: &dyn Host, goal: &Transfer) -> Result<F
 pub(in crate::goal) async fn apply(
     host: &dyn Host,
     _work: &Work<'_>,
-    Transfer { on, peer, of_peer, .. }: &Transfer,
+    goal: &Transfer,
 ) -> Result<()> {
     // The check would accept an earlier message if this one fails.
-    host.remove(&sealed_for(peer)).await?;
+    host.remove(&sealed_for(&goal.peer)).await?;
     let mut files = Vec::new();
-    for path in shared_paths(on) {
+    for path in shared_paths(&goal.on) {
         let text = host.text(&path).await?.map(Secret::new);
         files.push(text.ok_or_else(|| HostError::NotYet(format!("{path} is missing")))?);
     }
     let files = Secret::new(Vec::from_iter(files.iter().map(Secret::expose)).join("\0"));
-    let sealed = of_peer.as_ref().and_then(|recipient| super::seal(recipient, &files));
-    let sealed = sealed.ok_or_else(|| super::interrupted(&format!("{peer} reports no key")))?;
-    host.write(&sealed_for(peer), sealed.as_bytes(), 0o600).await
+    super::send(host, goal, &files).await
 }

@@ -18,6 +18,10 @@ pub(super) fn create(state: &mut State, settings: &Settings, which: &str) -> Res
             let ca = certificates::authority("kubernetes");
             return write_pair(state, &format!("{folder}/ca"), ca);
         }
+        "front-proxy-ca" | "etcd-ca" => {
+            let path = format!("{folder}/{}", which.replace("etcd-", "etcd/"));
+            return write_pair(state, &path, certificates::authority(which));
+        }
         _ => {}
     }
     leaves(state, settings, folder, which)
@@ -32,7 +36,9 @@ fn authorities(state: &mut State) -> Result<(), HostError> {
         }
     }
     for file in ["sa.key", "sa.pub"] {
-        write(state, &format!("{PKI}/{file}"), "-----BEGIN KEY-----\n")?;
+        if state.text(&format!("{PKI}/{file}")).is_empty() {
+            write(state, &format!("{PKI}/{file}"), "-----BEGIN KEY-----\n")?;
+        }
     }
     Ok(())
 }

@@ -1,0 +1,98 @@
+//! Goal: the new key has signed the service account tokens of the node's pods and network plugin.
+//!
+//! A kubelet renews a token after 80 % of its lifetime, and all tokens when it restarts.
+
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use quorate_proto::{ActivityKind, Drift, Finding, Sha256, hex};
+use serde_json::Value;
+
+use crate::goal::{Work, wait};
+use crate::host::systemd::systemctl;
+use crate::host::{Command, Host, Result};
+use crate::kubeadm::{KUBELET_FLAGS, kubelet_flags};
+
+const CNI: &str = "/etc/cni/net.d";
+/// The header and the claims of a JWT. Without the signature they are no secret.
+const TOKEN: &str = r"eyJ[[:alnum:]_-]+\.eyJ[[:alnum:]_-]+";
+/// A kubelet synchronises each pod at least every 90 s.
+const TIMEOUT: Duration = Duration::from_mins(4);
+
+pub(in crate::goal) async fn check(host: &dyn Host, key: &Sha256) -> Result<Finding> {
+    let of_plugin = outdated(host, &[CNI.to_owned()], key).await?.into_iter().map(|(path, claims)| {
+        format!(
+            "{path} has a token of the previous key, without which no pod would start: restart the \
+             DaemonSet of {}, or remove the file if it is unused; then run the same command again",
+            text(&claims, "/sub")
+        )
+    });
+    if let Some(refused) = Finding::refused(of_plugin) {
+        return Ok(refused);
+    }
+    let flags = kubelet_flags(&host.read(KUBELET_FLAGS).await?.unwrap_or_default());
+    let pods = format!("{}/pods", flags.get("root-dir").map_or("/var/lib/kubelet", String::as_str));
+    let volumes = |uid: &str| format!("{pods}/{uid}/volumes/kubernetes.io~projected");
+    let directories = Vec::from_iter(host.list(&pods).await?.iter().map(|uid| volumes(uid)));
+    let mut drifts = Vec::new();
+    for (path, claims) in outdated(host, &directories, key).await? {
+        // Any other token comes from a Secret, and no kubelet renews it.
+        if path.starts_with(&volumes(text(&claims, "/kubernetes.io/pod/uid"))) {
+            let namespace = text(&claims, "/kubernetes.io/namespace");
+            let what =
+                format!("token of pod {namespace}/{}", text(&claims, "/kubernetes.io/pod/name"));
+            drifts.push(Drift::new(what, "of the previous key", "renewed").in_use());
+        }
+    }
+    Ok(Finding::from_drifts(drifts))
+}
+
+pub(in crate::goal) async fn apply(host: &dyn Host, work: &Work<'_>, key: &Sha256) -> Result<()> {
+    if check(host, key).await?.is_in_use() {
+        work.progress.doing(ActivityKind::Own, "restarting the kubelet");
+        systemctl(host, "restart", "kubelet").await?;
+    }
+    wait::until(|| check(host, key), host, work, "each pod has a new token or is deleted", TIMEOUT)
+        .await
+}
+
+/// Returns the paths and the claims of the unexpired tokens that another key has signed.
+async fn outdated(
+    host: &dyn Host,
+    directories: &[String],
+    key: &Sha256,
+) -> Result<Vec<(String, Value)>> {
+    let mut existing = Vec::new();
+    for directory in directories {
+        if !host.list(directory).await?.is_empty() {
+            existing.push(directory.as_str());
+        }
+    }
+    if existing.is_empty() {
+        return Ok(Vec::new());
+    }
+    let options =
+        ["--recursive", "--only-matching", "--max-count=1", "--extended-regexp", "--", TOKEN];
+    let grep = Command::new("grep", &[&options[..], &existing].concat());
+    let output = host.run(&grep).await?;
+    let lines = if output.status == 1 { String::new() } else { output.success(&grep)? };
+    let now_s = host.clock_s().await;
+    Ok(lines.lines().filter_map(|line| outdated_in(line, key, now_s)).collect())
+}
+
+fn outdated_in(line: &str, key: &Sha256, now_s: i64) -> Option<(String, Value)> {
+    let decode =
+        |part: &str| serde_json::from_slice::<Value>(&URL_SAFE_NO_PAD.decode(part).ok()?).ok();
+    let (path, token) = line.rsplit_once(':')?;
+    let (header, claims) = token.split_once('.')?;
+    let signer = URL_SAFE_NO_PAD.decode(text(&decode(header)?, "/kid")).ok()?;
+    let claims = decode(claims)?;
+    let is_valid = text(&claims, "/sub").starts_with("system:serviceaccount:")
+        && claims.get("exp").and_then(Value::as_i64).is_none_or(|expires_s| expires_s > now_s);
+    (is_valid && hex(&signer) != key.as_str()).then(|| (path.to_owned(), claims))
+}
+
+fn text<'a>(object: &'a Value, pointer: &str) -> &'a str {
+    object.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
+}
