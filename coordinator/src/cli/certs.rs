@@ -8,6 +8,7 @@ use tokio::time::Instant;
 use super::args::StrictArgs;
 use super::confirm::Consent;
 use super::procedure::show_or_carry_out;
+use super::rotate_keys::RotateKeysArgs;
 use super::{CliError, ClusterArgs, Exit};
 use crate::procedure::{AuthorityRotation, Procedure, Renewal};
 use crate::run::driver::{now_ms, survey};
@@ -26,6 +27,7 @@ pub(super) enum CertsCommand {
     Status(StatusArgs),
     Renew(RenewArgs),
     RotateCa(RotateCaArgs),
+    RotateKeys(RotateKeysArgs),
 }
 
 /// Show when each node's certificates expire, on disk and as served
@@ -66,7 +68,7 @@ pub(super) struct RenewArgs {
 ///
 /// All nodes have to be Ready. Kubelets, controller managers and schedulers restart, API servers
 /// and pods do not. Afterwards users' kubeconfigs are invalid. If the command was interrupted, run
-/// it again. The etcd and front-proxy CAs are not rotated.
+/// it again. `quorate certs rotate-keys` rotates the etcd and front-proxy CAs.
 #[derive(Debug, clap::Args)]
 #[command(arg = super::cluster::skip_gates_arg())]
 pub(super) struct RotateCaArgs {
@@ -85,6 +87,7 @@ impl CertsCommand {
             Self::Status(args) => args.run().await,
             Self::Renew(args) => args.run().await,
             Self::RotateCa(args) => args.run().await,
+            Self::RotateKeys(args) => args.run().await,
         }
     }
 }

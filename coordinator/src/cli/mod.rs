@@ -42,6 +42,7 @@ mod repair;
 mod replace;
 mod restore;
 mod rotate;
+mod rotate_keys;
 mod runs;
 mod serve;
 mod spec;

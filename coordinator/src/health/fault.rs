@@ -19,6 +19,7 @@ pub(crate) enum Fault {
     },
     Restoring,
     RotatingCa,
+    RotatingKeys,
     Alarm(String),
     /// No agent reports a member. etcd may work nevertheless.
     EtcdUnreachable,
@@ -63,6 +64,7 @@ impl Fault {
     pub(crate) fn state(&self) -> State {
         match self {
             Self::RotatingCa
+            | Self::RotatingKeys
             | Self::Node { fault: NodeFault::Drained | NodeFault::MemberDisputed, .. } => {
                 State::Healthy
             }
@@ -98,6 +100,7 @@ impl Fault {
             | Self::WrongData(_)
             | Self::Restoring
             | Self::RotatingCa
+            | Self::RotatingKeys
             | Self::Alarm(_)
             | Self::EtcdUnreachable
             | Self::NoLeader
@@ -115,6 +118,7 @@ impl fmt::Display for Fault {
             Self::Node { node, fault, .. } => write!(f, "{node} {fault}"),
             Self::Restoring => f.write_str("a restore is not complete"),
             Self::RotatingCa => f.write_str("`quorate certs rotate-ca` is not complete"),
+            Self::RotatingKeys => f.write_str("`quorate certs rotate-keys` is not complete"),
             Self::Alarm(alarm) => write!(f, "etcd has the alarm {alarm}"),
             Self::EtcdUnreachable => f.write_str("no etcd member answers"),
             Self::NoLeader => f.write_str("etcd has no leader"),

@@ -206,7 +206,8 @@ fn unfinished(observed: &Observed) -> impl Iterator<Item = Fault> {
     let held = || observed.all_facts().map(|facts| &facts.kubernetes);
     let restore = held().any(|held| held.restore.is_some()).then_some(Fault::Restoring);
     let rotation = held().any(|held| held.ca_rotation.next.is_some()).then_some(Fault::RotatingCa);
-    restore.into_iter().chain(rotation)
+    let keys = held().any(|held| held.key_rotation().is_some()).then_some(Fault::RotatingKeys);
+    restore.into_iter().chain(rotation).chain(keys)
 }
 
 fn of_virtual_ip(spec: &ClusterSpec, observed: &Observed) -> Option<Fault> {

@@ -7,7 +7,7 @@ use quorate_proto::NodeName;
 use quorate_proto::goal::Evictions;
 
 use super::steps::ClusterSteps;
-use super::{Steps, Title, encryption};
+use super::{Steps, Title, encryption, key_rotation};
 use crate::plan::{Blocked, DesiredSteps, Observed};
 use crate::spec::ClusterSpec;
 
@@ -69,6 +69,7 @@ impl BringUp {
         let workers = steps.start_kubelets(&planes, self.evictions, &[]);
         steps.delete_bootstrap_token(&planes);
         encryption::rewrite_secrets(&mut steps, &planes);
+        key_rotation::remove_retired(&mut steps, &planes);
         let verified = steps.verify_cluster(&balancers, &planes, &workers, &network);
         steps.finish(&planes, verified)
     }

@@ -68,7 +68,11 @@ impl Steps for AuthorityRotation {
 }
 
 /// Checks that no node misses a step: it would be locked out.
-fn check_nodes(spec: &ClusterSpec, observed: &Observed, is_under_way: bool) -> Result<(), Blocked> {
+pub(super) fn check_nodes(
+    spec: &ClusterSpec,
+    observed: &Observed,
+    is_under_way: bool,
+) -> Result<(), Blocked> {
     for node in spec.kubernetes_nodes() {
         if let Some(why) = observed.why_unreachable(&node.name) {
             return Err(Blocked::NotBack { node: node.name.clone(), why: why.to_owned() });

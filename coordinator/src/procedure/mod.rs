@@ -21,6 +21,7 @@ mod fault_drill;
 mod forget;
 mod hand_over;
 mod join;
+mod key_rotation;
 mod maintain;
 mod rehearse;
 mod remove;
@@ -51,8 +52,9 @@ pub use fault_drill::{FaultDrill, Intolerable};
 pub use forget::Forget;
 pub use hand_over::HandOver;
 pub use join::Join;
+pub use key_rotation::KeyRotation;
 pub use maintain::Maintenance;
-use quorate_proto::goal::{ClusterGoal, Drain, Kind, Reset, Scheduling};
+use quorate_proto::goal::{ClusterGoal, Drain, KeyStage, Kind, Reset, Scheduling};
 use quorate_proto::{Goal, NodeName};
 use quorate_trust::Role;
 pub use rehearse::Rehearse;
@@ -140,6 +142,8 @@ pub enum Procedure {
     Rehearse(Rehearse),
     /// Fetches the packages and images of an upgrade.
     PrepareUpgrade(UpgradePreparation),
+    /// Replaces the other keys that control planes share.
+    RotateKeys(KeyRotation),
 }
 
 /// The parts that differ between procedures.
@@ -199,6 +203,7 @@ impl Procedure {
             Self::Update(update) => update,
             Self::Rehearse(rehearse) => rehearse,
             Self::PrepareUpgrade(preparation) => preparation,
+            Self::RotateKeys(rotation) => rotation,
         }
     }
 
@@ -224,6 +229,7 @@ impl Procedure {
                 | Self::Recover(Recovery::Specification)
                 | Self::Replace(_)
                 | Self::RotateAuthority(_)
+                | Self::RotateKeys(KeyRotation { until: KeyStage::Complete, .. })
         )
     }
 

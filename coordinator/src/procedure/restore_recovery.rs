@@ -80,6 +80,9 @@ Ok(_) if self == Self::Specification => next.push("run `quorate apply`, which al
         if observed.all_facts().any(|facts| facts.kubernetes.ca_rotation.next.is_some()) {
             next.push("run `quorate certs rotate-ca`, which was interrupted".to_owned());
         }
+        if observed.all_facts().any(|facts| facts.kubernetes.key_rotation().is_some()) {
+            next.push("run `quorate certs rotate-keys`, which is not complete".to_owned());
+        }
         next
     }
 }

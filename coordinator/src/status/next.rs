@@ -61,6 +61,8 @@ pub(super) fn of(
         format!("run `quorate repair`, because {program} is not running on {node}")
     } else if health.faults.contains(&Fault::RotatingCa) {
         "run `quorate certs rotate-ca`, which was interrupted".to_owned()
+    } else if health.faults.contains(&Fault::RotatingKeys) {
+        "run `quorate certs rotate-keys`, which is not complete".to_owned()
     } else if nodes.iter().any(|node| node.drift().is_some()) {
         "run `quorate plan` to see what undoes the drift".to_owned()
     } else if let Some(fault) = health.failures().next() {

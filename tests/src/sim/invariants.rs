@@ -111,6 +111,7 @@ impl SimCluster {
                 | Procedure::Maintain(_)
                 | Procedure::ChangeEndpoint
                 | Procedure::RotateAuthority(_)
+                | Procedure::RotateKeys(_)
                 | Procedure::Renew(_)
         ) {
             self.baseline = Baseline { members: ids().collect(), ..Baseline::default() };

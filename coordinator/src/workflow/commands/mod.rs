@@ -6,6 +6,7 @@ pub mod destroy;
 pub(super) mod drill;
 pub(super) mod hand_over;
 pub mod install;
+pub(crate) mod key_risks;
 pub(super) mod maintain;
 pub(super) mod remove;
 pub(crate) mod repair;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jiff::Timestamp;
-use quorate_proto::Role;
+use quorate_proto::{Diagnostic, Role};
 use serde::{Deserialize, Serialize};
 
 use crate::plan::{Blocked, Plan};
@@ -60,9 +60,17 @@ impl Workflow for RestoreRequest {
 
     async fn run(
         &self,
-        (procedure, _): Self::Course,
+        (procedure, before): Self::Course,
         flow: &mut Flow<'_, ()>,
     ) -> Result<Outcome, WorkflowError> {
+        if *self != Self::Abort && before.observed.all_facts().all(|facts| !facts.kubernetes.ca_key)
+        {
+            let message = "the machines get the cluster's keys from the repository: a key that was \
+                           rotated after its newest readable backup is trusted again";
+            let warning = Diagnostic::new("keys-of-backup", message)
+                .hint("in that case, follow docs/runbooks/backup-leaked.md after the restore");
+            flow.notify(Notice::Warning(&warning));
+        }
         let outcome = flow.run(procedure.clone()).await?;
         if outcome != Outcome::Satisfied {
             return Ok(outcome);

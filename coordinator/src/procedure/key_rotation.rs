@@ -1,0 +1,264 @@
+//! Rotates the service account key, the encryption keys, and the CAs of etcd and the front proxy.
+//!
+//! Each round of a run takes all control planes and etcd members one stage further, so the next
+//! stage follows from their facts alone. The first round and the last ones apply cluster.yaml, which
+//! then encrypts the Secrets again and makes a backup.
+
+use quorate_proto::goal::{
+    ClusterGoal, Entry, HostGoal, KeyChange, KeyFacts, KeyProgress, KeyStage, Kind, KubeNode,
+    KubeadmGoal, NextKeys, Transfer,
+};
+use quorate_proto::{Capability, Goal, Role, Sha256, StepId};
+
+use super::bring_up::BringUp;
+use super::ca_rotation::check_nodes;
+use super::restore::members;
+use super::steps::balancers::drain_backend;
+use super::steps::{ClusterSteps, ControlPlanes};
+use super::{Steps, Title};
+use crate::plan::{Blocked, ClusterState, DesiredSteps, Observed, StepsBuilder, skew};
+use crate::spec::{ClusterSpec, NodeSpec, Role as NodeRole};
+
+/// A rotation of the keys that control planes share.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct KeyRotation {
+    /// The number of rotations that the cluster has had afterwards.
+    pub generation: usize,
+    /// The stage after which the run ends.
+    pub until: KeyStage,
+}
+
+impl KeyRotation {
+    /// Returns the rotation that is under way, or else a new one, unless the keys were created after
+    /// `before_s`, in seconds since 1970.
+    pub fn of(observed: &Observed, before_s: i64, until: KeyStage) -> Self {
+        let is_recent = |keys: &KeyFacts| keys.rotation.is_some() || keys.created_s >= before_s;
+        Self {
+            generation: generation(observed) + usize::from(!keys(observed).any(is_recent)),
+            until,
+        }
+    }
+
+    /// Returns whether the previous keys are still trusted.
+    pub(crate) fn is_pending(&self, observed: &Observed) -> bool {
+        self.generation > generation(observed) || trusts_both(observed)
+    }
+}
+
+fn keys(observed: &Observed) -> impl Iterator<Item = &KeyFacts> {
+    observed.all_facts().filter_map(|facts| facts.kubernetes.keys.as_ref())
+}
+
+fn generation(observed: &Observed) -> usize {
+    keys(observed).map(|keys| keys.generation).max().unwrap_or_default()
+}
+
+fn trusts_both(observed: &Observed) -> bool {
+    keys(observed).flat_map(|keys| &keys.rotation).any(|own| own.pending() < KeyStage::Complete)
+}
+
+impl Steps for KeyRotation {
+    fn title(&self, cluster: &str) -> Title {
+        let whole = Title {
+            command: "quorate certs rotate-keys".to_owned(),
+            purpose: Some("to rotate the keys of the control planes".to_owned()),
+            done: format!("keys of cluster {cluster} rotated"),
+            idle: format!(
+                "keys of cluster {cluster} were rotated within the last day (--again rotates them once more)"
+            ),
+            ..Title::default()
+        };
+        if self.until == KeyStage::Complete {
+            return whole;
+        }
+        let done = format!("key rotation of cluster {cluster} paused");
+        Title {
+            command: format!("{} --until {}", whole.command, self.until.id()),
+            next: Some(format!("run `{}`: the previous keys are still trusted", whole.command)),
+            idle: done.clone(),
+            done,
+            ..whole
+        }
+    }
+
+    fn least_role(&self) -> Role {
+        Role::Admin
+    }
+
+    fn steps(&self, spec: &ClusterSpec, observed: &Observed) -> Result<DesiredSteps, Blocked> {
+        let state = ClusterState::of_existing(spec, observed)?;
+        check_agents(spec, observed)?;
+        let mut round = Round { spec, observed, builder: StepsBuilder::new(spec, &state), state };
+        let Some((holder, id)) = round.holder() else {
+            let applied = BringUp::DEFAULT.steps(spec, observed)?;
+            if self.generation > generation(observed) {
+                check_nodes(spec, observed, false)?;
+                round.create_keys(&applied)?;
+            }
+            return Ok(round.after(applied));
+        };
+        let stage = round.stage(id);
+        if stage > self.until {
+            return Ok(DesiredSteps::default());
+        }
+        if stage == KeyStage::Complete {
+            let applied = BringUp::DEFAULT.steps(spec, observed)?;
+            let rewritten = ids(
+                &applied,
+                &[Kind::SecretsEncrypted, Kind::RetiredAuthoritiesRemoved, Kind::BackedUp],
+            );
+            round.change_keys(id, stage, &rewritten);
+            return Ok(round.after(applied));
+        }
+        if stage == KeyStage::Received {
+            round.share_keys(holder, id);
+        } else if stage == KeyStage::Renewed {
+            check_nodes(spec, observed, true)?;
+            let renewed = round.renew_tokens(id);
+            round.change_keys(id, stage, &renewed);
+        } else {
+            round.change_keys(id, stage, &[]);
+        }
+        Ok(round.builder.finish())
+    }
+}
+
+/// Checks that no node would miss a stage.
+fn check_agents(spec: &ClusterSpec, observed: &Observed) -> Result<(), Blocked> {
+    for NodeSpec { name, .. } in members(spec) {
+        if let Some(why) = observed.why_unreachable(name) {
+            return Err(Blocked::NotBack { node: name.clone(), why: why.to_owned() });
+        }
+    }
+    let needed = Capability::KEY_ROTATION;
+    let nodes = members(spec).chain(spec.kubernetes_nodes());
+    match nodes.filter_map(|node| observed.facts(&node.name)).find(|facts| !facts.supports(needed))
+    {
+        Some(old) => {
+            Err(Blocked::Withheld(vec![skew::too_old([&old.node], &old.agent_version, needed)]))
+        }
+        None => Ok(()),
+    }
+}
+
+fn ids(desired: &DesiredSteps, kinds: &[Kind]) -> Vec<StepId> {
+    let steps = desired.steps.iter().filter(|step| kinds.contains(&step.goal.kind()));
+    steps.map(|step| step.id.clone()).collect()
+}
+
+/// Adds the step of `quorate apply` that keeps retired CAs out of a cluster, also after a restore.
+pub(super) fn remove_retired(steps: &mut ClusterSteps<'_>, planes: &ControlPlanes<'_>) {
+    let observed = steps.observed;
+    if generation(observed) == 0 {
+        return;
+    }
+    for node in planes.all.iter().map(|plane| &plane.node.name) {
+        // An older agent would derive other encryption keys from sa.key. The step blocks its plan.
+        let is_older =
+            observed.facts(node).is_some_and(|facts| !facts.supports(Capability::KEY_ROTATION));
+        if is_older || (*node == steps.primary.name && !trusts_both(observed)) {
+            let goal = Goal::Cluster(ClusterGoal::RetiredAuthoritiesRemoved);
+            steps.builder.add(node, goal, &[StepId::new(node, Kind::ApiServerReady)]);
+        }
+    }
+}
+
+/// The steps of one stage.
+struct Round<'a> {
+    spec: &'a ClusterSpec,
+    observed: &'a Observed,
+    state: ClusterState,
+    builder: StepsBuilder,
+}
+
+impl<'a> Round<'a> {
+    /// Returns the nodes that have keys. One that joins later gets those of the present stage.
+    fn servers(&self) -> Vec<&'a NodeSpec> {
+        let has_keys = |node: &&NodeSpec| {
+            let held = self.observed.facts(&node.name).map(|facts| &facts.kubernetes);
+            held.is_some_and(|held| held.ca_key || held.etcd_data)
+        };
+        members(self.spec).filter(has_keys).collect()
+    }
+
+    fn progress(&self, node: &NodeSpec) -> Option<&'a KeyProgress> {
+        self.observed.facts(&node.name)?.kubernetes.key_rotation()
+    }
+
+    /// Returns the node that is furthest in a rotation, preferably a control plane, with its ID.
+    fn holder(&self) -> Option<(&'a NodeSpec, &'a Sha256)> {
+        let holders =
+            self.servers().into_iter().filter_map(|node| Some((node, self.progress(node)?)));
+        let (node, own) =
+            holders.rev().max_by_key(|(node, own)| (node.has_kubelet(), own.stage))?;
+        Some((node, &own.id))
+    }
+
+    /// Returns the first stage that a node has not reached.
+    fn stage(&self, id: &Sha256) -> KeyStage {
+        let without =
+            if trusts_both(self.observed) { KeyStage::Received } else { KeyStage::Complete };
+        let pending = |node| {
+            self.progress(node).filter(|own| own.id == *id).map_or(without, KeyProgress::pending)
+        };
+        self.servers().into_iter().map(pending).min().unwrap_or(without)
+    }
+
+    fn kube(&self, node: &NodeSpec) -> KubeNode {
+        let entry = if node.has_kubelet() { self.state.entry(&node.name) } else { Entry::Member };
+        self.builder.kube(node, entry)
+    }
+
+    fn add(&mut self, node: &NodeSpec, goal: HostGoal, after: &[StepId]) -> StepId {
+        self.builder.add(&node.name, Goal::Host(goal), after)
+    }
+
+    fn after(self, mut applied: DesiredSteps) -> DesiredSteps {
+        applied.steps.extend(self.builder.finish().steps);
+        applied
+    }
+
+    /// Creates the keys when the cluster matches its specification.
+    fn create_keys(&mut self, applied: &DesiredSteps) -> Result<(), Blocked> {
+        let primary = self.state.primary(self.spec)?;
+        let healthy = ids(applied, &[Kind::ControllersReady, Kind::EtcdHealthy, Kind::NodesReady]);
+        let next = NextKeys::created(self.kube(primary));
+        self.add(primary, HostGoal::NextKeys(Box::new(next)), &healthy);
+        Ok(())
+    }
+
+    fn share_keys(&mut self, holder: &NodeSpec, id: &Sha256) {
+        for node in self.servers().into_iter().filter(|node| node.name != holder.name) {
+            let mut after = vec![self.add(node, HostGoal::AuthoritiesRequested, &[])];
+            let sent = Transfer::new(self.kube(holder), node.name.clone());
+            after.push(self.add(holder, HostGoal::NextKeysSealed(Box::new(sent)), &after));
+            let next =
+                NextKeys::received(Transfer::new(self.kube(node), holder.name.clone()), id.clone());
+            self.add(node, HostGoal::NextKeys(Box::new(next)), &after);
+        }
+    }
+
+    fn renew_tokens(&mut self, id: &Sha256) -> Vec<StepId> {
+        let Self { spec, observed, .. } = *self;
+        let joined = spec.kubernetes_nodes().filter(|node| observed.has_joined(&node.name));
+        joined.map(|node| self.add(node, HostGoal::TokensRenewed(id.clone()), &[])).collect()
+    }
+
+    fn change_keys(&mut self, id: &Sha256, stage: KeyStage, after: &[StepId]) {
+        for node in self.servers() {
+            let name = &node.name;
+            let on = self.kube(node);
+            let mut change = KeyChange::new(on.clone(), id.clone(), stage);
+            change.keeps_etcd_key |=
+                self.state.etcd_authority.as_ref().is_some_and(|holder| holder.node == *name);
+            let changed = self.add(node, HostGoal::KeysChanged(Box::new(change)), after);
+            if stage.restarts() && node.main_role() == NodeRole::ControlPlane {
+                for balancer in self.spec.balancers_that_drain() {
+                    drain_backend(&mut self.builder, &balancer.name, name, &[], &changed);
+                }
+                self.builder.add(name, Goal::Kubeadm(KubeadmGoal::ApiServerReady, on), &[changed]);
+            }
+        }
+    }
+}
