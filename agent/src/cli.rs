@@ -60,6 +60,10 @@ pub enum Command {
     ///
     /// `quorate backup check` runs it, with a description on standard input.
     CheckBackups,
+    /// Move the backups to a repository with a new password
+    ///
+    /// `quorate backup rotate-key` runs it, with a description on standard input.
+    MoveBackups,
     /// Restore the certificate authorities of a control plane
     ///
     /// `quorate restore` runs it, with a description on standard input.

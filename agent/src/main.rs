@@ -170,6 +170,9 @@ async fn command(cli: &Cli) -> Result<(), CommandError> {
         Command::Drill => with_plan(async |plan| backup::drill::run(&*host, plan).await).await,
         Command::Rehearse => with_plan(async |it| backup::rehearsal::run(&*host, it).await).await,
         Command::CheckBackups => with_plan(async |plan| backup::check(&*host, plan).await).await,
+        Command::MoveBackups => {
+            with_plan(async |order| backup::relocation::run(&*host, order).await).await
+        }
         Command::RestoreAuthority => {
             with_plan(async |plan| backup::restore::authority(&*host, plan).await).await
         }

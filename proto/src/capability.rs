@@ -185,6 +185,7 @@ impl Capability {
             (
                 Capability::KEY_ROTATION,
                 &[
+                    Kind::BackupsMoved,
                     Kind::NextKeys,
                     Kind::NextKeysSealed,
                     Kind::KeysChanged,

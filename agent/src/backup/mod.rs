@@ -12,6 +12,7 @@ pub(crate) mod fetch;
 pub(crate) mod image;
 pub(crate) mod membership;
 pub mod rehearsal;
+pub mod relocation;
 mod repository;
 pub mod restore;
 pub(crate) mod servers;
@@ -142,6 +143,12 @@ pub async fn check(host: &dyn Host, plan: &str) -> Result<()> {
 async fn plan(host: &dyn Host) -> Result<BackupPlan> {
     let missing = || HostError::Refused(format!("{SETTINGS} is missing: run `quorate apply`"));
     stored::read(host, SETTINGS).await?.ok_or_else(missing)
+}
+
+/// Returns the content of [`SETTINGS`].
+pub(crate) fn settings(plan: &BackupPlan) -> String {
+    // It has only plain data.
+    serde_json::to_string_pretty(plan).unwrap_or_default() + "\n"
 }
 
 /// Reads the standard input of a command.

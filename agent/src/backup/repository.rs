@@ -54,7 +54,16 @@ pub(super) struct Repository<'a> {
 impl<'a> Repository<'a> {
     /// Opens the repository, and creates it if it does not exist.
     pub(super) async fn open_or_create(host: &'a dyn Host, plan: &'a BackupPlan) -> Result<Self> {
-        let repository = Self::new(host, plan).await?;
+        Self::with_password(host, plan, PASSWORD).await
+    }
+
+    /// Does the same with the password in another file.
+    pub(super) async fn with_password(
+        host: &'a dyn Host,
+        plan: &'a BackupPlan,
+        file: &str,
+    ) -> Result<Self> {
+        let repository = Self::new(host, plan, file).await?;
         match repository.obstacle().await? {
             Some(why) if why.contains(MISSING) && !is_unreachable(&why) => {
                 repository.run(&["init"]).await.map(|_| repository)
@@ -66,7 +75,7 @@ impl<'a> Repository<'a> {
 
     /// Opens an existing repository.
     pub(super) async fn open(host: &'a dyn Host, plan: &'a BackupPlan) -> Result<Self> {
-        let repository = Self::new(host, plan).await?;
+        let repository = Self::new(host, plan, PASSWORD).await?;
         match repository.obstacle().await? {
             Some(why) => Err(repository.refusal(&why)),
             None => Ok(repository),
@@ -79,13 +88,13 @@ impl<'a> Repository<'a> {
         Ok(Self { takes_locks: false, ..Self::open(host, plan).await? })
     }
 
-    async fn new(host: &'a dyn Host, plan: &'a BackupPlan) -> Result<Self> {
+    async fn new(host: &'a dyn Host, plan: &'a BackupPlan, password_file: &str) -> Result<Self> {
         let given = host.read_secret(ENVIRONMENT).await?;
         let given = given.as_ref().map_or("", |given| given.expose());
         let given = given.lines().filter_map(|line| line.trim().split_once('='));
         let own = [
             ("RESTIC_REPOSITORY", &*plan.backups.repository),
-            ("RESTIC_PASSWORD_FILE", PASSWORD),
+            ("RESTIC_PASSWORD_FILE", password_file),
             ("RESTIC_CACHE_DIR", CACHE),
         ];
         let environment = given.chain(own).map(|(name, value)| (name.to_owned(), value.to_owned()));
@@ -132,6 +141,26 @@ impl<'a> Repository<'a> {
         let bytes = summary.as_ref().and_then(|it| it.get("total_bytes_processed")?.as_u64());
         id.map(|id| (id.to_owned(), bytes.unwrap_or_default()))
             .ok_or_else(|| HostError::Refused("restic did not report a snapshot".to_owned()))
+    }
+
+    /// Copies the cluster's snapshots from a repository that the node's password opens. restic
+    /// encrypts them again, and skips those that it has copied before.
+    pub(super) async fn copy_from(&self, source: &str) -> Result<()> {
+        let help = self.host.output_of(&Command::new("restic", &["copy", "--help"])).await?;
+        let mut environment = self.environment.clone();
+        for (name, value) in [("REPOSITORY", source), ("PASSWORD_FILE", PASSWORD)] {
+            let mut variable = format!("RESTIC_FROM_{name}");
+            // Before 0.14, the source is the first repository, and the target the second.
+            if !help.contains("--from-repo") {
+                variable = format!("RESTIC_{name}");
+                environment
+                    .iter_mut()
+                    .filter(|(own, _)| *own == variable)
+                    .for_each(|(own, _)| own.push('2'));
+            }
+            environment.push((variable, value.to_owned()));
+        }
+        Self { environment, ..*self }.run(&["copy", "--tag", &self.of_cluster()]).await.map(drop)
     }
 
     /// Restores all files of a snapshot below a folder.

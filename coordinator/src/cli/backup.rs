@@ -1,7 +1,7 @@
 //! `quorate backup`: makes, lists and checks backups, and shows their password.
 
 use std::io::{IsTerminal as _, Read as _, stdin};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use quorate_proto::{Diagnostic, Secret};
 use serde_json::json;
@@ -11,10 +11,12 @@ use super::args::StrictArgs;
 use super::fetch::FetchArgs;
 use super::keep_safe;
 use super::procedure::show_or_carry_out;
+use super::rotate_password::RotateKeyArgs;
 use super::{CliError, ClusterArgs, Exit};
 use crate::plan::Observed;
 use crate::procedure::{BackUp, BackupDrill, Procedure};
 use crate::run::driver::{now_ms, survey};
+use crate::site::Site;
 use crate::status::BackupStatus;
 use crate::ui::backup_text;
 use crate::ui::plan_text::Detail;
@@ -32,6 +34,7 @@ pub(super) enum BackupCommand {
     Drill(DrillArgs),
     Fetch(FetchArgs),
     Key(KeyArgs),
+    RotateKey(RotateKeyArgs),
 }
 
 /// Back up etcd and the control planes' files now
@@ -111,6 +114,7 @@ impl BackupCommand {
             Self::List(args) => args.run().await,
             Self::Drill(args) => args.run().await,
             Self::Key(args) => args.run(),
+            Self::RotateKey(args) => args.run().await,
         }
     }
 }
@@ -185,15 +189,28 @@ impl KeyArgs {
                 None => "this password of the backups is saved\n".to_owned(),
             },
         );
-        if !site.has_root_keys(moved) {
-            let kept = "the keys of the root CAs were moved, and keep the previous password";
-            let kept = Diagnostic::new("root-keys-moved", kept);
-            output.print_warning(&kept.hint("run the same command with --root-keys DIR"));
-        } else if previous.is_some() {
-            let why = "earlier copies have another password of the backups";
-            keep_safe::changed_root_keys(output, &site, moved, why);
-        }
+        remind_of_root_keys(&self.cluster, &site, moved, previous.is_some());
         Ok(Exit::Success)
+    }
+}
+
+/// Says which copies of the root keys lack the saved password.
+pub(super) fn remind_of_root_keys(
+    cluster: &ClusterArgs,
+    site: &Site,
+    moved: Option<&Path>,
+    is_changed: bool,
+) {
+    let output = &cluster.output;
+    if !site.has_root_keys(moved) {
+        let kept = "the keys of the root CAs were moved, and keep the previous password";
+        let kept = Diagnostic::new("root-keys-moved", kept);
+        output.print_warning(&kept.hint(
+            "pass the output of `quorate backup key` to `quorate backup key --set --root-keys DIR`",
+        ));
+    } else if is_changed {
+        let why = "earlier copies have another password of the backups";
+        keep_safe::changed_root_keys(output, site, moved, why);
     }
 }
 

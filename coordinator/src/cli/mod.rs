@@ -43,6 +43,7 @@ mod replace;
 mod restore;
 mod rotate;
 mod rotate_keys;
+mod rotate_password;
 mod runs;
 mod serve;
 mod spec;

@@ -23,6 +23,7 @@ mod hand_over;
 mod join;
 mod key_rotation;
 mod maintain;
+mod password_rotation;
 mod rehearse;
 mod remove;
 mod repair;
@@ -54,6 +55,7 @@ pub use hand_over::HandOver;
 pub use join::Join;
 pub use key_rotation::KeyRotation;
 pub use maintain::Maintenance;
+pub use password_rotation::PasswordRotation;
 use quorate_proto::goal::{ClusterGoal, Drain, KeyStage, Kind, Reset, Scheduling};
 use quorate_proto::{Goal, NodeName};
 use quorate_trust::Role;
@@ -144,6 +146,8 @@ pub enum Procedure {
     PrepareUpgrade(UpgradePreparation),
     /// Replaces the other keys that control planes share.
     RotateKeys(KeyRotation),
+    /// Replaces the backup password.
+    RotatePassword(PasswordRotation),
 }
 
 /// The parts that differ between procedures.
@@ -204,6 +208,7 @@ impl Procedure {
             Self::Rehearse(rehearse) => rehearse,
             Self::PrepareUpgrade(preparation) => preparation,
             Self::RotateKeys(rotation) => rotation,
+            Self::RotatePassword(rotation) => rotation,
         }
     }
 
@@ -279,6 +284,7 @@ impl Procedure {
                 | Self::PrepareUpgrade(_)
                 | Self::Rehearse(_)
                 | Self::Reset(_)
+                | Self::RotatePassword(_)
                 | Self::UpgradeAgents(_)
         );
         !repairs && !is_beside

@@ -4,7 +4,7 @@
 use std::io::ErrorKind::{PermissionDenied, ReadOnlyFilesystem};
 use std::path::{Path, PathBuf};
 
-use quorate_proto::Secret;
+use quorate_proto::{PasswordTag, Secret};
 
 use super::folder::{lock, read, write_private};
 use super::keys::root_keys_folder;
@@ -32,6 +32,16 @@ impl Site {
         };
         store(&self.folder, &password)?;
         Ok(password)
+    }
+
+    /// Returns a new password whose tag is none of these, without saving it.
+    pub(crate) fn new_backup_password(used: &[PasswordTag]) -> Result<Secret, SiteError> {
+        loop {
+            let password = generate()?;
+            if !used.contains(&PasswordTag::of(&password)) {
+                return Ok(password);
+            }
+        }
     }
 
     /// Saves another password, also beside the root keys if they are present. Returns the file that

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::Goal;
 use super::host::{ConfigFile, HostGoal};
 use super::kubeadm::{KubeNode, KubeadmGoal};
+use crate::PasswordTag;
 use crate::backup::{Occasion, Restore, RestoreSource};
 use crate::digest::Sha256;
 use crate::facts::Facts;
@@ -41,6 +42,8 @@ pub enum EtcdGoal {
     BackupMade(BackupRequest),
     /// All data in the node's repository are undamaged.
     RepositoryChecked(BackupRequest),
+    /// The node has a new password, and its backups are in a repository that only this one opens.
+    BackupsMoved(BackupMove),
     /// The newest backup served as a temporary control plane on this node.
     Drilled(BackupRequest),
     /// The node has this cluster.yaml for its backups.
@@ -161,6 +164,26 @@ impl RestorePlan {
             RestoreSource::Backup(None) => "the newest backup".to_owned(),
             RestoreSource::Survivor => format!("the former member {}", self.restore.node),
         }
+    }
+}
+
+/// The change to another repository and password. Another password alone would not do, because the
+/// previous one has revealed the key with which restic encrypts.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct BackupMove {
+    pub plan: BackupPlan,
+    /// That of the password which comes with the operation.
+    pub tag: PasswordTag,
+    /// Whether the new repository gets the existing backups.
+    pub copies: bool,
+}
+
+impl BackupMove {
+    /// Returns the move to the repository of a plan.
+    pub fn new(plan: BackupPlan, tag: PasswordTag, copies: bool) -> Self {
+        Self { plan, tag, copies }
     }
 }
 

@@ -37,8 +37,9 @@ pub use custom::{
     KERNEL_DEFAULTS, Patch, PatchKind, UnmanagedEtcd, Variable, Volume, merge_fields,
 };
 pub use etcd::{
-    BackupPlan, BackupRequest, Backups, Defragmentation, ETCD_CLIENT, ETCD_SERVER, EtcdGoal,
-    EtcdIssued, EtcdRelease, EtcdSigning, EtcdSubject, MemberRemoval, RestorePlan, Resumption,
+    BackupMove, BackupPlan, BackupRequest, Backups, Defragmentation, ETCD_CLIENT, ETCD_SERVER,
+    EtcdGoal, EtcdIssued, EtcdRelease, EtcdSigning, EtcdSubject, MemberRemoval, RestorePlan,
+    Resumption,
 };
 pub use files::{NodeFile, NodeFiles, TimeServers};
 pub use gates::{FieldTest, Gate, GateTest, Gates, ObjectTest};

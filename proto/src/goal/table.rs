@@ -507,6 +507,10 @@ table! {
             => text("reading all data in {the repository}", "all data in {the repository} are undamaged")
                 .by_hand("restic --repo {the repository} --password-file /etc/quorate/backup.key check --read-data")
                 .within_s(1_800).with(Material::BackupPassword);
+        BackupsMoved "backups-moved" shown |goal| goal.plan.backups.repository.clone(),
+            => text("moving backups to {the repository}", "{the repository} has the new password")
+                .by_hand("restic --repo {the repository} --password-file /etc/quorate/backup.key snapshots")
+                .within_s(3_600).by_admin().with(Material::BackupPassword);
         SpecCopied "spec-copied"
             => text("copying cluster.yaml for backups", "backups have this cluster.yaml")
                 .within_s(60).lives(Lifetime::Record);

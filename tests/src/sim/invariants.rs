@@ -112,6 +112,7 @@ impl SimCluster {
                 | Procedure::ChangeEndpoint
                 | Procedure::RotateAuthority(_)
                 | Procedure::RotateKeys(_)
+                | Procedure::RotatePassword(_)
                 | Procedure::Renew(_)
         ) {
             self.baseline = Baseline { members: ids().collect(), ..Baseline::default() };

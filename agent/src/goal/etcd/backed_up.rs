@@ -7,7 +7,7 @@ use quorate_proto::goal::{BackupPlan, BackupRequest, Package, Packages};
 use quorate_proto::{ActivityKind, BackupRecord, Drift, Finding, PasswordTag, Secret};
 use serde::Serialize;
 
-use crate::backup::{self, PASSWORD, SETTINGS, membership};
+use crate::backup::{self, PASSWORD, SETTINGS, membership, settings};
 use crate::goal::host::packages;
 use crate::goal::{Work, own_file};
 use crate::host::systemd::{
@@ -182,12 +182,6 @@ fn shortcoming(
         return Some("none by this schedule".to_owned());
     }
     has_crashed.then(|| format!("{SERVICE} was killed"))
-}
-
-/// Returns the settings of the command.
-fn settings(plan: &BackupPlan) -> String {
-    // It has only plain data.
-    serde_json::to_string_pretty(plan).unwrap_or_default() + "\n"
 }
 
 fn schedule(plan: &BackupPlan) -> String {

@@ -4,6 +4,7 @@ mod authority_restored;
 mod backed_up;
 mod backup_made;
 mod backups_ended;
+mod backups_moved;
 mod drilled;
 pub(in crate::goal) mod etcd_certificate;
 mod etcd_certificate_issued;
@@ -50,6 +51,7 @@ modules!(EtcdGoal {
     EtcdGoal::RepositoryChecked(request) => repository_checked(request),
     EtcdGoal::Drilled(request) => drilled(request),
     EtcdGoal::SpecCopied(spec) => spec_copied(spec),
+    EtcdGoal::BackupsMoved(goal) => backups_moved(goal),
     EtcdGoal::BackupsEnded => backups_ended(),
     EtcdGoal::AuthorityRestored(plan) => authority_restored(plan),
     EtcdGoal::RestorePrepared(plan) => restore_prepared(plan),

@@ -7,14 +7,15 @@
 use std::collections::BTreeSet;
 
 use quorate_proto::goal::{
-    ApiServerFiles, Archive, Backend, BackupPlan, BackupRequest, Backups, BalancerGoal,
+    ApiServerFiles, Archive, Backend, BackupMove, BackupPlan, BackupRequest, Backups, BalancerGoal,
     BalancerProgram, ConfigFile, Containerd, DebRepository, Entry, EtcdGoal, Firewall, HealthCheck,
     HostGoal, Hosts, Images, KernelModules, Kind, LoadBalancer, Package, PackageSource, Packages,
     Proxy, Rehearsal, Release, RestorePlan, RuntimeGoal, Selinux, Service, Sysctls, TimeServers,
     VirtualIp,
 };
 use quorate_proto::{
-    Finding, Goal, NodeName, Restore, RestoreRecord, RestoreSource, RestoreStage, Sha256,
+    Finding, Goal, JoinMaterial, NodeName, PasswordTag, Restore, RestoreRecord, RestoreSource,
+    RestoreStage, Secret, Sha256,
 };
 use tokio::sync::mpsc;
 
@@ -135,6 +136,7 @@ fn samples() -> Vec<Sample> {
         sample(Goal::Etcd(EtcdGoal::RepositoryChecked(backup_request())), with_backup_units),
         sample(Goal::Etcd(EtcdGoal::Drilled(backup_request())), with_backup_units),
         sample(Goal::Etcd(EtcdGoal::AuthorityRestored(backup_plan())), with_backup_units),
+        sample(backups_moved(), with_backup_units),
         sample(spec_copied(), FakeHost::bare),
         sample(Goal::Etcd(EtcdGoal::BackupsEnded), || {
             let host = FakeHost::bare();
@@ -264,7 +266,9 @@ fn assert_files_are_loaded(goal: &Goal, host: &FakeHost) {
 pub(in crate::goal) async fn apply(goal: &Goal, host: &FakeHost) -> Result<(), HostError> {
     let (events, _) = mpsc::unbounded_channel();
     let progress = Progress::new(events);
-    let material = (goal.kind() == Kind::Files).then(files::material);
+    let material = [Kind::Files, Kind::BackupsMoved]
+        .contains(&goal.kind())
+        .then(|| JoinMaterial { backup_password: Some(next_password()), ..files::material() });
     of(goal).apply(host, &Work { progress: &progress, material: material.as_ref() }).await
 }
 
@@ -312,6 +316,15 @@ pub(super) fn with_backup_units() -> FakeHost {
         host.state().systemd.services.entry(unit.to_owned()).or_default();
     }
     host
+}
+
+fn next_password() -> Secret {
+    Secret::new("next".to_owned())
+}
+
+fn backups_moved() -> Goal {
+    let tag = PasswordTag::of(&next_password());
+    Goal::Etcd(EtcdGoal::BackupsMoved(BackupMove::new(backup_plan(), tag, true)))
 }
 
 fn spec_copied() -> Goal {

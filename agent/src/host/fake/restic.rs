@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::etcd::Database;
 use super::{State, failed, printed};
+use crate::backup::relocation::NEXT_PASSWORD;
 use crate::backup::restore::prepared_in;
 use crate::backup::{PASSWORD, RECORD, SETTINGS, SNAPSHOT};
 use crate::host::{Command, HostError, Output, Upkeep};
@@ -93,6 +94,7 @@ pub(super) fn agent(state: &mut State, command: &Command) -> Result<Output, Host
             let record = json!({"id": order.get("id"), "problems": []});
             state.put("/var/lib/quorate-executor/rehearsal.json", &record.to_string());
         }
+        ("move-backups", _) => state.put(PASSWORD, &state.text(NEXT_PASSWORD)),
         ("restore-authority", _) => state.put(CA_KEY, "key"),
         ("prepare-restore", Ok(plan)) => {
             state.put(

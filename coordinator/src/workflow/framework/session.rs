@@ -294,7 +294,10 @@ impl Session {
             .extend(risks.into_iter().map(|it| Warning::Risk { reason: Box::new(it) }));
         let other =
             self.password_tag()?.and_then(|it| backup_password::warning(it, &found.observed));
-        found.plan.warnings.extend(other);
+        found
+            .plan
+            .warnings
+            .extend(other.filter(|_| !matches!(procedure, Procedure::RotatePassword(_))));
         let of_record = of_record.into_iter().map(|it| Warning::Record { reason: Box::new(it) });
         found.plan.warnings.splice(..0, of_record);
         if !found.plan.steps.is_empty() {

@@ -1,0 +1,68 @@
+//! `quorate backup rotate-key`.
+
+use std::path::PathBuf;
+
+use quorate_proto::PasswordTag;
+use tokio::time::Instant;
+
+use super::backup::remind_of_root_keys;
+use super::confirm::Consent;
+use super::procedure::show_or_carry_out;
+use super::{CliError, ClusterArgs, Exit};
+use crate::procedure::{PasswordRotation, Procedure};
+use crate::site::Site;
+use crate::ui::plan_text::Detail;
+use crate::workflow::WorkflowError;
+
+/// Replace the backup password, and copy the backups to a new repository
+///
+/// Set spec.backup.repository to an unused location first: restic cannot change the key of a
+/// repository. The previous repository and its password are kept. If the command was interrupted,
+/// run it again.
+#[derive(Debug, clap::Args)]
+pub(super) struct RotateKeyArgs {
+    /// Start with an empty repository, if the previous one is lost or may have been tampered with
+    #[arg(long)]
+    no_copy: bool,
+    /// Also save the password in this directory, if the root CA keys were moved out of the state directory
+    #[arg(long, value_name = "DIR")]
+    root_keys: Option<PathBuf>,
+    /// Show the plan without changing anything
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+impl RotateKeyArgs {
+    pub(super) async fn run(&self) -> Result<Exit, CliError> {
+        let began = Instant::now();
+        let Self { dry_run, cluster, .. } = self;
+        let site = cluster.site()?;
+        let session = cluster.open()?;
+        let spec = &session.loaded.spec;
+        let observed = session.observe().await;
+        let mut password = site.backup_password()?;
+        let mut rotation =
+            PasswordRotation { tag: PasswordTag::of(&password), copies: !self.no_copy };
+        // Nothing is saved for a rotation that cannot start.
+        Procedure::RotatePassword(rotation.clone())
+            .desired_steps(spec, &observed)
+            .map_err(WorkflowError::from)?;
+        if rotation.needs_password(spec, &observed).map_err(WorkflowError::from)? {
+            let used = observed.all_facts().filter_map(|facts| facts.kubernetes.backup_password);
+            password = Site::new_backup_password(&Vec::from_iter(used))?;
+            rotation.tag = PasswordTag::of(&password);
+        }
+        if !dry_run {
+            self.consent.confirm(cluster, &spec.name, "replace the backup password")?;
+            // No backup may have a password that is not saved.
+            site.set_backup_password(&password, self.root_keys.as_deref())?;
+            remind_of_root_keys(cluster, &site, self.root_keys.as_deref(), true);
+        }
+        let procedure = Procedure::RotatePassword(rotation);
+        show_or_carry_out(cluster, session, procedure, Detail::Full, *dry_run, began).await
+    }
+}
