@@ -23,6 +23,9 @@ contents:
 - src: target/packages/made/bin/quorate-agent
   dst: /usr/bin/quorate-agent
   file_info: {mode: 0755}
+- src: packaging/try-leaked-keys
+  dst: /usr/share/quorate-agent/try-leaked-keys
+  file_info: {mode: 0755}
 - src: packaging/quorate-agent.service
   dst: /usr/lib/systemd/system/quorate-agent.service
   file_info: {mode: 0644}
