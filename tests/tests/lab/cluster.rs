@@ -242,6 +242,6 @@ pub(crate) fn changes(events: &str) -> Vec<&str> {
 }
 
 /// Returns whether two components of one kind are listed, as in ` api:cp-1 api:cp-2`.
-fn has_two_of_a_kind(names: &str) -> bool {
+pub(crate) fn has_two_of_a_kind(names: &str) -> bool {
     ["api:", "etcd:"].iter().any(|kind| names.matches(kind).count() > 1)
 }

@@ -35,6 +35,7 @@ mod handiwork;
 mod household;
 mod images;
 mod inventory;
+mod leak;
 mod lived_in;
 mod logins;
 mod loss;
