@@ -79,6 +79,22 @@ pub(crate) struct Pair {
     pub(crate) key: Secret,
 }
 
+impl Pair {
+    /// Returns the public keys or certificates of a stage. kubeadm signs with the first one.
+    pub(crate) fn trusted(&self, stage: KeyStage) -> String {
+        let Self { previous, public, .. } = self;
+        if stage < KeyStage::Trusted {
+            previous.clone()
+        } else if stage < KeyStage::Signing {
+            format!("{previous}{public}")
+        } else if stage < KeyStage::Retired {
+            format!("{public}{previous}")
+        } else {
+            public.clone()
+        }
+    }
+}
+
 /// What HKDF extracts from a service account key, in base64. It signs no token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]

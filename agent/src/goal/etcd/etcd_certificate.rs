@@ -16,11 +16,7 @@ use crate::kubeadm::{ETCD_CA, ETCD_DATA, etcd_origin, manifest, pki};
 
 pub(super) async fn check(host: &dyn Host, goal: &EtcdIssued) -> Result<Finding> {
     let path = goal.subject.path("crt");
-    // During a rotation, the files of two nodes may be a stage apart.
-    let of_goal = |own: &String| {
-        let is_signing = |trusted: &String| pki::have_same_key(trusted, &goal.authority_pem);
-        goal.authority_pem.is_empty() || pki::certificates(own).iter().any(is_signing)
-    };
+    let of_goal = |own: &String| goal.authority_pem.is_empty() || trusts(own, &goal.authority_pem);
     let found = match (host.text(&path).await?, host.text(ETCD_CA).await?) {
         (Some(_), Some(own)) if !of_goal(&own) => Some("signed by another authority".to_owned()),
         (Some(certificate), Some(authority)) => {
@@ -45,19 +41,17 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &EtcdIssued) -
             subject.node
         )));
     }
-    let is_rotating =
-        |file: &str| etcd_origin::noted(file).is_some() && pki::certificates(file).len() > 1;
     let own = host.text(ETCD_CA).await?;
-    if is_rotating(authority_pem) || own.as_deref().is_some_and(is_rotating) {
-        let why = "the CA of etcd is being rotated: complete `quorate certs rotate-keys` first";
-        return Err(HostError::Refused(why.to_owned()));
+    if own.as_ref().is_some_and(|own| trusts(own, authority_pem)) {
+        return own_file::put(host, &subject.path("crt"), certificate_pem).await;
     }
-    if authority_pem.matches("BEGIN CERTIFICATE").count() != 1 {
+    let most = if etcd_origin::noted(authority_pem).is_some() { 2 } else { 1 };
+    if authority_pem.matches("BEGIN CERTIFICATE").count() > most {
         return Err(HostError::Refused("the authority of etcd has not one certificate".to_owned()));
     }
     let is_in_use = !host.list(ETCD_DATA).await?.is_empty()
         || manifest::read(host, "kube-apiserver").await?.is_some();
-    if own.is_some_and(|own| own != *authority_pem) && is_in_use {
+    if own.is_some() && is_in_use {
         return Err(HostError::Refused(format!(
             "{} belongs to another etcd, with another authority in {ETCD_CA}: if you do not need \
              it, move {ETCD_DATA} to a safe place, run `kubeadm reset -f` there and delete {ETCD_CA}, \
@@ -67,6 +61,12 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &EtcdIssued) -
     }
     own_file::put(host, ETCD_CA, authority_pem).await?;
     own_file::put(host, &subject.path("crt"), certificate_pem).await
+}
+
+/// Returns whether a ca.crt has the signing CA of another one. During a rotation, each has up to
+/// two, and they may be a stage apart.
+fn trusts(own: &str, other: &str) -> bool {
+    pki::certificates(own).contains(&pki::first_certificate(other))
 }
 
 /// Gives the node a new key, and a certificate from the CA of a rotation, unless it has them. Backups

@@ -13,7 +13,7 @@ use crate::goal::etcd::etcd_certificate;
 use crate::goal::kubeadm::{certificates, encryption_config};
 use crate::goal::{Work, others_serve};
 use crate::host::{Host, HostError, Result};
-use crate::kubeadm::keyring::{Keyring, Pair, Part, Rotation};
+use crate::kubeadm::keyring::{Keyring, Part, Rotation};
 use crate::kubeadm::{etcd_origin, transfer};
 
 /// client-go reads the file of its token again after a minute.
@@ -102,7 +102,7 @@ async fn write_files(
         if signs && has_key_file {
             host.write(part.key_path(), pair.key.expose().as_bytes(), 0o600).await?;
         }
-        let mut file = trusted(pair, *stage);
+        let mut file = pair.trusted(*stage);
         if *part == Part::Etcd {
             file +=
                 &etcd_origin::comment(&host.read(part.public_path()).await?.unwrap_or_default());
@@ -119,15 +119,4 @@ async fn write_files(
         etcd_certificate::follow_rotation(host, on, authority).await?;
     }
     Ok(())
-}
-
-/// Returns the public keys or certificates of a stage. kubeadm signs with the first one.
-fn trusted(Pair { previous, public, .. }: &Pair, stage: KeyStage) -> String {
-    if stage < KeyStage::Signing {
-        format!("{previous}{public}")
-    } else if stage < KeyStage::Retired {
-        format!("{public}{previous}")
-    } else {
-        public.clone()
-    }
 }

@@ -61,7 +61,7 @@ async fn obstacles(host: &dyn Host, on: &KubeNode) -> Result<Vec<String>> {
     for part in parts(on) {
         let path = part.public_path();
         let count = host.text(path).await?.unwrap_or_default().matches("-----BEGIN").count();
-        if count != 1 {
+        if count != 1 && on.is_control_plane() {
             found.push(format!("{path} has {count} entries: leave only the one that signs"));
         }
         match part {
@@ -93,17 +93,20 @@ async fn obstacles(host: &dyn Host, on: &KubeNode) -> Result<Vec<String>> {
 }
 
 async fn received(host: &dyn Host, goal: &NextKeys, own: Keyring) -> Result<Keyring> {
-    let sent = Keyring::parse("the message", receive(host, &goal.transfer).await?.expose())?;
-    // Only root on a control plane knows the seeds, so no front end can have forged the message.
-    let mut is_successor = own.seeds_in_use() == sent.seeds_in_use()
+    let foreign = || HostError::Refused(other_keys(goal));
+    let mut sent = Keyring::parse("the message", receive(host, &goal.transfer).await?.expose())?;
+    // Only root on a control plane knows the seeds, so no front end can have forged its message.
+    let is_successor = own.seeds_in_use() == sent.seeds_in_use()
         && sent.progress() == goal.id.clone().map(KeyProgress::new).as_ref();
+    let rotation = sent.rotation.as_mut().filter(|_| is_successor).ok_or_else(foreign)?;
+    // An etcd member that has joined meanwhile has the files of a later stage.
+    rotation.progress.stage = KeyStage::Retired;
     for part in parts(&goal.transfer.on) {
-        let pair = sent.rotation.as_ref().and_then(|rotation| rotation.pairs.get(part));
+        let pair = rotation.pairs.get(part).ok_or_else(foreign)?;
         let present = trusted(host, *part).await?;
-        is_successor &= pair.is_some_and(|pair| [&pair.previous, &pair.public].contains(&&present));
-    }
-    if !is_successor {
-        return Err(HostError::Refused(other_keys(goal)));
+        let stages = [KeyStage::Received, KeyStage::Trusted, KeyStage::Signing, KeyStage::Retired];
+        let stage = stages.into_iter().find(|stage| pair.trusted(*stage) == present);
+        rotation.progress.stage = rotation.progress.stage.min(stage.ok_or_else(foreign)?);
     }
     Ok(Keyring { signing: own.signing, ..sent })
 }
@@ -147,12 +150,12 @@ async fn created(
     Ok(Keyring { created_s: host.clock_s().await, rotation, ..keyring })
 }
 
-/// Returns the only public key or certificate that the node trusts.
+/// Returns the public keys or certificates that the node trusts.
 async fn trusted(host: &dyn Host, part: Part) -> Result<String> {
     let file = host.text(part.public_path()).await?.unwrap_or_default();
     Ok(match part {
         Part::ServiceAccounts => format!("{}\n", file.trim()),
-        Part::FrontProxy | Part::Etcd => pki::first_certificate(&file),
+        Part::FrontProxy | Part::Etcd => pki::certificates(&file).concat(),
     })
 }
 

@@ -122,6 +122,21 @@ async fn only_a_control_plane_gets_all_keys() {
 }
 
 #[tokio::test]
+async fn later_member_starts_at_the_stage_of_its_ca() {
+    let sender = initialised().await;
+    let id = begin(&sender).await;
+    for stage in [Trusted, Signing] {
+        bring_up(&[change(&id, stage)], &sender, &sample::material()).await;
+        let member = machine();
+        member.state().put(ETCD_CA, &sender.state().text(ETCD_CA));
+        send(&sender, &member, KubeNode { entry: Entry::Member, ..sample::node(Entry::Worker) })
+            .await
+            .unwrap();
+        assert_eq!(Keyring::read(&member).await.unwrap().progress().unwrap().stage, stage);
+    }
+}
+
+#[tokio::test]
 async fn keys_of_an_administrator_are_not_replaced() {
     let sender = initialised().await;
     let (plane, _) = prepared(&joining(Entry::ControlPlane), Some(&sender)).await;
