@@ -5,8 +5,8 @@
 //! then encrypts the Secrets again and makes a backup.
 
 use quorate_proto::goal::{
-    ClusterGoal, Entry, HostGoal, KeyChange, KeyFacts, KeyProgress, KeyStage, Kind, KubeNode,
-    KubeadmGoal, NextKeys, Transfer,
+    ClusterGoal, Entry, EtcdGoal, HostGoal, KeyChange, KeyFacts, KeyProgress, KeyStage, Kind,
+    KubeNode, KubeadmGoal, NextKeys, Transfer,
 };
 use quorate_proto::{Capability, Goal, Role, Sha256, StepId};
 
@@ -15,8 +15,10 @@ use super::ca_rotation::check_nodes;
 use super::restore::members;
 use super::steps::balancers::drain_backend;
 use super::steps::{ClusterSteps, ControlPlanes};
-use super::{Steps, Title};
-use crate::plan::{Blocked, ClusterState, DesiredSteps, Observed, StepsBuilder, skew};
+use super::{Steps, Title, back_up};
+use crate::plan::{
+    Blocked, ClusterState, ConcurrencyGroup, DesiredSteps, Observed, StepsBuilder, skew,
+};
 use crate::spec::{ClusterSpec, NodeSpec, Role as NodeRole};
 
 /// A rotation of the keys that control planes share.
@@ -99,8 +101,10 @@ impl Steps for KeyRotation {
             return Ok(round.after(applied));
         };
         let stage = round.stage(id);
+        // An external etcd can outlive all control planes, so a key is saved before it encrypts.
+        let saved = if stage == KeyStage::Signing { round.back_up() } else { Vec::new() };
         if stage > self.until {
-            return Ok(DesiredSteps::default());
+            return Ok(round.builder.finish());
         }
         if stage == KeyStage::Complete {
             let applied = BringUp::DEFAULT.steps(spec, observed)?;
@@ -118,7 +122,7 @@ impl Steps for KeyRotation {
             let renewed = round.renew_tokens(id);
             round.change_keys(id, stage, &renewed);
         } else {
-            round.change_keys(id, stage, &[]);
+            round.change_keys(id, stage, &saved);
         }
         Ok(round.builder.finish())
     }
@@ -237,6 +241,24 @@ impl<'a> Round<'a> {
                 NextKeys::received(Transfer::new(self.kube(node), holder.name.clone()), id.clone());
             self.add(node, HostGoal::NextKeys(Box::new(next)), &after);
         }
+    }
+
+    fn back_up(&mut self) -> Vec<StepId> {
+        let Some(backups) = &self.spec.backups else { return Vec::new() };
+        let mut steps = Vec::new();
+        for node in back_up::nodes(self.spec).concat() {
+            // A node that has begun to sign may be down, and needs its restart first.
+            if self.progress(node).is_some_and(|own| own.stage == KeyStage::Trusted) {
+                let goal = Goal::Etcd(EtcdGoal::BackedUp(back_up::plan(self.spec, backups, node)));
+                steps.push(self.builder.add_in_group(
+                    ConcurrencyGroup::EtcdDisks,
+                    &node.name,
+                    goal,
+                    &[],
+                ));
+            }
+        }
+        steps
     }
 
     fn renew_tokens(&mut self, id: &Sha256) -> Vec<StepId> {

@@ -72,6 +72,9 @@ pub(in crate::goal) async fn apply(
         work.progress.doing(ActivityKind::Wait, "waiting until pods have read their new tokens");
         host.pause(TOKEN_CACHE).await;
     }
+    if goal.stage == KeyStage::Trusted {
+        backup::require_another(host).await?;
+    }
     advance(&mut keyring, goal.stage, true);
     keyring.write(host).await
 }
