@@ -33,7 +33,7 @@ pub(crate) struct Keyring {
     pub(crate) seeds: Vec<Seed>,
     /// The digests of the public keys of previous CAs, which restored data may still list.
     pub(crate) retired: Vec<Sha256>,
-    pub(crate) created_s: i64,
+    pub(crate) changed_s: i64,
     pub(crate) rotation: Option<Rotation>,
 }
 
@@ -174,7 +174,7 @@ impl Keyring {
     pub(crate) fn facts(&self) -> Option<KeyFacts> {
         let mut facts = KeyFacts::default();
         facts.generation = self.seeds.len().saturating_sub(1);
-        facts.created_s = self.created_s;
+        facts.changed_s = self.changed_s;
         facts.rotation = self.progress().cloned();
         (facts != KeyFacts::default()).then_some(facts)
     }

@@ -26,7 +26,7 @@ pub(super) struct RotateKeysArgs {
     /// Pause after this stage
     #[arg(long, value_name = "STAGE")]
     until: Option<Pause>,
-    /// Also rotate keys that are less than a day old
+    /// Begin a rotation although the last one has ended within a day; an open one is only completed
     #[arg(long)]
     again: bool,
     /// Show what would break, and the next steps, without changing anything

@@ -32,10 +32,10 @@ pub struct KeyRotation {
 }
 
 impl KeyRotation {
-    /// Returns the rotation that is under way, or else a new one, unless the keys were created after
+    /// Returns the rotation that is under way, or else a new one, unless the last one has ended after
     /// `before_s`, in seconds since 1970.
     pub fn of(observed: &Observed, before_s: i64, until: KeyStage) -> Self {
-        let is_recent = |keys: &KeyFacts| keys.rotation.is_some() || keys.created_s >= before_s;
+        let is_recent = |keys: &KeyFacts| keys.rotation.is_some() || keys.changed_s >= before_s;
         Self {
             generation: generation(observed) + usize::from(!keys(observed).any(is_recent)),
             until,

@@ -115,8 +115,8 @@ impl KeyChange {
 pub struct KeyFacts {
     /// The number of rotations that have begun. Only control planes know it.
     pub generation: usize,
-    /// When the newest keys were created, in seconds since 1970.
-    pub created_s: i64,
+    /// When a rotation last began or ended, in seconds since 1970.
+    pub changed_s: i64,
     /// `None` after the end of a rotation.
     pub rotation: Option<KeyProgress>,
 }

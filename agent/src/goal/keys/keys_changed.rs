@@ -56,7 +56,9 @@ pub(in crate::goal) async fn apply(
     if goal.stage == KeyStage::Complete {
         transfer::end(host).await?;
         backup::require_another(host).await?;
-        return Keyring { rotation: None, ..keyring }.write(host).await;
+        return Keyring { rotation: None, changed_s: host.clock_s().await, ..keyring }
+            .write(host)
+            .await;
     }
     if goal.stage.restarts() {
         let serving = || restart::serving(host, goal);

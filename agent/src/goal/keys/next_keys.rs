@@ -147,7 +147,7 @@ async fn created(
     }
     keyring.retired.extend(pki::spki(&trusted(host, Part::FrontProxy).await?));
     let rotation = Some(Rotation { progress, pairs });
-    Ok(Keyring { created_s: host.clock_s().await, rotation, ..keyring })
+    Ok(Keyring { changed_s: host.clock_s().await, rotation, ..keyring })
 }
 
 /// Returns the public keys or certificates that the node trusts.
