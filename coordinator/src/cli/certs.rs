@@ -72,6 +72,9 @@ pub(super) struct RenewArgs {
 #[derive(Debug, clap::Args)]
 #[command(arg = super::cluster::skip_gates_arg())]
 pub(super) struct RotateCaArgs {
+    /// Also replace a CA that is less than a day old; restart all pods first
+    #[arg(long)]
+    again: bool,
     /// Show the next steps without changing anything; further ones follow from their result
     #[arg(long)]
     dry_run: bool,
@@ -135,9 +138,10 @@ impl RotateCaArgs {
     async fn run(&self) -> Result<Exit, CliError> {
         let began = Instant::now();
         // A repetition right after the end must not begin again.
-        let before_s = seconds(SystemTime::now()) - DAY_S;
-        let procedure = Procedure::RotateAuthority(AuthorityRotation { before_s });
+        let before_s = if self.again { i64::MAX } else { seconds(SystemTime::now()) - DAY_S };
         let session = self.cluster.open()?;
+        let rotation = AuthorityRotation::of(&session.observe().await, before_s);
+        let procedure = Procedure::RotateAuthority(rotation);
         let Self { dry_run, cluster, .. } = self;
         if !dry_run {
             self.consent.confirm(
