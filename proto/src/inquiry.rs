@@ -112,6 +112,8 @@ pub enum Item {
     LegacyToken(String),
     /// A sign that a system outside the API servers verifies tokens.
     Verifier(String),
+    /// The path of a file in which a network plugin keeps a token.
+    PluginToken(String),
 }
 
 /// A file, or a setting of an object, that a goal would replace.

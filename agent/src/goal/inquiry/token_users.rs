@@ -11,7 +11,9 @@ use kube::api::ListParams;
 use kube::core::PartialObjectMeta;
 use quorate_proto::inquiry::Item;
 
+use crate::goal::keys::tokens_renewed::of_plugins;
 use crate::host::{Host, Result};
+use crate::kubeadm::keyring::Keyring;
 use crate::kubeadm::manifest;
 use crate::kubernetes::{all, full_name, list};
 
@@ -39,6 +41,9 @@ pub(super) async fn find(host: &dyn Host) -> Result<Vec<Item>> {
     };
     signs.extend(list(all(host).await?, ListParams::default(), of_binding).await?);
     items.extend(signs.into_iter().map(Item::Verifier));
+    let keyring = Keyring::read(host).await?;
+    let plugins = of_plugins(host, keyring.progress().map(|own| &own.id)).await?;
+    items.extend(plugins.into_iter().map(Item::PluginToken));
     Ok(items)
 }
 

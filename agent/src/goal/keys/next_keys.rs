@@ -70,11 +70,23 @@ async fn obstacles(host: &dyn Host, on: &KubeNode) -> Result<Vec<String>> {
                 ("kube-apiserver", "service-account-signing-key-file", SA_KEY),
                 ("kube-controller-manager", "service-account-private-key-file", SA_KEY),
             ]),
-            Part::FrontProxy => {
-                flags.push(("kube-apiserver", "requestheader-client-ca-file", path))
-            }
+            Part::FrontProxy => flags.extend([
+                ("kube-apiserver", "requestheader-client-ca-file", path),
+                (
+                    "kube-apiserver",
+                    "proxy-client-cert-file",
+                    "/etc/kubernetes/pki/front-proxy-client.crt",
+                ),
+            ]),
             Part::Etcd => flags.extend([
                 ("kube-apiserver", "etcd-cafile", path),
+                (
+                    "kube-apiserver",
+                    "etcd-certfile",
+                    "/etc/kubernetes/pki/apiserver-etcd-client.crt",
+                ),
+                ("etcd", "cert-file", "/etc/kubernetes/pki/etcd/server.crt"),
+                ("etcd", "peer-cert-file", "/etc/kubernetes/pki/etcd/peer.crt"),
                 ("etcd", "trusted-ca-file", path),
                 ("etcd", "peer-trusted-ca-file", path),
             ]),

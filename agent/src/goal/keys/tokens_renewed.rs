@@ -21,11 +21,11 @@ const TOKEN: &str = r"eyJ[[:alnum:]_-]+\.eyJ[[:alnum:]_-]+";
 const TIMEOUT: Duration = Duration::from_mins(4);
 
 pub(in crate::goal) async fn check(host: &dyn Host, key: &Sha256) -> Result<Finding> {
-    let of_plugin = outdated(host, &[CNI.to_owned()], key).await?.into_iter().map(|(path, claims)| {
+    let of_plugin = of_plugins(host, Some(key)).await?.into_iter().map(|path| {
         format!(
             "{path} has a token of the previous key, without which no pod would start: restart the \
-             DaemonSet of {}, or remove the file if it is unused; then run the same command again",
-            text(&claims, "/sub")
+             network plugin's DaemonSet, such as calico-node, or remove the file if it is unused; \
+             then run the same command again"
         )
     });
     if let Some(refused) = Finding::refused(of_plugin) {
@@ -36,7 +36,7 @@ pub(in crate::goal) async fn check(host: &dyn Host, key: &Sha256) -> Result<Find
     let volumes = |uid: &str| format!("{pods}/{uid}/volumes/kubernetes.io~projected");
     let directories = Vec::from_iter(host.list(&pods).await?.iter().map(|uid| volumes(uid)));
     let mut drifts = Vec::new();
-    for (path, claims) in outdated(host, &directories, key).await? {
+    for (path, claims) in outdated(host, &directories, Some(key)).await? {
         // Any other token comes from a Secret, and no kubelet renews it.
         if path.starts_with(&volumes(text(&claims, "/kubernetes.io/pod/uid"))) {
             let namespace = text(&claims, "/kubernetes.io/namespace");
@@ -57,11 +57,19 @@ pub(in crate::goal) async fn apply(host: &dyn Host, work: &Work<'_>, key: &Sha25
         .await
 }
 
+/// Returns the files of network plugins with a token, except those that this key has signed.
+pub(in crate::goal) async fn of_plugins(
+    host: &dyn Host,
+    key: Option<&Sha256>,
+) -> Result<Vec<String>> {
+    Ok(outdated(host, &[CNI.to_owned()], key).await?.into_iter().map(|(path, _)| path).collect())
+}
+
 /// Returns the paths and the claims of the unexpired tokens that another key has signed.
 async fn outdated(
     host: &dyn Host,
     directories: &[String],
-    key: &Sha256,
+    key: Option<&Sha256>,
 ) -> Result<Vec<(String, Value)>> {
     let mut existing = Vec::new();
     for directory in directories {
@@ -81,7 +89,7 @@ async fn outdated(
     Ok(lines.lines().filter_map(|line| outdated_in(line, key, now_s)).collect())
 }
 
-fn outdated_in(line: &str, key: &Sha256, now_s: i64) -> Option<(String, Value)> {
+fn outdated_in(line: &str, key: Option<&Sha256>, now_s: i64) -> Option<(String, Value)> {
     let decode =
         |part: &str| serde_json::from_slice::<Value>(&URL_SAFE_NO_PAD.decode(part).ok()?).ok();
     let (path, token) = line.rsplit_once(':')?;
@@ -90,7 +98,8 @@ fn outdated_in(line: &str, key: &Sha256, now_s: i64) -> Option<(String, Value)> 
     let claims = decode(claims)?;
     let is_valid = text(&claims, "/sub").starts_with("system:serviceaccount:")
         && claims.get("exp").and_then(Value::as_i64).is_none_or(|expires_s| expires_s > now_s);
-    (is_valid && hex(&signer) != key.as_str()).then(|| (path.to_owned(), claims))
+    (is_valid && key.is_none_or(|key| hex(&signer) != key.as_str()))
+        .then(|| (path.to_owned(), claims))
 }
 
 fn text<'a>(object: &'a Value, pointer: &str) -> &'a str {

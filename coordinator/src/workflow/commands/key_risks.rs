@@ -1,9 +1,9 @@
 //! Lists what a rotation of keys would break or leave out, before it starts.
 
-use quorate_proto::Diagnostic;
 use quorate_proto::inquiry::{Inquiry, Item};
+use quorate_proto::{Diagnose as _, Diagnostic};
 
-use crate::plan::{ClusterState, Observed};
+use crate::plan::{Blocked, ClusterState, Observed, backup_password};
 use crate::procedure::{KeyRotation, Procedure};
 use crate::spec::ClusterSpec;
 use crate::workflow::{Session, WorkflowError};
@@ -21,6 +21,15 @@ pub(crate) async fn of(
     Procedure::RotateKeys(rotation.clone()).desired_steps(spec, observed)?;
     if !rotation.is_pending(observed) {
         return Ok(Vec::new());
+    }
+    // Such a node has missed `quorate backup rotate-key`, and would leak the new keys too.
+    let other = session.password_tag()?.and_then(|saved| backup_password::warning(saved, observed));
+    if let Some(other) = other
+        .filter(|_| observed.all_facts().all(|facts| facts.kubernetes.key_rotation().is_none()))
+    {
+        let why =
+            other.diagnostic().hint("after a leak, complete `quorate backup rotate-key` instead");
+        return Err(Blocked::Withheld(vec![why]).into());
     }
     let primary = &ClusterState::of(spec, observed)?.primary(spec)?.name;
     let mut risks = match session.fleet.inquire(primary, Inquiry::TokenUsers).await {
@@ -41,21 +50,28 @@ pub(crate) async fn of(
 fn of_tokens(users: Vec<Item>) -> Vec<Diagnostic> {
     let mut secrets = Vec::new();
     let mut signs = Vec::new();
+    let mut risks = Vec::new();
     for user in users {
         if let Item::LegacyToken(secret) = user {
             secrets.push(secret);
         } else if let Item::Verifier(sign) = user {
             signs.push(sign);
+        } else if let Item::PluginToken(path) = user {
+            let message = format!(
+                "the rotation stops until the network plugin has renewed the token in {path}"
+            );
+            risks.push(Diagnostic::new("plugin-token", message).hint(
+                "pause with --until signing, and run `kubectl rollout restart` for the plugin's DaemonSet, such as calico-node",
+            ));
         }
     }
-    let mut risks = Vec::new();
     if !secrets.is_empty() {
         let message = format!(
             "tokens of the previous key in these Secrets become invalid: {}",
             secrets.join(", ")
         );
         risks.push(Diagnostic::new("legacy-tokens", message).hint(
-            "pause with --until signing, create the Secrets again, and give their users the new tokens",
+            "pause with --until signing, remove data.token from each Secret, and give its users the token that replaces it",
         ));
     }
     if !signs.is_empty() {
