@@ -17,6 +17,8 @@ use crate::kubeadm::{KUBELET_FLAGS, kubelet_flags};
 const CNI: &str = "/etc/cni/net.d";
 /// The header and the claims of a JWT. Without the signature they are no secret.
 const TOKEN: &str = r"eyJ[[:alnum:]_-]+\.eyJ[[:alnum:]_-]+";
+/// A token that was due so long ago is not renewed any more.
+const ABANDONED_AFTER_S: i64 = 3_600;
 /// A kubelet synchronises each pod at least every 90 s.
 const TIMEOUT: Duration = Duration::from_mins(4);
 
@@ -35,10 +37,14 @@ pub(in crate::goal) async fn check(host: &dyn Host, key: &Sha256) -> Result<Find
     let pods = format!("{}/pods", flags.get("root-dir").map_or("/var/lib/kubelet", String::as_str));
     let volumes = |uid: &str| format!("{pods}/{uid}/volumes/kubernetes.io~projected");
     let directories = Vec::from_iter(host.list(&pods).await?.iter().map(|uid| volumes(uid)));
+    let abandoned_s = host.clock_s().await - ABANDONED_AFTER_S;
     let mut drifts = Vec::new();
     for (path, claims) in outdated(host, &directories, Some(key)).await? {
         // Any other token comes from a Secret, and no kubelet renews it.
-        if path.starts_with(&volumes(text(&claims, "/kubernetes.io/pod/uid"))) {
+        let is_projected = path.starts_with(&volumes(text(&claims, "/kubernetes.io/pod/uid")));
+        // The volume of a lost pod may remain, with a token that expires only after a year.
+        let due_s = claims.pointer("/kubernetes.io/warnafter").and_then(Value::as_i64);
+        if is_projected && due_s.is_none_or(|due_s| due_s > abandoned_s) {
             let namespace = text(&claims, "/kubernetes.io/namespace");
             let what =
                 format!("token of pod {namespace}/{}", text(&claims, "/kubernetes.io/pod/name"));
@@ -84,7 +90,10 @@ async fn outdated(
         ["--recursive", "--only-matching", "--max-count=1", "--extended-regexp", "--", TOKEN];
     let grep = Command::new("grep", &[&options[..], &existing].concat());
     let output = host.run(&grep).await?;
-    let lines = if output.status == 1 { String::new() } else { output.success(&grep)? };
+    // It also fails if it finds nothing, or a pod is deleted meanwhile.
+    let is_complete = output.status <= 2
+        && output.stderr.lines().all(|line| line.ends_with("No such file or directory"));
+    let lines = if is_complete { output.stdout } else { output.success(&grep)? };
     let now_s = host.clock_s().await;
     Ok(lines.lines().filter_map(|line| outdated_in(line, key, now_s)).collect())
 }
