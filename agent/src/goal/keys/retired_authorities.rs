@@ -13,7 +13,7 @@ use serde_json::json;
 use crate::goal::Work;
 use crate::host::{Host, Result};
 use crate::kubeadm::keyring::Keyring;
-use crate::kubeadm::{CA, pki};
+use crate::kubeadm::{CA, manifest, pki};
 use crate::kubernetes::{SYSTEM, by_quorate, config_maps, namespaced};
 use crate::node::facts;
 
@@ -40,11 +40,18 @@ async fn changes(host: &dyn Host) -> Result<BTreeMap<String, String>> {
     let retired = Keyring::read(host).await?.retired;
     // `rotate-ca` leaves a certificate that the previous CA has signed.
     let rotation = facts::ca_rotation(host).await?;
-    let cross = rotation.cross_pem.filter(|_| rotation.next.is_none()).unwrap_or_default();
-    let trusted = pki::certificates(&host.text(CA).await?.unwrap_or_default());
+    let cross = rotation.cross_pem.filter(|_| rotation.next.is_none()).map(String::into_bytes);
+    let api_server = manifest::read(host, "kube-apiserver").await?.unwrap_or_default();
+    let trusted = host.text(api_server.arg("client-ca-file").unwrap_or(CA)).await?;
+    let trusted = pki::certificates(&trusted.unwrap_or_default());
     let is_retired = |pem: &String| {
+        // Still earlier ones have only the same name.
+        let is_replaced = |cross: &[u8]| {
+            pki::is_issued_by(cross, pem.as_bytes())
+                || pki::common_name(cross) == pki::common_name(pem.as_bytes())
+        };
         let is_previous = pki::spki(pem).is_ok_and(|key| retired.contains(&key))
-            || pki::is_issued_by(cross.as_bytes(), pem.as_bytes());
+            || cross.as_deref().is_some_and(is_replaced);
         is_previous && !trusted.iter().any(|own| pki::have_same_key(own, pem))
     };
     let entries = config_maps::get(host, NAME).await?.and_then(|map| map.data).unwrap_or_default();
