@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::PASSWORD;
 use crate::host::{Command, Host, HostError, Result};
-use crate::kubeadm::ETCD_CA_KEY;
+use crate::kubeadm::{CROSS_CA, ETCD_CA, ETCD_CA_KEY, etcd_origin};
 
 /// Variables for restic, such as `AWS_ACCESS_KEY_ID`, one `NAME=VALUE` in each line.
 const ENVIRONMENT: &str = NodeFile::BACKUP_CREDENTIALS;
@@ -36,6 +36,8 @@ const VERIFIED_AT: &str = "at";
 const UNVERIFIED_AT: &str = "saved";
 /// The tag of backups with the key of an external etcd's authority.
 const AUTHORITY: &str = "etcd-authority";
+/// The tag of backups from a cluster that has rotated keys.
+const ROTATED: &str = "keys=rotated";
 
 /// The backups of a cluster, newest first.
 pub(super) struct Listed {
@@ -196,10 +198,7 @@ impl<'a> Repository<'a> {
     /// Restores the key of an external etcd's authority, which only one member has, if a backup has
     /// it.
     pub(super) async fn restore_authority(&self, target: &str) -> Result<()> {
-        let has_it = |snapshot: &&Value| {
-            let tags = snapshot.get("tags").and_then(Value::as_array);
-            tags.is_some_and(|tags| tags.contains(&AUTHORITY.into()))
-        };
+        let has_it = |snapshot: &&Value| has_tag(snapshot, AUTHORITY);
         // restic lists the newest one last.
         let snapshots = self.snapshots().await?;
         let newest = snapshots.iter().rfind(has_it).and_then(|it| it.get("id")?.as_str());
@@ -262,6 +261,10 @@ impl<'a> Repository<'a> {
         tags.extend(backup.cluster.as_ref().map(|digest| format!("etcd-ca={digest}")));
         tags.extend(backup.before.map(|occasion| format!("before={occasion}")));
         tags.extend(has_authority.then(|| AUTHORITY.to_owned()));
+        let of_etcd = self.host.text(ETCD_CA).await?.unwrap_or_default();
+        if etcd_origin::noted(&of_etcd).is_some() || self.host.read(CROSS_CA).await?.is_some() {
+            tags.push(ROTATED.to_owned());
+        }
         tags.extend(backup.kubernetes.map(|version| format!("kubernetes={version}")));
         if let Some(SavedEtcd { version, revision, keys }) = &backup.etcd {
             tags.push(format!("etcd={version}"));
@@ -337,6 +340,19 @@ impl<'a> Repository<'a> {
         self.run(&args).await.map(drop)
     }
 
+    /// Returns the later backups of the same etcd that may have other keys, newest first.
+    pub(super) async fn rotated_after(&self, backup: &Backup) -> Result<Vec<Backup>> {
+        let snapshots = self.snapshots().await?;
+        let rotated = snapshots.iter().filter(|snapshot| has_tag(snapshot, ROTATED));
+        let mut later =
+            Vec::from_iter(rotated.filter_map(|snapshot| described(snapshot, VERIFIED_AT)));
+        later.retain(|other| {
+            other.etcd.is_some() && other.cluster == backup.cluster && other.at_s > backup.at_s
+        });
+        later.sort_by_key(|other| std::cmp::Reverse(other.at_s));
+        Ok(later)
+    }
+
     /// Returns the verified backups of the cluster, newest first.
     pub(super) async fn backups(&self) -> Result<Vec<Backup>> {
         Ok(self.contents().await?.verified)
@@ -406,6 +422,10 @@ fn snapshots_in(output: &str) -> Result<Vec<Value>> {
         }
     }
     Ok(snapshots.unwrap_or_default())
+}
+
+fn has_tag(snapshot: &Value, wanted: &str) -> bool {
+    snapshot.get("tags").and_then(Value::as_array).is_some_and(|tags| tags.contains(&wanted.into()))
 }
 
 /// Returns the value of the tag `NAME=VALUE`.

@@ -13,7 +13,7 @@ use super::repository::{Listed, Repository};
 use super::temporary_etcd::{self, Contents, Member, Programs};
 use super::{FOLDER, RESTORED, SNAPSHOT, check_space, in_work_folder, parse, suitability};
 use crate::host::{Command, Host, HostError, Result, stored};
-use crate::kubeadm::{CROSS_CA, ETCD_CA, ETCD_CA_KEY, PKI, etcd_folder, etcd_origin, manifest};
+use crate::kubeadm::{ETCD_CA_KEY, PKI, etcd_folder, manifest};
 
 /// The restore that is under way.
 const RECORD: &str = "/var/lib/quorate-executor/restore.json";
@@ -217,9 +217,8 @@ async fn read_backup(
             None => repository.lacks(&wanted),
         })?;
     repository.restore(&backup.id, RESTORED).await?;
-    let newest = Backup::select(all.iter().filter(|other| other.cluster == backup.cluster), None);
-    if needs_authority && let Some(newest) = newest.filter(|newest| newest.at_s > backup.at_s) {
-        take_rotated_keys(host, &repository, &newest.id).await?;
+    if needs_authority {
+        take_rotated_keys(host, &repository, backup).await?;
     }
     if needs_authority && host.read_secret(&format!("{RESTORED}{ETCD_CA_KEY}")).await?.is_none() {
         repository.restore_authority(RESTORED).await?;
@@ -228,21 +227,28 @@ async fn read_backup(
     Ok((backup.clone(), highest))
 }
 
-/// Replaces the keys of an earlier backup by those of the newest one, if the cluster has rotated any.
-async fn take_rotated_keys(host: &dyn Host, repository: &Repository<'_>, id: &str) -> Result<()> {
-    let newest = format!("{FOLDER}/newest");
-    if let Err(error) = repository.restore_path(id, PKI, &newest).await {
-        // Its damage may be the reason for the earlier one. The coordinator has warned of old keys.
-        tracing::warn!("the keys of backup {id} are not used: {}", super::reason(&error));
-        return Ok(());
-    }
-    let of_etcd = host.text(&format!("{newest}{ETCD_CA}")).await?.unwrap_or_default();
-    let cross = host.read(&format!("{newest}{CROSS_CA}")).await?;
-    if etcd_origin::noted(&of_etcd).is_some() || cross.is_some() {
+/// Replaces the keys of a backup by the newest ones, if the cluster has rotated any.
+async fn take_rotated_keys(
+    host: &dyn Host,
+    repository: &Repository<'_>,
+    backup: &Backup,
+) -> Result<()> {
+    let mut failure = None;
+    for Backup { id, .. } in repository.rotated_after(backup).await? {
+        let target = format!("{FOLDER}/{id}");
+        if let Err(error) = repository.restore_path(&id, PKI, &target).await {
+            failure = Some(HostError::Refused(format!(
+                "backup {id} may have newer keys, and cannot be read ({}): to trust those of backup \
+                 {} again, remove it with `restic forget`",
+                super::reason(&error),
+                backup.id
+            )));
+            continue;
+        }
         remove(host, &format!("{RESTORED}{PKI}")).await?;
-        rename(host, &format!("{newest}{PKI}"), &format!("{RESTORED}{PKI}")).await?;
+        return rename(host, &format!("{target}{PKI}"), &format!("{RESTORED}{PKI}")).await;
     }
-    Ok(())
+    failure.map_or(Ok(()), Err)
 }
 
 /// Creates a folder that only root can enter.
