@@ -148,6 +148,10 @@ impl<'a> Repository<'a> {
     /// Copies the cluster's snapshots from a repository that the node's password opens. restic
     /// encrypts them again, and skips those that it has copied before.
     pub(super) async fn copy_from(&self, source: &str) -> Result<()> {
+        let mut previous = self.plan.clone();
+        source.clone_into(&mut previous.backups.repository);
+        // `restic copy` succeeds without the snapshots that it cannot read.
+        Repository::open(self.host, &previous).await?.run(&["check"]).await?;
         let help = self.host.output_of(&Command::new("restic", &["copy", "--help"])).await?;
         let mut environment = self.environment.clone();
         for (name, value) in [("REPOSITORY", source), ("PASSWORD_FILE", PASSWORD)] {

@@ -45,7 +45,7 @@ impl PasswordRotation {
         );
         Err(Blocked::Withheld(vec![Diagnostic::new("same-repository", message).hint(
             "set spec.backup.repository to an unused location, and run the same command again \
-             before any `quorate apply`",
+             before any `quorate apply`; if an earlier repository has backups to keep, apply that one first",
         )]))
     }
 }

@@ -5,15 +5,26 @@ use quorate_proto::goal::BackupMove;
 use quorate_proto::{ActivityKind, Drift, Finding, PasswordTag};
 
 use super::backed_up;
-use crate::backup::PASSWORD;
 use crate::backup::relocation::NEXT_PASSWORD;
+use crate::backup::{self, PASSWORD};
 use crate::goal::Work;
 use crate::host::{Host, HostError, Result};
 
 pub(super) async fn check(host: &dyn Host, goal: &BackupMove) -> Result<Finding> {
     let own = host.read_secret(PASSWORD).await?.as_ref().map(PasswordTag::of);
-    let drift = || Drift::new(PASSWORD, "the previous password", "the new one");
-    Ok(Finding::from_drifts((own != Some(goal.tag)).then(drift)))
+    if own == Some(goal.tag) {
+        return Ok(Finding::Satisfied);
+    }
+    let fate = if goal.copies { "copied" } else { "not copied" };
+    let backups = backup::record(host).await?.map(|record| {
+        Drift::new(
+            format!("backups in {}", record.repository),
+            record.backups.len().to_string(),
+            fate,
+        )
+    });
+    let password = Drift::new(PASSWORD, "the previous password", "the new one");
+    Ok(Finding::from_drifts([password].into_iter().chain(backups)))
 }
 
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &BackupMove) -> Result<()> {
