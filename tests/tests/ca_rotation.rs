@@ -1,6 +1,8 @@
 //! Replaces the certificate authority on fake nodes: the coordinator's plans with the agent's
 //! goals, interrupted at any change. Clients and servers have to accept each other all the time.
 
+mod keys;
+
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,7 +48,9 @@ struct Nodes {
 
 /// Returns whether the fake nodes model a goal, and a rotation depends on it.
 fn is_modelled(goal: &Goal) -> bool {
-    let Goal::Cluster(goal) = goal else { return matches!(goal, Goal::Kubeadm(..)) };
+    let Goal::Cluster(goal) = goal else {
+        return matches!(goal, Goal::Kubeadm(..)) || keys::KINDS.contains(&goal.kind());
+    };
     matches!(
         goal,
         ClusterGoal::ClusterConfig(_)
@@ -305,6 +309,8 @@ async fn authority_is_replaced_in_stages() {
         let manifest = nodes.text(node, "/etc/kubernetes/manifests/kube-controller-manager.yaml");
         assert!(!manifest.contains(SIGNING_CA), "{manifest}");
     }
+    let again = AuthorityRotation::of(&nodes.observe().await, i64::MAX);
+    assert!(!nodes.plan(&Procedure::RotateAuthority(again)).await.unwrap().is_complete());
     // The same command does not begin again, and the cluster matches its specification.
     for procedure in [rotation(), Procedure::BringUp] {
         let plan = nodes.plan(&procedure).await.unwrap();
