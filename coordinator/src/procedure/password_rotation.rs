@@ -4,6 +4,7 @@ use quorate_proto::goal::{BackupMove, EtcdGoal};
 use quorate_proto::{Diagnostic, Goal, PasswordTag, Role};
 
 use super::restore::members;
+use super::steps::additions;
 use super::{Steps, Title, back_up};
 use crate::plan::{Blocked, ClusterState, ConcurrencyGroup, DesiredSteps, Observed, StepsBuilder};
 use crate::spec::ClusterSpec;
@@ -32,6 +33,14 @@ impl PasswordRotation {
         let mut is_under_way = false;
         for held in observed.all_facts().map(|facts| &facts.kubernetes) {
             let used = held.backup.as_ref().map_or("", |record| &record.repository);
+            let below = format!("{}/", used.trim_end_matches('/'));
+            if !used.is_empty() && used != wanted && format!("{wanted}/").starts_with(&below) {
+                let message = format!("{wanted} is inside {used}, and would be deleted with it");
+                let why = Diagnostic::new("same-repository", message);
+                return Err(Blocked::Withheld(vec![
+                    why.hint("set spec.backup.repository to a location beside it"),
+                ]));
+            }
             if held.backup_password == Some(self.tag) && !used.is_empty() && used != wanted {
                 return Ok(true);
             }
@@ -53,15 +62,20 @@ impl PasswordRotation {
 impl Steps for PasswordRotation {
     fn title(&self, cluster: &str) -> Title {
         let done = format!("the backups of cluster {cluster} have a new password");
+        let previous = if self.copies {
+            "then the cluster needs neither the previous repository nor its fetched copies"
+        } else {
+            "only the previous repository has the earlier backups, and backup.key.previous-N its password"
+        };
         Title {
-            command: format!("quorate backup rotate-key{}", if self.copies { "" } else { " --no-copy" }),
+            command: format!(
+                "quorate backup rotate-key{}",
+                if self.copies { "" } else { " --no-copy" }
+            ),
             purpose: Some("to rotate the backup password".to_owned()),
             idle: done.clone(),
             done,
-            next: Some(
-                "run `quorate apply` and `quorate backup check`, then delete the previous repository \
-                 and its fetched copies".to_owned(),
-            ),
+            next: Some(format!("run `quorate apply` and `quorate backup check`; {previous}")),
             ..Title::default()
         }
     }
@@ -83,12 +97,15 @@ impl Steps for PasswordRotation {
             if held.is_some_and(|held| held.backup_password.is_some() || held.backup.is_some()) {
                 let goal =
                     BackupMove::new(back_up::plan(spec, backups, node), self.tag, self.copies);
+                // They include the credentials for the new repository.
+                let files = additions::files(spec, observed, node, true);
+                let files = files.map(|files| builder.add(name, files, &[]));
                 // One at a time creates a common repository.
                 builder.add_in_group(
                     ConcurrencyGroup::EtcdDisks,
                     name,
                     Goal::Etcd(EtcdGoal::BackupsMoved(goal)),
-                    &[],
+                    files.as_slice(),
                 );
             }
         }

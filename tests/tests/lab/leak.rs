@@ -77,7 +77,9 @@ fn password_is_replaced(cluster: &Cluster) {
     cluster.in_node("cp-2", "cp /etc/quorate/backup.key /root/leaked");
 
     assert_eq!(cluster.quorate(&["backup", "rotate-key"]).status.code(), Some(4));
-    cluster.edit(&[("  nodes:\n", "  backup: {repository: /var/backups/quorate-2}\n  nodes:\n")]);
+    cluster.edit(&[("  nodes:\n", "  backup: {repository: /var/backups/quorate/2}\n  nodes:\n")]);
+    assert_eq!(cluster.quorate(&["backup", "rotate-key"]).status.code(), Some(4));
+    cluster.edit(&[("quorate/2", "quorate-2")]);
     page().run(cluster, "Replace the password");
     let opened = cluster.in_node(
         "cp-2",

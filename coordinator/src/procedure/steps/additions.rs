@@ -26,7 +26,7 @@ pub(super) fn packages(observed: &Observed, node: &NodeSpec) -> Option<Goal> {
 }
 
 /// Returns the goal for one of the two sets of a node's files.
-pub(super) fn files(
+pub(crate) fn files(
     spec: &ClusterSpec,
     observed: &Observed,
     node: &NodeSpec,
