@@ -17,7 +17,7 @@ const DAY_S: i64 = 86_400;
 
 /// Rotate the service account key, the encryption keys, and the etcd and front-proxy CAs
 ///
-/// It first lists the legacy token Secrets and the outside verifiers that it would break. Control
+/// It lists the legacy token Secrets and outside verifiers that it would break, and asks. Control
 /// planes and etcd members then restart up to three times, and kubelets once, one node at a time.
 /// Pods keep running. If the command was interrupted, run it again.
 #[derive(Debug, clap::Args)]
@@ -65,9 +65,9 @@ impl RotateKeysArgs {
         let risks = key_risks::of(&session, &observed, &rotation).await?;
         risks.iter().for_each(|risk| cluster.output.print_warning(risk));
         let name = &session.loaded.spec.name;
-        if !dry_run && (!risks.is_empty() || self.consent.is_needed(cluster)) {
+        if !dry_run && (rotation.is_pending(&observed) || self.consent.is_needed(cluster)) {
             self.consent.ask(&format!(
-                "Cluster {name}: rotate the keys, and restart the control planes?"
+                "Cluster {name}: restart the control planes, and invalidate all service account tokens and etcd certificates outside the cluster?"
             ))?;
         }
         let procedure = Procedure::RotateKeys(rotation);

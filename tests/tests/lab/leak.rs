@@ -127,6 +127,9 @@ fn pods_are_served_while_the_keys_change(cluster: &Cluster) {
             }), "the run has ended before {goal}");
             run.kill();
             drop(run.end());
+            if goal == "tokens-renewed" {
+                legacy_token_is_renewed(cluster);
+            }
         }
         page().run(cluster, "Replace the other keys");
     });
@@ -134,6 +137,14 @@ fn pods_are_served_while_the_keys_change(cluster: &Cluster) {
     cluster.is_as_specified();
     cluster.must(&["doctor"]);
     cluster.typed("delete secret kept");
+}
+
+fn legacy_token_is_renewed(cluster: &Cluster) {
+    let is_listed = || text(&cluster.quorate(&["certs", "rotate-keys"])).contains("default/ci");
+    assert!(is_listed());
+    cluster.typed(r#"patch secret ci -p {"data":{"token":null}}"#);
+    cluster.typed("wait secret/ci --for=jsonpath={.data.token} --timeout=1m");
+    assert!(!is_listed());
 }
 
 /// Writes with the token of a real pod during a change, and checks the gaps.

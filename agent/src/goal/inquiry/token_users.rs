@@ -8,10 +8,9 @@ use k8s_openapi::api::rbac::v1::ClusterRoleBinding;
 use k8s_openapi::api::storage::v1::CSIDriver;
 use kube::ResourceExt as _;
 use kube::api::ListParams;
-use kube::core::PartialObjectMeta;
 use quorate_proto::inquiry::Item;
 
-use crate::goal::keys::tokens_renewed::of_plugins;
+use crate::goal::keys::tokens_renewed::{claims_if_outdated, of_plugins};
 use crate::host::{Host, Result};
 use crate::kubeadm::keyring::Keyring;
 use crate::kubeadm::manifest;
@@ -22,8 +21,13 @@ const DISCOVERY: &str = "system:service-account-issuer-discovery";
 const OWN_ISSUER: &str = "https://kubernetes.default.svc";
 
 pub(super) async fn find(host: &dyn Host) -> Result<Vec<Item>> {
+    let keyring = Keyring::read(host).await?;
+    let next = keyring.progress().map(|own| &own.id);
     let legacy = ListParams::default().fields("type=kubernetes.io/service-account-token");
-    let named = |secret: PartialObjectMeta<Secret>| Some(Item::LegacyToken(full_name(&secret)));
+    let named = |secret: Secret| {
+        let token = String::from_utf8_lossy(&secret.data.as_ref()?.get("token")?.0);
+        claims_if_outdated(&token, next, 0).map(|_| Item::LegacyToken(full_name(&secret)))
+    };
     let mut items = list(all(host).await?, legacy, named).await?;
 
     let mut signs = BTreeSet::new();
@@ -41,8 +45,7 @@ pub(super) async fn find(host: &dyn Host) -> Result<Vec<Item>> {
     };
     signs.extend(list(all(host).await?, ListParams::default(), of_binding).await?);
     items.extend(signs.into_iter().map(Item::Verifier));
-    let keyring = Keyring::read(host).await?;
-    let plugins = of_plugins(host, keyring.progress().map(|own| &own.id)).await?;
+    let plugins = of_plugins(host, next).await?;
     items.extend(plugins.into_iter().map(Item::PluginToken));
     Ok(items)
 }

@@ -95,20 +95,27 @@ async fn outdated(
         && output.stderr.lines().all(|line| line.ends_with("No such file or directory"));
     let lines = if is_complete { output.stdout } else { output.success(&grep)? };
     let now_s = host.clock_s().await;
-    Ok(lines.lines().filter_map(|line| outdated_in(line, key, now_s)).collect())
+    let tokens = lines.lines().filter_map(|line| line.rsplit_once(':'));
+    Ok(tokens
+        .filter_map(|(path, token)| Some((path.to_owned(), claims_if_outdated(token, key, now_s)?)))
+        .collect())
 }
 
-fn outdated_in(line: &str, key: Option<&Sha256>, now_s: i64) -> Option<(String, Value)> {
+/// Returns the claims of an unexpired token, unless this key has signed it.
+pub(in crate::goal) fn claims_if_outdated(
+    token: &str,
+    key: Option<&Sha256>,
+    now_s: i64,
+) -> Option<Value> {
     let decode =
         |part: &str| serde_json::from_slice::<Value>(&URL_SAFE_NO_PAD.decode(part).ok()?).ok();
-    let (path, token) = line.rsplit_once(':')?;
     let (header, claims) = token.split_once('.')?;
+    // Tokens from before Kubernetes 1.16 have none.
     let signer = URL_SAFE_NO_PAD.decode(text(&decode(header)?, "/kid")).ok()?;
-    let claims = decode(claims)?;
+    let claims = decode(claims.split('.').next()?)?;
     let is_valid = text(&claims, "/sub").starts_with("system:serviceaccount:")
         && claims.get("exp").and_then(Value::as_i64).is_none_or(|expires_s| expires_s > now_s);
-    (is_valid && key.is_none_or(|key| hex(&signer) != key.as_str()))
-        .then(|| (path.to_owned(), claims))
+    (is_valid && key.is_none_or(|key| hex(&signer) != key.as_str())).then_some(claims)
 }
 
 fn text<'a>(object: &'a Value, pointer: &str) -> &'a str {

@@ -66,10 +66,7 @@ fn of_tokens(users: Vec<Item>) -> Vec<Diagnostic> {
         }
     }
     if !secrets.is_empty() {
-        let message = format!(
-            "tokens of the previous key in these Secrets become invalid: {}",
-            secrets.join(", ")
-        );
+        let message = format!("the tokens in these Secrets become invalid: {}", secrets.join(", "));
         risks.push(Diagnostic::new("legacy-tokens", message).hint(
             "pause with --until signing, remove data.token from each Secret, and give its users the token that replaces it",
         ));
