@@ -43,7 +43,7 @@ END";
 fn leaked_backup_gives_no_access() {
     let part = selected(PARTS);
     let nodes = ["lb-1", "cp-1", "cp-2", "cp-3", "worker-1"];
-    part(&Cluster::continued(|| Cluster::saved_of(&nodes, &[], &[SETTINGS])));
+    part(&Cluster::continued(|| Cluster::of(&nodes, &[], &[SETTINGS])));
 }
 
 #[test]
@@ -53,11 +53,7 @@ fn external_etcd_gets_a_new_authority() {
     let nodes = ["lb-1", "etcd-1", "etcd-2", "etcd-3", "cp-1", "cp-2", "worker-1"];
     let algorithm = ("  kubeadm:\n", "  kubeadm:\n    encryptionAlgorithm: ECDSA-P256\n");
     part(&Cluster::continued(|| {
-        Cluster::saved_of(
-            &nodes,
-            &[],
-            &[SETTINGS, algorithm, ("etcd: stacked", &external_etcd(&lab()))],
-        )
+        Cluster::of(&nodes, &[], &[SETTINGS, algorithm, ("etcd: stacked", &external_etcd(&lab()))])
     }));
 }
 
@@ -74,7 +70,11 @@ fn password_is_replaced(cluster: &Cluster) {
     let leaked = backups(cluster).remove(0);
     fs::write(cluster.lab.site.join("leaked"), leaked.get("at_s").unwrap().to_string()).unwrap();
     page().be_sure(cluster);
-    cluster.in_node("cp-2", "cp /etc/quorate/backup.key /root/leaked");
+    cluster.in_node(
+        "cp-2",
+        "cp /etc/quorate/backup.key /root/leaked && cd /root/leaked && rm -r etc &&
+         restic -r /var/backups/quorate -p backup.key restore latest -i /etc/kubernetes -t .",
+    );
 
     assert_eq!(cluster.quorate(&["backup", "rotate-key"]).status.code(), Some(4));
     cluster.edit(&[("  nodes:\n", "  backup: {repository: /var/backups/quorate/2}\n  nodes:\n")]);
