@@ -23,6 +23,7 @@ mod endpoint;
 mod error;
 mod etcd;
 mod fetch;
+mod guesses;
 mod help;
 mod init;
 mod install;

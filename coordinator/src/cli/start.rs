@@ -3,11 +3,11 @@
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use clap::error::{ContextKind, ContextValue};
 use clap::{ArgMatches, Command, CommandFactory as _, FromArgMatches as _, ValueEnum as _};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
 use super::cluster::{OUTPUT_VARIABLE, console, selection};
+use super::guesses::with_tip;
 use super::{Cli, CliError, Exit};
 use crate::ui::hints::Hints;
 use crate::ui::{self, Console, Output};
@@ -17,7 +17,10 @@ pub fn main() -> ExitCode {
     let mut command = Cli::command();
     let matches = match command.try_get_matches_from_mut(std::env::args_os()) {
         Ok(matches) => matches,
-        Err(error) => return ExitCode::from(print_usage(&with_spec_tip(error, &command)).code()),
+        Err(error) => {
+            let error = with_tip(error, &command, std::env::args_os());
+            return ExitCode::from(print_usage(&error).code());
+        }
     };
     let output =
         with_arg(&command, &matches, "output").and_then(|it| it.try_get_one("output").ok());
@@ -72,20 +75,6 @@ fn with_arg<'a>(command: &Command, matches: &'a ArgMatches, id: &str) -> Option<
     }
     let (name, below) = matches.subcommand()?;
     with_arg(command.find_subcommand(name)?, below, id)
-}
-
-/// Suggests `spec explain` for `explain`, where clap would suggest the nearest spelling.
-fn with_spec_tip(mut error: clap::Error, command: &Command) -> clap::Error {
-    let name = error.get(ContextKind::InvalidSubcommand).map(ToString::to_string);
-    let is_first = |name: &String| std::env::args_os().nth(1).is_some_and(|it| it == **name);
-    let is_of_spec = |name: &String| {
-        command.find_subcommand("spec").and_then(|it| it.find_subcommand(name)).is_some()
-    };
-    if let Some(name) = name.filter(is_first).filter(is_of_spec) {
-        let tip = ContextValue::Strings(vec![format!("spec {name}")]);
-        error.insert(ContextKind::SuggestedSubcommand, tip);
-    }
-    error
 }
 
 /// Prints help, the version, or a mistake in the command line.
