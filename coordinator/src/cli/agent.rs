@@ -31,6 +31,7 @@ impl AgentCommand {
 /// Agents of 0.1.0 are upgraded over SSH.
 #[derive(Debug, clap::Args)]
 #[command(arg = super::cluster::take_over_arg())]
+#[command(arg = super::confirm::ignored_yes_arg())]
 pub(super) struct UpgradeArgs {
     /// Upgrade only these nodes
     #[arg(value_name = "NODE")]

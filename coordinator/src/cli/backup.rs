@@ -43,6 +43,7 @@ pub(super) enum BackupCommand {
 /// backup is read back from the repository, and a temporary etcd is started with it.
 #[derive(Debug, clap::Args)]
 #[command(arg = super::cluster::take_over_arg())]
+#[command(arg = super::confirm::ignored_yes_arg())]
 pub(super) struct NowArgs {
     /// Show the plan without changing anything
     #[arg(long)]
@@ -66,6 +67,7 @@ pub(super) struct ListArgs {
 /// Read all data in the repositories, to find damage in older backups
 #[derive(Debug, clap::Args)]
 #[command(arg = super::cluster::take_over_arg())]
+#[command(arg = super::confirm::ignored_yes_arg())]
 pub(super) struct CheckArgs {
     /// Show the plan without changing anything
     #[arg(long)]
@@ -80,6 +82,7 @@ pub(super) struct CheckArgs {
 /// Only that node can connect to them, and they end after the check.
 #[derive(Debug, clap::Args)]
 #[command(arg = super::cluster::take_over_arg())]
+#[command(arg = super::confirm::ignored_yes_arg())]
 pub(super) struct DrillArgs {
     /// Show the plan without changing anything
     #[arg(long)]

@@ -15,6 +15,7 @@ use crate::site::{ClaimNodeError, ClaimedNode, Target, claim_node};
 /// Create a token with `quorate node token`, and run `quorate-agent enrol --listen` with it on the
 /// node. The node accepts only the coordinator that created the token.
 #[derive(Debug, clap::Args)]
+#[command(arg = super::confirm::ignored_yes_arg())]
 pub(super) struct ClaimArgs {
     /// Name of the node
     name: NodeName,

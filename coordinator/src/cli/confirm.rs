@@ -85,6 +85,13 @@ impl Consent {
     }
 }
 
+/// Returns `--yes` for a command that changes nodes without asking, so that scripts can pass it to
+/// every change.
+pub(super) fn ignored_yes_arg() -> clap::Arg {
+    let flag = clap::Arg::new("yes").short('y').long("yes").action(clap::ArgAction::SetTrue);
+    flag.help("Accepted for scripts; this command needs no confirmation")
+}
+
 fn answered(
     terminal: Option<impl BufRead>,
     prompt: &str,
@@ -108,7 +115,59 @@ fn answered(
 
 #[cfg(test)]
 mod tests {
+    use clap::CommandFactory as _;
+
     use super::*;
+
+    /// The commands, and groups of commands, that change no node or run unattended.
+    const WITHOUT_YES: &[&str] = &[
+        "adopt",
+        "audit",
+        "backup fetch",
+        "backup key",
+        "backup list",
+        "bundle",
+        "certs status",
+        "completion",
+        "context",
+        "dashboard",
+        "doctor",
+        "etcd status",
+        "init",
+        "kubeconfig",
+        "logs",
+        "metrics",
+        "node cloud-init",
+        "node list",
+        "node token",
+        "node updates",
+        "operator",
+        "plan",
+        "runs",
+        "serve",
+        "spec",
+        "state",
+        "status",
+        "trust reissue",
+        "trust status",
+        "verify",
+    ];
+
+    fn assert_accepts_yes(command: &clap::Command, path: &str) {
+        if WITHOUT_YES.contains(&path) {
+            return;
+        }
+        for below in command.get_subcommands() {
+            assert_accepts_yes(below, format!("{path} {}", below.get_name()).trim_start());
+        }
+        let has_yes = command.get_arguments().any(|arg| arg.get_long() == Some("yes"));
+        assert!(has_yes || command.has_subcommands(), "`quorate {path}` lacks --yes");
+    }
+
+    #[test]
+    fn each_command_that_changes_nodes_accepts_yes() {
+        assert_accepts_yes(&crate::cli::Cli::command(), "");
+    }
 
     #[test]
     fn only_the_expected_answer_is_consent() {

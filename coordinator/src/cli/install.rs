@@ -25,6 +25,7 @@ use crate::workflow::install::{InstallRequest, Installation, PackageUrl, user_da
 ///
 /// This is the first part of `quorate up`. Nodes whose agent answers need no login.
 #[derive(Debug, clap::Args)]
+#[command(arg = super::confirm::ignored_yes_arg())]
 pub(super) struct InstallArgs {
     /// Names of the nodes [default: all]
     #[arg(value_name = "NAME")]

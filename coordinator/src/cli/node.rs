@@ -36,9 +36,11 @@ pub(super) enum NodeCommand {
     Rejoin(RejoinArgs),
     /// Mark nodes as unschedulable
     #[command(arg = super::cluster::take_over_arg())]
+    #[command(arg = super::confirm::ignored_yes_arg())]
     Cordon(CordonArgs),
     /// Mark nodes as schedulable
     #[command(arg = super::cluster::take_over_arg())]
+    #[command(arg = super::confirm::ignored_yes_arg())]
     Uncordon(CordonArgs),
     Drain(DrainArgs),
     Maintain(MaintainArgs),

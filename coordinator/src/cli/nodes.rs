@@ -22,6 +22,7 @@ pub(super) struct ListArgs {
 /// /run/quorate-agent/enrol-code, or in its journal. After five wrong codes the enrolment is
 /// rejected, and the node needs a new token.
 #[derive(Debug, clap::Args)]
+#[command(arg = super::confirm::ignored_yes_arg())]
 pub(super) struct ApproveArgs {
     /// Name of the node
     name: NodeName,

@@ -16,6 +16,7 @@ use crate::ui::{self, trust_text};
 /// Nothing is restarted, and running operations continue. If the command was interrupted, run it
 /// again.
 #[derive(Debug, clap::Args)]
+#[command(arg = super::confirm::ignored_yes_arg())]
 pub(super) struct RenewArgs {
     /// Names of nodes to renew regardless of the expiry of their certificates
     #[arg(value_name = "NODE")]

@@ -95,6 +95,7 @@ pub(super) struct DenyWith {
 /// Denials from another copy of the site are kept. If both copies have changed the bundle, this needs
 /// the root keys.
 #[derive(Debug, clap::Args)]
+#[command(arg = super::confirm::ignored_yes_arg())]
 pub(super) struct PushArgs {
     #[command(flatten)]
     keys: RootKeysArgs,
