@@ -179,7 +179,7 @@ fn output_arg() -> Arg {
         .env(OUTPUT_VARIABLE)
         .hide_possible_values(true)
         .hide_default_value(true)
-        .help("Select the output format: json or yaml for programs; live or plain for the progress of runs")
+        .help("Select the output format: json or yaml for programs; live or plain if the command shows progress")
 }
 
 /// Adds a format that only one command has to its `--output`.

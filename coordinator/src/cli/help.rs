@@ -18,6 +18,14 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Configure", &["spec", "context", "completion"]),
 ];
 
+/// The gist of the first table in docs/TASKS.md.
+const CHOICES: &str = "  to create a cluster     spec new, then up
+  to look at it           status
+  to fix it               repair (doctor only explains)
+  to apply an edit        up (plan and apply in pipelines)
+  to change its version   upgrade
+  to test it in a script  verify";
+
 /// Returns the template of the page.
 pub(super) fn template() -> StyledStr {
     let all = super::Command::augment_subcommands(clap::Command::new("quorate"));
@@ -35,8 +43,8 @@ pub(super) fn template() -> StyledStr {
     }
     write!(
         page,
-        "\n{header}Options:{header:#}\n{{options}}\n\nStart with `quorate spec new --help`, then \
-         `quorate up`. `quorate COMMAND --help` has the details."
+        "\n{header}Options:{header:#}\n{{options}}\n\n{header}Which command to type:{header:#}\n\
+         {CHOICES}\n\n`quorate COMMAND --help` has the details."
     )
     .ok();
     page.into()
