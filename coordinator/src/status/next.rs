@@ -64,15 +64,15 @@ pub(super) fn of(
     } else if health.faults.contains(&Fault::RotatingKeys) {
         "run `quorate certs rotate-keys`, which is not complete".to_owned()
     } else if nodes.iter().any(|node| node.drift().is_some()) {
-        "run `quorate plan` to see what undoes the drift".to_owned()
+        "run `quorate repair` to undo the drift".to_owned()
     } else if let Some(fault) = health.failures().next() {
         if matches!(fault, Fault::Node { fault: NodeFault::NotReady, .. }) {
             // The facts do not tell a fault from the last steps of an interrupted join.
-            return format!("run `quorate verify`, then `quorate doctor`, because {fault}");
+            return format!("run `quorate verify`, then `quorate repair`, because {fault}");
         }
-        format!("run `quorate doctor`, because {fault}")
+        format!("run `quorate repair`, because {fault}")
     } else {
-        "nothing to do; run `quorate verify` to check every setting, or `quorate doctor` if \
+        "nothing to do; run `quorate verify` to check every setting, or `quorate repair` if \
          something does not work"
             .to_owned()
     }

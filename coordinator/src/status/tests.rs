@@ -294,9 +294,10 @@ fn stopped_service_is_not_nothing_to_do() {
         let nodes = ["cp-1", "cp-2"].map(|it| known(it, true, "v1.35.4"));
         site.facts(node).nodes = Some(nodes.into());
     }
-    assert!(!site.status().next.contains("quorate repair"));
+    assert!(!site.status().next.contains("haproxy"));
     site.facts("cp-2").kubernetes.stopped = vec!["haproxy".to_owned()];
-    assert!(site.status().next.contains("quorate repair"), "{}", site.status().next);
+    let next = site.status().next;
+    assert!(next.contains("quorate repair") && next.contains("haproxy"), "{next}");
 }
 
 #[test]

@@ -102,7 +102,7 @@ impl Operator {
     /// Returns the hints of a command.
     fn execute(&mut self, command: &str) -> String {
         let procedure = match command.split(' ').collect::<Vec<_>>()[..] {
-            [STATUS | "doctor"] => return self.status(),
+            [STATUS | "doctor" | "repair"] => return self.status(),
             ["verify" | "plan"] => return self.verify(),
             ["restore", "--from-survivor", ..] => return self.restore(),
             ["apply"] => Procedure::BringUp,
