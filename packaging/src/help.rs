@@ -1,6 +1,6 @@
 //! Checks that docs/CLI.md has the help of both programs, and that these keep their commands.
 
-use clap::Command;
+use clap::{Arg, Command};
 
 use crate::program::PROGRAMS;
 
@@ -8,7 +8,16 @@ const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/CLI.md");
 const HEAD: &str = "# Command line
 
 The help of every command. `UPDATE=1 make test` writes this page from the programs.
+
+## Global options
+
+All commands have `--help`, and all of `quorate` have `--verbose`. Below its help, each command lists which of these it has:
+
+| option | variable | meaning |
+|---|---|---|
 ";
+/// The options of the table in `HEAD`, which describes them as `quorate up` does.
+const GLOBAL: [&str; 5] = ["output", "context", "file", "state", "credentials"];
 
 /// Returns a command and all commands below it, with their full names.
 fn commands(command: &Command, parent: &str) -> Vec<(String, Command)> {
@@ -27,16 +36,45 @@ fn all() -> Vec<(String, Command)> {
     PROGRAMS.iter().flat_map(|program| commands((program.command)())).collect()
 }
 
+fn global_row(arg: &Arg) -> String {
+    let short = arg.get_short().map(|short| format!("-{short}, ")).unwrap_or_default();
+    let variable = arg.get_env().map(|name| format!("`{}`", name.to_string_lossy()));
+    format!("| `{short}{arg}` | {} | {} |\n", variable.unwrap_or_default(), arg.get_help().unwrap())
+}
+
+/// Returns the help of a command, with only the names of its global options.
+fn section(name: &str, command: &Command, global: &[&Arg]) -> String {
+    // A command may give an option of the same name another meaning, or further values.
+    let is_global = |arg: &Arg| {
+        global
+            .iter()
+            .any(|other| other.get_id() == arg.get_id() && other.get_help() == arg.get_help())
+    };
+    let flags = command.get_arguments().filter(|arg| is_global(arg)).filter_map(Arg::get_long);
+    let flags = Vec::from_iter(flags.map(|long| format!("`--{long}`"))).join(", ");
+    let footer =
+        if flags.is_empty() { flags } else { format!("\n[Also](#global-options): {flags}\n") };
+
+    let mut command = command.clone().term_width(100).mut_args(|arg| {
+        let is_inherited =
+            name.contains(' ') && (arg.get_id() == "verbose" || arg.get_id() == "help");
+        let is_hidden = arg.is_hide_set() || is_inherited || is_global(&arg);
+        // The values of environment variables are those of this machine.
+        arg.hide(is_hidden).hide_env_values(true)
+    });
+    let help = command.render_long_help().to_string();
+    let help = Vec::from_iter(help.lines().map(str::trim_end)).join("\n");
+    format!("\n## {name}\n\n```text\n{help}\n```\n{footer}")
+}
+
 #[test]
 fn reference_has_the_help_of_all_commands() {
-    let section = |(name, command): (String, Command)| {
-        // The values of environment variables are those of this machine.
-        let mut command = command.term_width(100).mut_args(|arg| arg.hide_env_values(true));
-        let help = command.render_long_help().to_string();
-        let help = Vec::from_iter(help.lines().map(str::trim_end)).join("\n");
-        format!("\n## {name}\n\n```text\n{help}\n```\n")
-    };
-    let page = HEAD.to_owned() + &all().into_iter().map(section).collect::<String>();
+    let all = all();
+    let (_, up) = all.iter().find(|(name, _)| name == "quorate up").unwrap();
+    let global = GLOBAL.map(|id| up.get_arguments().find(|arg| arg.get_id() == id).unwrap());
+    let mut page = HEAD.to_owned();
+    page.extend(global.map(global_row));
+    page.extend(all.iter().map(|(name, command)| section(name, command, &global)));
     if std::env::var_os("UPDATE").is_some() {
         std::fs::write(PAGE, &page).unwrap();
     }
