@@ -68,11 +68,15 @@ pub const FIELDS: &[Field] = &[
     field(
         "spec.loadBalancer.virtualIP.address",
         Procedure,
-        "clients may use it: see `Change or remove a virtual IP address` in docs/TASKS.md",
+        "clients may use it: see `Change or remove a virtual IP address` in docs/tasks/endpoint.md",
     ),
     field("spec.loadBalancer.nodeLocal", Procedure, "kubelets reach the cluster by it"),
     field("spec.nodes", Free, "new nodes join; `quorate node remove` removes nodes"),
-    field("spec.nodes[].address", Procedure, "certificates, etcd and kubelets contain it"),
+    field(
+        "spec.nodes[].address",
+        Procedure,
+        "certificates, etcd and kubelets contain it; `quorate node rejoin` changes it",
+    ),
     field(
         "spec.nodes[].roles",
         Procedure,

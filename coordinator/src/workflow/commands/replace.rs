@@ -195,7 +195,7 @@ impl ReplaceRequest {
             ),
             (Some(Role::LoadBalancer), _) => failed(
                 format!("{old} is only a load balancer"),
-                "see `Remove or replace a load balancer` in docs/TASKS.md".to_owned(),
+                "see `Remove or replace a load balancer` in docs/tasks/endpoint.md".to_owned(),
             ),
             (Some(role), Some(other)) if role != other || old == new => failed(
                 format!("{new} ({}) cannot replace {old} ({})", other.as_str(), role.as_str()),
