@@ -398,7 +398,7 @@ spec:
       labels: {severity: warning}
       annotations:
         summary: "The service does not look after its cluster"
-        description: "No specification was applied with its state folder, it cannot read that, or a run has held the lock for hours."
+        description: "No specification was applied with its state directory, it cannot read that, or a run has held the lock for hours."
         runbook_url: file:///usr/share/doc/quorate/MONITORING.md#alerts
     - alert: ServiceDown
       expr: up{job="quorate-serve"} == 0

@@ -47,7 +47,7 @@ pub enum TrustError {
          old snapshot, or a copy of its disk), or its key was denied; quorate sends it no \
          operations. Take a copy off the network. If it is the node itself, run `quorate-agent \
          reset --identity` there and enrol it with a token of `quorate node token {node}`; if the \
-         state folder was restored from a backup, run `quorate trust renew --restored {node}` \
+         state directory was restored from a backup, run `quorate trust renew --restored {node}` \
          instead"
     )]
     OtherKey { node: NodeName },

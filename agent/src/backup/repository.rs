@@ -118,7 +118,7 @@ impl<'a> Repository<'a> {
         let why = fatal.or_else(|| obstacle.lines().last()).unwrap_or_default().trim();
         let remedy = if why.contains("wrong password") {
             "it belongs to another site; set another spec.backup.repository, or restore the state \
-             folder of that site"
+             directory of that site"
         } else if why.contains("unsupported repository version") {
             "a newer restic has created it; install restic 0.14 or newer on this node, or set \
              spec.backup.repository to one from `restic init --repository-version 1`"

@@ -83,7 +83,7 @@ impl Interceptor for Access {
 
 const NO_CERTIFICATE: &str = "this call requires an operator's certificate";
 const OTHER_SITE: &str =
-    "this node is enrolled with another site; run quorate with the state folder of that site";
+    "this node is enrolled with another site; run quorate with the state directory of that site";
 const NO_OPERATOR: &str = "only operators may make this call";
 
 #[cfg(test)]

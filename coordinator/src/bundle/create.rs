@@ -17,7 +17,7 @@ pub(crate) struct Options {
     /// machine]
     #[arg(long, value_name = "FILE")]
     pub(super) deb_sources: Vec<PathBuf>,
-    /// Read the dnf repositories of the nodes' distribution from this folder
+    /// Read the dnf repositories of the nodes' distribution from this directory
     #[arg(long, value_name = "DIR", default_value = "/etc/yum.repos.d")]
     pub(super) rpm_repositories: PathBuf,
     /// Use this release of the nodes' distribution for dnf

@@ -80,7 +80,8 @@ impl ContextCommand {
             Self::Remove(NameArgs { name, format }) => {
                 let removed = contexts.remove(name)?;
                 let state = removed.state.display();
-                let text = || format!("removed context {name}; its state folder {state} stays\n");
+                let text =
+                    || format!("removed context {name}; its state directory {state} stays\n");
                 format.output.print_result(&json!({ "removed": removed }), text);
             }
         }

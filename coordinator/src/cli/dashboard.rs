@@ -103,7 +103,7 @@ impl DashboardArgs {
         let is_attended = io::stdin().is_terminal() && io::stdout().is_terminal();
         let _redirect = link.filter(|_| is_attended && !self.no_open).and_then(|it| open(&it));
         if is_attended {
-            ui::print_error("Enter prints another link, and Ctrl-C ends the page.\n");
+            ui::print_error("Enter prints another link, and Ctrl-C ends the dashboard.\n");
             let (access, output) = (Arc::clone(&access), output.clone());
             std::thread::spawn(move || {
                 for _line in io::stdin().lines().map_while(Result::ok) {
@@ -195,7 +195,9 @@ impl WebArgs {
             Dashboard::with_hints(session, read, site.paths(), site.output.hints.clone())?;
         let Announcement { url, certificate } = access.announcement();
         site.output.print_result(&json!({ "web": url, "certificate_sha256": certificate }), || {
-            format!("serving the page at {url}; `quorate operator link NAME` prints a link to it\n")
+            format!(
+                "serving the dashboard at {url}; `quorate operator link NAME` prints a link to it\n"
+            )
         });
         tokio::spawn(async move { Box::pin(dashboard.serve(listener, access)).await });
         Ok(())

@@ -249,7 +249,7 @@ impl From<&LockError> for CliError {
     fn from(error: &LockError) -> Self {
         let LockError::Held(holder) = error else {
             return Self::new(Exit::Failed, error)
-                .hint("check that you can read and write the state folder");
+                .hint("check that you can read and write the state directory");
         };
         let began = holder.as_ref().map(|LockHolder { pid, run, since_ms }| {
             let ago = ui::duration(now_ms().saturating_sub(*since_ms));

@@ -39,8 +39,8 @@ impl InitArgs {
         let value = json!({ "site": site.id(), "state": folder.to_string(), "root_keys": root_keys.display().to_string() });
         self.site.output.print_result(&value, || format!(
             "created site {} in {folder}\n\
-             Keep this folder private: its keys control every node of the site.\n\
-             Copy {} to offline storage: if the folder is lost, `quorate init --recover` creates it again.\n\
+             Keep this directory private: its keys control every node of the site.\n\
+             Copy {} to offline storage: if the directory is lost, `quorate init --recover` creates it again.\n\
              next: run `quorate node token NAME{file}` for each node, and `quorate serve` while they enrol\n",
             site.id(),
             root_keys.display()

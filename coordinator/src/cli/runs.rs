@@ -162,8 +162,8 @@ fn no_such(error: &NoSuchRun) -> CliError {
 }
 
 fn none_yet() -> CliError {
-    CliError::message(Exit::Usage, "the state folder has no runs yet")
-        .hint("run `quorate apply`, or select another folder with --state")
+    CliError::message(Exit::Usage, "the state directory has no runs yet")
+        .hint("run `quorate apply`, or select another directory with --state")
 }
 
 #[cfg(test)]

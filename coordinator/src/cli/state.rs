@@ -31,7 +31,7 @@ impl StateCommand {
         site.copy_to(folder)?;
         let copied = json!({ "site": site.id(), "folder": folder.display().to_string() });
         args.output.print_result(&copied, || format!(
-            "copied site {} to {}\nKeep this folder private: its keys control every node of the site.\n",
+            "copied site {} to {}\nKeep this directory private: its keys control every node of the site.\n",
             site.id(),
             folder.display()
         ));

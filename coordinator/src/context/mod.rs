@@ -80,8 +80,10 @@ pub enum ContextError {
 impl Diagnose for ContextError {
     fn diagnostic(&self) -> Diagnostic {
         match self {
-            Self::NoHome => Diagnostic::new("context-no-home", "there is no folder for contexts")
-                .hint("set HOME, or XDG_CONFIG_HOME and XDG_DATA_HOME, to an absolute path"),
+            Self::NoHome => {
+                Diagnostic::new("context-no-home", "there is no directory for contexts")
+                    .hint("set HOME, or XDG_CONFIG_HOME and XDG_DATA_HOME, to an absolute path")
+            }
             Self::Io { attempt, path, .. } => {
                 let path = path.display();
                 Diagnostic::new("context-io", format!("cannot {attempt} {path}"))
@@ -113,7 +115,7 @@ impl Diagnose for ContextError {
                 )
                 .hint(format!(
                     "choose another name, or run `quorate context remove {name}`, which keeps its \
-                     state folder"
+                     state directory"
                 ))
             }
             Self::SharedSite { state, other } => {
@@ -121,11 +123,11 @@ impl Diagnose for ContextError {
                 Diagnostic::new(
                     "context-shared-site",
                     format!(
-                        "{state} is the state folder of context {other}, which has another \
+                        "{state} is the state directory of context {other}, which has another \
                      specification"
                     ),
                 )
-                .hint("give each cluster a state folder of its own")
+                .hint("give each cluster a state directory of its own")
             }
             Self::Ambiguous { file, names } => {
                 let file = file.display();

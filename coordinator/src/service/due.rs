@@ -338,7 +338,7 @@ impl Judge<'_> {
         }
         match &self.ledger.other_run {
             Some(other) if self.is_within(other.seen_s, OTHER_RUN_S) => {
-                Err(format!("run {} of another state folder may be active", other.run))
+                Err(format!("run {} of another state directory may be active", other.run))
             }
             Some(_) | None => Ok(()),
         }

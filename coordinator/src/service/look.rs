@@ -150,7 +150,7 @@ async fn other_settings(
     match differs(session, desired, Kind::ClusterConfig).await {
         Some(false) if !has_other_file => None,
         Some(_) => Some(
-            "the cluster has other settings than were applied with this state folder: run `quorate \
+            "the cluster has other settings than were applied with this state directory: run `quorate \
              apply` with it"
                 .to_owned(),
         ),

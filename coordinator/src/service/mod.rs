@@ -129,7 +129,7 @@ impl Service<'_> {
         Site::open(state)?;
         let _lock = files::lock(state)?;
         self.note(&match Applied::clusters(state)?.join(", ").as_str() {
-            "" => "no cluster to look after yet: run `quorate apply` with this state folder"
+            "" => "no cluster to look after yet: run `quorate apply` with this state directory"
                 .to_owned(),
             clusters => format!("looking after {clusters}"),
         });

@@ -151,19 +151,19 @@ impl Diagnose for SiteError {
                     "site-exists",
                     format!("{folder} already contains a site, no changes were made"),
                 )
-                .hint("select another folder with --state")
+                .hint("select another directory with --state")
             }
             Self::Missing { folder } => {
                 let folder = folder.display();
                 Diagnostic::new("site-missing", format!("{folder} contains no site")).hint(format!(
-                    "select the state folder of your site with --state or, for a new site, run \
+                    "select the state directory of your site with --state or, for a new site, run \
                      `quorate init --state {folder}`"
                 ))
             }
             Self::Incomplete { path } => {
                 let path = path.display();
                 Diagnostic::new("site-incomplete", format!("{path} is missing"))
-                    .hint("restore the state folder from a backup")
+                    .hint("restore the state directory from a backup")
             }
             Self::NoRootKeys { folder } => {
                 let folder = folder.display();
@@ -171,7 +171,7 @@ impl Diagnose for SiteError {
                     "site-no-root-keys",
                     format!("the keys of the root CAs are not in {folder}"),
                 )
-                .hint("select the folder to which they were moved with --root-keys DIR")
+                .hint("select the directory to which they were moved with --root-keys DIR")
             }
             Self::OnlyRootKeys { folder } => {
                 let folder = folder.display();
@@ -180,7 +180,7 @@ impl Diagnose for SiteError {
                     format!("{folder} has the keys of the root CAs, but no trust.json"),
                 )
                 .hint(
-                    "copy trust.json to it from any copy of the state folder, or from \
+                    "copy trust.json to it from any copy of the state directory, or from \
                  /var/lib/quorate-agent/identity on a node",
                 )
             }
@@ -213,7 +213,7 @@ impl Diagnose for SiteError {
                     "site-keys-exist",
                     format!("{path} already exists and is not overwritten"),
                 )
-                .hint("select an empty folder")
+                .hint("select an empty directory")
             }
             Self::Exposed { path } => {
                 let path = path.display();
@@ -223,7 +223,7 @@ impl Diagnose for SiteError {
             Self::Damaged { path, .. } => {
                 let path = path.display();
                 Diagnostic::new("site-damaged", format!("{path} is damaged"))
-                    .hint("restore the state folder from a backup")
+                    .hint("restore the state directory from a backup")
             }
             Self::Io { attempt, path, .. } => {
                 let path = path.display();
@@ -265,7 +265,7 @@ impl Diagnose for SiteError {
                 "site-bundle",
                 "the trust bundle of the site, trust.json, is invalid",
             )
-            .hint("restore the state folder from a backup"),
+            .hint("restore the state directory from a backup"),
             Self::Random(error) => error.diagnostic(),
             Self::Format(error) => Diagnostic::new("site-format", error.to_string()),
             Self::Trust(_) => {

@@ -190,7 +190,7 @@ impl Rotation<'_> {
                 }
                 Ok(Pushed::Newer(generation)) => {
                     let why = format!(
-                        "it has trust bundle generation {generation}, newer than the state folder: restore the \
+                        "it has trust bundle generation {generation}, newer than the state directory: restore the \
                          newest backup"
                     );
                     late.insert(node, why);

@@ -67,7 +67,7 @@ impl Diagnose for StoreError {
             }
             Self::Sqlite(_) => Diagnostic::new(
                 "store-sqlite",
-                format!("cannot read or write {FILE} in the state folder"),
+                format!("cannot read or write {FILE} in the state directory"),
             ),
         }
     }
@@ -79,18 +79,18 @@ impl StoreError {
         match self.code() {
             Some(ErrorCode::DatabaseCorrupt | ErrorCode::NotADatabase) => {
                 "restore the file from a backup, or move store.sqlite, store.sqlite-wal and \
-                 store.sqlite-shm out of the state folder: past runs and unused enrolment tokens are then \
+                 store.sqlite-shm out of the state directory: past runs and unused enrolment tokens are then \
                  lost, enrolled nodes and the cluster are not affected"
             }
-            Some(ErrorCode::DiskFull) => "free space on the disk of the state folder",
+            Some(ErrorCode::DiskFull) => "free space on the disk of the state directory",
             Some(ErrorCode::DatabaseBusy | ErrorCode::DatabaseLocked) => {
                 "another process has locked the file: find it with `fuser store.sqlite`"
             }
             Some(ErrorCode::SystemIoFailure) => {
-                "check the disk of the state folder with `df` and `dmesg`"
+                "check the disk of the state directory with `df` and `dmesg`"
             }
             _ if matches!(self, Self::Newer { .. }) => "nothing was changed",
-            _ => "check that you can read and write the state folder and its files",
+            _ => "check that you can read and write the state directory and its files",
         }
     }
 

@@ -140,8 +140,8 @@ pub fn pushed(newest: u64, pushed: &[(NodeName, Result<Pushed, FleetError>)]) ->
             format!("{node}: already has trust bundle generation {newest}\n")
         }
         Ok(Pushed::Newer(reported)) => format!(
-            "{node}: has trust bundle generation {reported}, newer than {newest} in the state folder\n  \
-             hint: restore the newest backup of the state folder\n"
+            "{node}: has trust bundle generation {reported}, newer than {newest} in the state directory\n  \
+             hint: restore the newest backup of the state directory\n"
         ),
         Err(error) => format!(
             "{node}: trust bundle not updated: {}\n  hint: run `quorate trust push` once the node is \

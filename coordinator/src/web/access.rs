@@ -173,7 +173,10 @@ impl Access {
                 Ok(())
             });
             if let Err(error) = reloaded {
-                tracing::warn!("cannot renew the certificate of the page: {}", in_one_line(&error));
+                tracing::warn!(
+                    "cannot renew the certificate of the dashboard: {}",
+                    in_one_line(&error)
+                );
             }
         }
     }

@@ -34,7 +34,7 @@ impl Diagnose for WebError {
             Self::Site(error) => error.diagnostic(),
             Self::NotLoopback(address) => Diagnostic::new(
                 "dashboard-not-loopback",
-                format!("{address} is not an address on loopback, and this page has no TLS"),
+                format!("{address} is not an address on loopback, and this dashboard has no TLS"),
             )
             .hint(
                 "forward its port with `ssh -L`, or offer it to a team with `quorate serve --web \
@@ -50,7 +50,7 @@ impl Diagnose for WebError {
                 Diagnostic::new(
                     "dashboard-never-served",
                     format!(
-                        "the page has never been served from {path}, so its address is unknown"
+                        "the dashboard has never been served from {path}, so its address is unknown"
                     ),
                 )
                 .hint("start `quorate serve --web ADDRESS:PORT` first")
@@ -61,15 +61,15 @@ impl Diagnose for WebError {
                     .hint("check the path, its owner and its mode")
             }
             Self::Tls(_) => {
-                Diagnostic::new("dashboard-tls", "cannot use the certificate of the page")
+                Diagnostic::new("dashboard-tls", "cannot use the certificate of the dashboard")
                     .hint("--web-cert needs a chain and --web-key its private key, both as PEM")
             }
             Self::Create(_) => {
-                Diagnostic::new("dashboard-create", "cannot create a certificate for the page")
+                Diagnostic::new("dashboard-create", "cannot create a certificate for the dashboard")
                     .hint("provide one with --web-cert")
             }
             Self::Thread(_) => {
-                Diagnostic::new("dashboard-thread", "cannot start a thread for the page")
+                Diagnostic::new("dashboard-thread", "cannot start a thread for the dashboard")
                     .hint("see `ulimit -u` and free memory")
             }
         }

@@ -122,7 +122,7 @@ struct Reading {
 }
 
 fn read_only(node: &NodeName) -> FleetError {
-    FleetError::Refused { node: node.clone(), why: "the page is read-only".to_owned() }
+    FleetError::Refused { node: node.clone(), why: "the dashboard is read-only".to_owned() }
 }
 
 #[async_trait]

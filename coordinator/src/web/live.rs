@@ -64,7 +64,7 @@ impl Task {
                         _ = stopped => {}
                     }
                 }),
-                Err(error) => tracing::error!("the page is not updated: {error}"),
+                Err(error) => tracing::error!("the dashboard is not updated: {error}"),
             }
         })?;
         Ok(Self { _stop: stop })

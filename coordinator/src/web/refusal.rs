@@ -41,18 +41,18 @@ impl Refusal {
 
     pub(super) fn read_only() -> Self {
         let hint = "It shows the command for each change, and makes none itself.";
-        Self::new(StatusCode::METHOD_NOT_ALLOWED, "read-only", "The page is read-only", hint)
+        Self::new(StatusCode::METHOD_NOT_ALLOWED, "read-only", "The dashboard is read-only", hint)
     }
 
     pub(super) fn foreign_host() -> Self {
         let hint = "Use the address that quorate has printed. For a team, add this name to quorate \
                     serve with --web-name.";
-        let title = "The page is not served under this name";
+        let title = "The dashboard is not served under this name";
         Self::new(StatusCode::MISDIRECTED_REQUEST, "foreign-host", title, hint)
     }
 
     pub(super) fn foreign_origin() -> Self {
-        let hint = "Open the page in a tab of its own.";
+        let hint = "Open the dashboard in a tab of its own.";
         let title = "Requests of other sites are not accepted";
         Self::new(StatusCode::FORBIDDEN, "foreign-origin", title, hint)
     }
@@ -66,7 +66,7 @@ impl Refusal {
                 return Self::failed("quorate cannot check links. Its log has the reason.");
             }
             (Rejected::Unknown, true) => ("used-link", "This link has been used, or is not valid"),
-            (Rejected::Unknown, false) => ("no-link", "You need a link to see this page"),
+            (Rejected::Unknown, false) => ("no-link", "You need a link to see this dashboard"),
             (Rejected::Expired, true) => ("expired", "This link has expired"),
             (Rejected::Expired, false) => ("expired", "Your access has expired"),
             (Rejected::Revoked, _) => ("revoked", "Your access was revoked"),

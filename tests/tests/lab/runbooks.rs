@@ -123,7 +123,7 @@ fn coordinator_is_lost(cluster: &Cluster, page: Runbook) {
         .with("~/.local/share/quorate/sites/production", &state.to_string())
         .with("/mnt/safe", safe.to_str().unwrap());
     page.run(cluster, "Before it happens");
-    for section in ["Repair with a copy of the state folder", "Repair with the root keys"] {
+    for section in ["Repair with a copy of the state directory", "Repair with the root keys"] {
         fs::rename(site, &lost).unwrap();
         DirBuilder::new().mode(0o700).create(site).unwrap();
         for kept in ["cluster.yaml", "images.yaml", "key.asc", "kubeconfig"] {

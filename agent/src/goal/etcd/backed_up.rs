@@ -116,7 +116,7 @@ async fn write_password(host: &dyn Host, work: &Work<'_>) -> Result<()> {
     }
     let given = given.ok_or_else(|| {
         HostError::Refused(
-            "the password of backups is in the state folder of the site: run the same command on the \
+            "the password of backups is in the state directory of the site: run the same command on the \
              machine that has it"
                 .to_owned(),
         )

@@ -35,7 +35,7 @@ pub struct LockHolder {
 #[derive(Debug, thiserror::Error)]
 pub enum LockError {
     /// `None` if the holder has not written its details yet.
-    #[error("another run is active in this state folder")]
+    #[error("another run is active in this state directory")]
     Held(Option<LockHolder>),
     #[error("cannot lock {path}")]
     Io {

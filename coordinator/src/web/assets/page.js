@@ -134,7 +134,7 @@ async function explainRefusal() {
   const response = await fetch("/events");
   if (response.ok) return response.body.cancel();
   if (response.status === 401) return location.reload();
-  warn(`This page is not updated. ${(await response.json()).error.hints[0]}`);
+  warn(`The dashboard is not updated. ${(await response.json()).error.hints[0]}`);
 }
 
 function watch() {
@@ -160,7 +160,7 @@ async function signIn() {
     document.querySelector("#login h1").textContent = title;
     document.querySelector("#login p").textContent = text;
   };
-  show("Opening the page", "");
+  show("Opening the dashboard", "");
   try {
     const response = await fetch("/login", { method: "POST", body: token });
     if (response.ok) return location.replace("/");

@@ -102,7 +102,7 @@ impl Problem {
     }
 
     pub(crate) fn needs_state_folder() -> Self {
-        Self::failed("this command needs the site's state folder")
-            .hint("run it without --credentials on the machine that has the folder")
+        Self::failed("this command needs the site's state directory")
+            .hint("run it without --credentials on the machine that has the directory")
     }
 }
