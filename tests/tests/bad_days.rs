@@ -1,5 +1,5 @@
 //! Errors that block a plan and need real agents behind real TLS, with their messages.
-//! scenarios/bad-days.txt has the others; docs/TROUBLESHOOTING.md lists all.
+//! scenarios/bad-days.txt has the others.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
