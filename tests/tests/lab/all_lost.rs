@@ -26,7 +26,7 @@ fn cluster_returns_on_new_machines() {
         text(&output)
     };
     let page = Runbook::of("everything-lost").of_user().with("sites/production", "sites/lab");
-    let page = page.with("backups/cp-3", "backups/cp-1").with("192.0.2.11", "10.77.0.11");
+    let page = page.with("cp-3", "cp-1").with("192.0.2.11", "10.77.0.11");
     lab.lab(&["prepare"]);
     on_host(&cluster, folder, r#""$(dirname "$LAB")/../../packaging/build" dev "$PWD/packages""#);
 
