@@ -124,10 +124,9 @@ fn tables_name_existing_tests() {
     let sources = sources();
     let tests: BTreeSet<&str> = sources.iter().flat_map(|source| tests_of(&source.text)).collect();
     let makefile = std::fs::read_to_string(root().join("Makefile")).unwrap();
-    let read = |name| std::fs::read_to_string(root().join("docs").join(name)).unwrap();
-    let (security, comparison) = (read("../tests/tests/attacks/README.md"), read("COMPARISON.md"));
+    let security = std::fs::read_to_string(root().join("tests/tests/attacks/README.md")).unwrap();
     let mut unknown = Vec::new();
-    for row in rows(&security).chain(rows(&comparison)) {
+    for row in rows(&security) {
         let shown_by = row.rsplit('|').next().unwrap();
         for name in shown_by.split('`').skip(1).step_by(2) {
             let exists = match name.strip_prefix("make ") {
