@@ -102,6 +102,17 @@ fn approvals_wait_for_rights_of_administrators() {
 }
 
 #[test]
+fn approval_of_all_waits_for_joining_kubelets() {
+    let mut world = SimCluster::new(sample(3, 2), false);
+    with_requests(&mut world);
+    let desired = plan::bare(world.spec.clone());
+    let of_kind = |kind: Kind| desired.steps.iter().filter(move |step| step.goal.kind() == kind);
+    let requests = of_kind(Kind::KubeletRequests).next().unwrap();
+    let awaited = of_kind(Kind::KubeletServing).filter(|step| requests.after.contains(&step.id));
+    assert_eq!(awaited.count(), 5);
+}
+
+#[test]
 fn pending_requests_are_approved_with_every_renewal() {
     let (mut world, mut observed) = running_cluster(3, 2);
     // Returns the numbers of kubelets in the steps of a renewal and of `apply`.

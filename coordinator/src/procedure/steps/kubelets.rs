@@ -38,7 +38,7 @@ impl ClusterSteps<'_> {
         // Before this step, administrators have no rights in the cluster.
         let config = StepId::new(primary, Kind::ClusterConfig);
         let requests = Goal::Cluster(ClusterGoal::KubeletRequests(kubelets.clone()));
-        self.builder.add(primary, requests, std::slice::from_ref(&config));
+        let mut settled = vec![config.clone()];
         let nodes = self.spec.kubernetes_nodes().zip(kubelets);
         for (node, kubelet) in
             nodes.filter(|(it, _)| self.observed.why_unreachable(&it.name).is_none())
@@ -56,8 +56,14 @@ impl ClusterSteps<'_> {
                 self.can_register(node).then(|| StepId::new(&node.name, Kind::NodeRegistered)),
             );
             let serving = Goal::Cluster(ClusterGoal::KubeletServing(kubelet));
-            self.builder.add(by, serving, &after);
+            let served = self.builder.add(by, serving, &after);
+            // A joining kubelet restarts, and sends another request. If that arrived just after the
+            // approval of all requests, the check of that step would fail.
+            if !self.observed.has_joined(&node.name) {
+                settled.push(served);
+            }
         }
+        self.builder.add(primary, requests, &settled);
     }
 }
 
