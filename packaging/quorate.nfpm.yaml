@@ -117,6 +117,15 @@ contents:
 - src: packaging/cluster.yaml
   dst: /usr/share/doc/quorate/examples/lab.yaml
   file_info: {mode: 0644}
+- src: packaging/platform/cluster.yaml
+  dst: /usr/share/doc/quorate/examples/platform/cluster.yaml
+  file_info: {mode: 0644}
+- src: packaging/platform/addresses.yaml
+  dst: /usr/share/doc/quorate/examples/platform/addresses.yaml
+  file_info: {mode: 0644}
+- src: packaging/platform/hello.yaml
+  dst: /usr/share/doc/quorate/examples/platform/hello.yaml
+  file_info: {mode: 0644}
 - src: packaging/cloud-init/user-data.yaml
   dst: /usr/share/doc/quorate/examples/first-boot/user-data.yaml
   file_info: {mode: 0644}

@@ -1,0 +1,82 @@
+# Three machines with addresses for Services, a Gateway, volumes, metrics, logins, and backups on a
+# fourth. docs/tasks/production.md says where the other files come from.
+apiVersion: quorate.dev/v1alpha1
+kind: Cluster
+metadata: {name: production}
+spec:
+  kubernetes: {version: v1.35.4}
+  endpoint: {host: 192.0.2.10, port: 8443}
+  loadBalancer: {haproxy: {}, virtualIP: {}}
+  # Permanent. flannel enforces no NetworkPolicy.
+  network: {plugin: flannel, podSubnet: 10.244.0.0/16, serviceSubnet: 10.96.0.0/12}
+  packages: {upstream: true}
+  nodes:
+  - name: cp-[1-3]
+    address: 192.0.2.[11-13]
+    roles: [control-plane, load-balancer]
+    # Remove this line if you have workers.
+    taints: []
+    # For the backups. They replace any such files of root.
+    files:
+    - {path: /root/.ssh/id_ed25519, from: sftp-key, secret: true}
+    - {path: /root/.ssh/known_hosts, from: sftp-host}
+
+  backup: {repository: "sftp:restic@192.0.2.62:/srv/restic/production"}
+
+  oidc:
+    issuer: https://login.example.com
+    clientID: kubernetes
+    usernameClaim: email
+    groupsClaim: groups
+    # Only if your provider has this scope.
+    scopes: [groups]
+
+  kubeadm:
+    kubeletConfiguration:
+      # The cluster signs the kubelets' certificates, so that metrics-server can verify them.
+      serverTLSBootstrap: true
+
+  addons:
+  - name: metallb
+    manifests: [metallb-native.yaml]
+  - name: addresses
+    manifests: [addresses.yaml]
+  - name: gateway-api
+    manifests: [standard-install.yaml]
+  - name: traefik
+    namespace: traefik
+    repo: https://traefik.github.io/charts
+    chart: traefik
+    version: 41.6.0
+    values:
+      # The node that announces the address serves it too, so Traefik sees the clients' addresses.
+      deployment: {kind: DaemonSet}
+      service:
+        annotations: {metallb.io/loadBalancerIPs: 192.0.2.200}
+        spec: {externalTrafficPolicy: Local}
+      providers: {kubernetesGateway: {enabled: true}}
+      gateway:
+        name: public
+        listeners:
+          web: {namespacePolicy: {from: All}}
+          websecure:
+            # The pods' port. The Service has 443.
+            port: 8443
+            protocol: HTTPS
+            namespacePolicy: {from: All}
+            certificateRefs: [{name: public}]
+  - name: local-path
+    manifests: [local-path-storage.yaml]
+  - name: metrics-server
+    namespace: kube-system
+    repo: https://kubernetes-sigs.github.io/metrics-server
+    chart: metrics-server
+    version: 3.13.0
+    values:
+      replicas: 2
+      podDisruptionBudget: {enabled: true, maxUnavailable: 1}
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+          - topologyKey: kubernetes.io/hostname
+            labelSelector: {matchLabels: {app.kubernetes.io/name: metrics-server}}
