@@ -38,6 +38,16 @@ const PORT: [&str; 2] = ["ansible_ssh_port", "ansible_port"];
 const KEY: [&str; 2] = ["ansible_ssh_private_key_file", "ansible_private_key_file"];
 /// quorate uses sudo, and gives an etcd member the name of its node.
 const NEEDLESS: [&str; 2] = ["ansible_become", "etcd_member_name"];
+/// The switches of add-ons that docs/tasks/production.md installs or replaces.
+const ADDONS: [&str; 7] = [
+    "argocd_enabled",
+    "gateway_api_enabled",
+    "ingress_nginx_enabled",
+    "local_path_provisioner_enabled",
+    "local_volume_provisioner_enabled",
+    "metallb_enabled",
+    "metrics_server_enabled",
+];
 
 pub(super) fn has_control_planes(inventory: &Inventory) -> bool {
     [PLANES, "kube-master"].iter().any(|group| !inventory.members(group).is_empty())
@@ -192,6 +202,11 @@ impl<'a> Losses<'a> {
                 "quorate's defaults in place of {} left as in Kubespray's sample",
                 plural(count, "variable")
             ));
+        }
+        let addons = Vec::from_iter(ADDONS.into_iter().filter(|switch| lost.contains(switch)));
+        if !addons.is_empty() {
+            let switches = addons.join(", ");
+            draft.assume(format!("no add-on for {switches}: see docs/tasks/production.md"));
         }
         draft.not_carried_over.extend(lost.into_iter().map(str::to_owned));
     }

@@ -99,6 +99,16 @@ fn list_starts_with_what_matters_and_omits_defaults() {
 }
 
 #[test]
+fn enabled_addon_points_to_the_manual() {
+    let pointer = |variables: &str| {
+        of("", variables).assumed.into_iter().find(|line| line.contains("tasks/production.md"))
+    };
+    assert_eq!(pointer("metallb_enabled: false\nhelm_enabled: true\n"), None);
+    let line = pointer("metallb_enabled: true\nargocd_enabled: false\n").unwrap();
+    assert!(line.contains("metallb_enabled") && !line.contains("argocd"), "{line}");
+}
+
+#[test]
 fn value_that_a_host_changes_through_a_template_is_listed() {
     let found = of("w2 ip=192.0.2.22 pods=9\n", "pods: 50\nkubelet_max_pods: '{{ pods }}'\n");
     assert_eq!(found.not_carried_over, ["kubelet_max_pods of w2", "pods"]);
