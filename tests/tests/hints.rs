@@ -59,7 +59,12 @@ fn parses(command: &mut Command, words: &[String]) -> bool {
         Err(error) if error.kind() == ErrorKind::ValueValidation => line.contains(&"SIX WORDS"),
         // A hint may name a command or a flag, and leave its value to the reader.
         Err(error) => {
-            matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::MissingRequiredArgument)
+            matches!(
+                error.kind(),
+                ErrorKind::DisplayHelp
+                    | ErrorKind::DisplayVersion
+                    | ErrorKind::MissingRequiredArgument
+            )
         }
     })
 }
