@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use quorate_proto::goal::{AddonContent, ClusterGoal, HostGoal, Material, NodeFiles};
 use quorate_proto::redact::Lines;
-use quorate_proto::{Event, Goal, JoinMaterial, NodeName, Redactor, Secret, Term, wire};
+use quorate_proto::{CaFacts, Event, Goal, JoinMaterial, NodeName, Redactor, Secret, Term, wire};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
-use tokio::sync::{OnceCell, Semaphore};
+use tokio::sync::{Mutex, Semaphore};
 use tokio::task::{AbortHandle, JoinSet};
 use tracing::{Instrument as _, debug, info, info_span};
 
@@ -35,7 +35,7 @@ struct Orders {
     redactor: Redactor,
     /// Each of them may have the certificate authority of the cluster.
     control_planes: Vec<NodeName>,
-    ca_pem: OnceCell<String>,
+    ca: Mutex<Option<CaFacts>>,
 }
 
 impl Calls {
@@ -44,8 +44,8 @@ impl Calls {
         material: JoinMaterial,
         control_planes: Vec<NodeName>,
     ) -> Self {
-        let (redactor, ca_pem) = (Redactor::of(&material), OnceCell::new());
-        let orders = Orders { fleet, material, redactor, control_planes, ca_pem };
+        let redactor = Redactor::of(&material);
+        let orders = Orders { fleet, material, redactor, control_planes, ca: Mutex::default() };
         let (sender, inputs) = unbounded_channel();
         let (tasks, streams) = (JoinSet::new(), BTreeMap::new());
         let (checks, queued) = (Arc::new(Semaphore::new(CHECKS)), BTreeMap::new());
@@ -210,7 +210,7 @@ impl Orders {
         }
         // The goal that creates the token runs on a control plane.
         let joins = !goal.is_of_one_run() && goal.material() != Material::CertificateKey;
-        let ca_pem = if joins { Some(self.ca_pem(node).await?) } else { None };
+        let ca_pem = if joins { Some(self.ca_pem(goal, node).await?) } else { None };
         let JoinMaterial { token, mut certificate_key, .. } = self.material.clone();
         if goal.material() == Material::Token {
             // With the token and this key, a worker could read the key of the cluster's authority.
@@ -219,19 +219,22 @@ impl Orders {
         Ok(Some(JoinMaterial { token, certificate_key, ca_pem, ..empty }))
     }
 
-    /// Returns the certificate authority of the cluster, requested once.
-    async fn ca_pem(&self, joining: &NodeName) -> Result<String, FleetError> {
-        let ask = async || {
-            for node in &self.control_planes {
-                if let Ok(facts) = self.fleet.describe(node, None).await
-                    && let Some(ca) = facts.kubernetes.ca
-                {
-                    return Ok(ca.pem);
-                }
+    /// Returns the certificate authority of the cluster. It is requested again only for a goal that
+    /// names another one, as in a later round of its rotation.
+    async fn ca_pem(&self, goal: &Goal, joining: &NodeName) -> Result<String, FleetError> {
+        let planned = goal.kube_node().and_then(|on| on.cluster.ca.as_ref());
+        let mut known = self.ca.lock().await;
+        if let Some(ca) = known.as_ref().filter(|ca| planned.is_none_or(|key| *key == ca.spki)) {
+            return Ok(ca.pem.clone());
+        }
+        for node in &self.control_planes {
+            if let Ok(facts) = self.fleet.describe(node, None).await
+                && let Some(ca) = facts.kubernetes.ca
+            {
+                return Ok(known.insert(ca).pem.clone());
             }
-            let why = "no reachable control plane has the certificate authority of the cluster";
-            Err(FleetError::Refused { node: joining.clone(), why: why.to_owned() })
-        };
-        self.ca_pem.get_or_try_init(ask).await.cloned()
+        }
+        let why = "no reachable control plane has the certificate authority of the cluster";
+        Err(FleetError::Refused { node: joining.clone(), why: why.to_owned() })
     }
 }
