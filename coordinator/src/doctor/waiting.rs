@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use quorate_proto::diagnosis::Cause;
 use quorate_proto::plain;
 
 use super::{Confidence, verdict};
@@ -13,7 +14,9 @@ use crate::spec::{ClusterSpec, first_few};
 /// Returns the worst finding as one line; `None` without one that is likely to be a cause.
 pub(crate) async fn verdict(fleet: &Arc<dyn Fleet>, spec: &ClusterSpec) -> Option<String> {
     let worst = verdict::of(fleet, spec, &survey(fleet, spec, None).await, true).await;
-    let worst = worst.filter(|worst| worst.confidence > Confidence::Low)?;
+    let worst = worst.filter(|worst| worst.confidence > Confidence::Low);
+    // These are the pending steps of the run itself.
+    let worst = worst.filter(|worst| worst.cause != Cause::SettingsDiffer)?;
     let nodes = Vec::from_iter(worst.nodes.iter().map(ToString::to_string));
     let place =
         if nodes.is_empty() { String::new() } else { format!(" on {}", first_few(&nodes, 3)) };
