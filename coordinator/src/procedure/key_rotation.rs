@@ -5,8 +5,8 @@
 //! then encrypts the Secrets again and makes a backup.
 
 use quorate_proto::goal::{
-    ClusterGoal, Entry, EtcdGoal, HostGoal, KeyChange, KeyFacts, KeyProgress, KeyStage, Kind,
-    KubeNode, KubeadmGoal, NextKeys, Transfer,
+    CaStage, ClusterGoal, Entry, EtcdGoal, HostGoal, KeyChange, KeyFacts, KeyProgress, KeyStage,
+    Kind, KubeNode, KubeadmGoal, NextKeys, Transfer,
 };
 use quorate_proto::{Capability, Goal, Role, Sha256, StepId};
 
@@ -157,11 +157,18 @@ pub(super) fn remove_retired(steps: &mut ClusterSteps<'_>, planes: &ControlPlane
     if generation(observed) == 0 {
         return;
     }
+    // API servers add the CAs that they trust.
+    let is_settled = !trusts_both(observed)
+        && steps
+            .state
+            .ca_rotation
+            .as_ref()
+            .is_none_or(|rotation| rotation.stage == CaStage::Complete);
     for node in planes.all.iter().map(|plane| &plane.node.name) {
         // An older agent would derive other encryption keys from sa.key. The step blocks its plan.
         let is_older =
             observed.facts(node).is_some_and(|facts| !facts.supports(Capability::KEY_ROTATION));
-        if is_older || (*node == steps.primary.name && !trusts_both(observed)) {
+        if is_older || (*node == steps.primary.name && is_settled) {
             let goal = Goal::Cluster(ClusterGoal::RetiredAuthoritiesRemoved);
             steps.builder.add(node, goal, &[StepId::new(node, Kind::ApiServerReady)]);
         }

@@ -13,9 +13,8 @@ use serde_json::json;
 use crate::goal::Work;
 use crate::host::{Host, Result};
 use crate::kubeadm::keyring::Keyring;
-use crate::kubeadm::{CA, manifest, pki};
+use crate::kubeadm::{CA, CROSS_CA, manifest, pki};
 use crate::kubernetes::{SYSTEM, by_quorate, config_maps, namespaced};
-use crate::node::facts;
 
 const NAME: &str = "extension-apiserver-authentication";
 
@@ -39,11 +38,11 @@ pub(in crate::goal) async fn apply(host: &dyn Host, _: &Work<'_>) -> Result<()> 
 async fn changes(host: &dyn Host) -> Result<BTreeMap<String, String>> {
     let retired = Keyring::read(host).await?.retired;
     // `rotate-ca` leaves a certificate that the previous CA has signed.
-    let rotation = facts::ca_rotation(host).await?;
-    let cross = rotation.cross_pem.filter(|_| rotation.next.is_none()).map(String::into_bytes);
+    let cross = host.text(CROSS_CA).await?;
     let api_server = manifest::read(host, "kube-apiserver").await?.unwrap_or_default();
     let trusted = host.text(api_server.arg("client-ca-file").unwrap_or(CA)).await?;
-    let trusted = pki::certificates(&trusted.unwrap_or_default());
+    let trusted =
+        pki::certificates(&(trusted.unwrap_or_default() + cross.as_deref().unwrap_or_default()));
     let is_retired = |pem: &String| {
         // Still earlier ones have only the same name.
         let is_replaced = |cross: &[u8]| {
@@ -51,7 +50,7 @@ async fn changes(host: &dyn Host) -> Result<BTreeMap<String, String>> {
                 || pki::common_name(cross) == pki::common_name(pem.as_bytes())
         };
         let is_previous = pki::spki(pem).is_ok_and(|key| retired.contains(&key))
-            || cross.as_deref().is_some_and(is_replaced);
+            || cross.as_deref().map(str::as_bytes).is_some_and(is_replaced);
         is_previous && !trusted.iter().any(|own| pki::have_same_key(own, pem))
     };
     let entries = config_maps::get(host, NAME).await?.and_then(|map| map.data).unwrap_or_default();
