@@ -37,7 +37,7 @@ const UNVERIFIED_AT: &str = "saved";
 /// The tag of backups with the key of an external etcd's authority.
 const AUTHORITY: &str = "etcd-authority";
 /// The tag of backups from a cluster that has rotated keys.
-const ROTATED: &str = "keys=rotated";
+const ROTATED: &str = "rotated";
 
 /// The backups of a cluster, newest first.
 pub(super) struct Listed {

@@ -47,6 +47,21 @@ async fn backup_is_recorded_with_its_contents() {
 }
 
 #[tokio::test]
+async fn backup_after_a_rotation_has_etcd_and_newer_keys() {
+    let plan = plan("/var/backups/quorate");
+    let host = control_plane(&plan.backups.repository);
+    for authority in ["first".to_owned(), etcd_origin::comment(b"first")] {
+        host.state().put(ETCD_CA, &authority);
+        host.state().machine.clock_ms += 60_000;
+        run(&host).await.unwrap();
+    }
+    let repository = Repository::open(&host, &plan).await.unwrap();
+    let backups = repository.backups().await.unwrap();
+    assert_eq!(Backup::select(backups.iter(), None), backups.first());
+    assert_eq!(repository.rotated_after(&backups[1]).await.unwrap(), backups[..1]);
+}
+
+#[tokio::test]
 async fn copy_with_fewer_keys_is_no_backup() {
     let host = control_plane("/var/backups/quorate");
     run(&host).await.unwrap();

@@ -115,6 +115,7 @@ fn pods_are_served_while_the_keys_change(cluster: &Cluster) {
     assert!(["default/ci", "vault.example.org"].iter().all(|user| text(&asked).contains(user)));
     let proxy = || cluster.in_node("worker-1", "pgrep -x kube-proxy");
     let before = proxy();
+    let earlier = backups(cluster).len();
     as_pod(cluster, || {
         cluster.must(&["certs", "rotate-keys", "--until", "trusted", "--yes"]);
         assert_eq!(cluster.typed("get --raw /openid/v1/jwks").matches("\"kid\"").count(), 2);
@@ -134,6 +135,7 @@ fn pods_are_served_while_the_keys_change(cluster: &Cluster) {
         page().run(cluster, "Replace the other keys");
     });
     assert_eq!(proxy(), before);
+    assert!(backups(cluster).len() > earlier, "no backup of etcd has the new keys");
     cluster.is_as_specified();
     cluster.must(&["doctor"]);
     cluster.typed("delete secret kept");
