@@ -80,6 +80,11 @@ Ok(_) if self == Self::Specification => next.push("run `quorate apply`, which al
         if observed.all_facts().any(|facts| facts.kubernetes.ca_rotation.next.is_some()) {
             next.push("run `quorate certs rotate-ca`, which was interrupted".to_owned());
         }
+        if self != Self::Specification
+            && observed.all_facts().any(|facts| facts.kubernetes.keys.is_some())
+        {
+            next.push("apply cluster.yaml soon: until then, data from before a rotation of keys make aggregated API servers trust retired CAs".to_owned());
+        }
         if observed.all_facts().any(|facts| facts.kubernetes.key_rotation().is_some()) {
             next.push("run `quorate certs rotate-keys`, which is not complete".to_owned());
         }
