@@ -14,7 +14,7 @@ spec:
   - name: cp-[1-3]
     address: 192.0.2.[11-13]
     roles: [control-plane, load-balancer]
-    # Remove this line if you have workers.
+    # With workers, remove this line before the first run: no taint returns later.
     taints: []
     # For the backups. They replace any such files of root.
     files:
@@ -54,7 +54,9 @@ spec:
       service:
         annotations: {metallb.io/loadBalancerIPs: 192.0.2.200}
         spec: {externalTrafficPolicy: Local}
-      providers: {kubernetesGateway: {enabled: true}}
+      providers: {kubernetesGateway: {enabled: true}, kubernetesIngress: {enabled: false}}
+      # Otherwise Traefik also serves the Ingresses of another controller, without its annotations.
+      ingressClass: {enabled: false}
       gateway:
         name: public
         listeners:
