@@ -178,7 +178,7 @@ async fn only_retired_authorities_are_removed() {
     let [previous, other] =
         [Part::FrontProxy, Part::Etcd].map(|part| host.state().text(part.public_path()));
     edit(&host, path, |map| {
-        map["data"]["requestheader-client-ca-file"] = (previous + &other).into()
+        map["data"]["requestheader-client-ca-file"] = (previous + &other).into();
     });
     begin(&host).await;
     bring_up(&goals()[4..], &host, &sample::material()).await;
