@@ -39,7 +39,9 @@ pub(super) async fn servers(host: &dyn Host, work: &Work<'_>, goal: &KeyChange) 
     let on = &goal.on;
     let outdated = outdated(goal);
     api_server::hand_over_clients(host, work, on).await?;
-    if outdated.contains(&Component::Etcd) {
+    // An external member does that itself when it stops. It may accept no connection by now, because
+    // it has the new certificate and a copy of the previous key.
+    if on.is_control_plane() && outdated.contains(&Component::Etcd) {
         hand_over_lead(host, on).await?;
     }
     let mut previous = Vec::new();
