@@ -205,6 +205,7 @@ impl Nodes {
                 changes = changes.map(|changes| changes.saturating_sub(made));
                 if kind == Kind::TrustedAuthorities {
                     stages.push(self.authorities(node));
+                    self.assert_continued().await;
                 }
             }
             // Machines do not stop between rounds.
@@ -213,6 +214,15 @@ impl Nodes {
             }
         }
         panic!("{:?}", self.plan(&procedure).await.unwrap().steps);
+    }
+
+    /// Asserts that `--again` begins no further replacement while any node has files of this one.
+    async fn assert_continued(&self) {
+        let observed = self.observe().await;
+        let mut found = observed.all_facts().map(|facts| &facts.kubernetes.ca_rotation);
+        if let Some(open) = found.find(|own| own.next.is_some()) {
+            assert_eq!(AuthorityRotation::of(&observed, i64::MAX).before_s, open.created_s);
+        }
     }
 
     /// Returns the authorities that a node trusts: `o` is the former one.

@@ -137,10 +137,9 @@ impl RenewArgs {
 impl RotateCaArgs {
     async fn run(&self) -> Result<Exit, CliError> {
         let began = Instant::now();
-        // A repetition right after the end must not begin again.
-        let before_s = if self.again { i64::MAX } else { seconds(SystemTime::now()) - DAY_S };
         let session = self.cluster.open()?;
-        let rotation = AuthorityRotation::of(&session.observe().await, before_s);
+        let rotation =
+            AuthorityRotation::of(&session.observe().await, rotates_before_s(self.again));
         let procedure = Procedure::RotateAuthority(rotation);
         let Self { dry_run, cluster, .. } = self;
         if !dry_run {
@@ -152,4 +151,10 @@ impl RotateCaArgs {
         }
         show_or_carry_out(cluster, session, procedure, Detail::Grouped, *dry_run, began).await
     }
+}
+
+/// Returns the time after which keys count as new: a repetition right after the end of a rotation
+/// must not begin another one.
+pub(super) fn rotates_before_s(again: bool) -> i64 {
+    if again { i64::MAX } else { seconds(SystemTime::now()) - DAY_S }
 }

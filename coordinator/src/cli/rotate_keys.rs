@@ -1,19 +1,15 @@
 //! `quorate certs rotate-keys`.
 
-use std::time::SystemTime;
-
 use quorate_proto::goal::KeyStage;
 use tokio::time::Instant;
 
+use super::certs::rotates_before_s;
 use super::confirm::Consent;
 use super::procedure::show_or_carry_out;
 use super::{CliError, ClusterArgs, Exit};
 use crate::procedure::{KeyRotation, Procedure};
-use crate::store::seconds;
 use crate::ui::plan_text::Detail;
 use crate::workflow::key_risks;
-
-const DAY_S: i64 = 86_400;
 
 /// Rotate the service account key, the encryption keys, and the etcd and front-proxy CAs
 ///
@@ -55,9 +51,8 @@ impl RotateKeysArgs {
             Some(Pause::Signing) => KeyStage::Signing,
             None => KeyStage::Complete,
         };
-        // A repetition right after the end must not begin again. One with a pause has not ended.
-        let is_new = self.again || self.until.is_some();
-        let before_s = if is_new { i64::MAX } else { seconds(SystemTime::now()) - DAY_S };
+        // A rotation with a pause has not ended.
+        let before_s = rotates_before_s(self.again || self.until.is_some());
         let session = cluster.open()?;
         session.require_role(quorate_proto::Role::Admin)?;
         let observed = session.observe().await;

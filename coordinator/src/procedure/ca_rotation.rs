@@ -23,9 +23,10 @@ impl AuthorityRotation {
     /// Returns the replacement that is under way, however old, or else one more, unless the authority
     /// was created after `before_s`.
     pub fn of(observed: &Observed, before_s: i64) -> Self {
-        let found = observed.all_facts().map(|facts| &facts.kubernetes.ca_rotation);
-        let next_s = found.map(|own| own.created_s.saturating_add(own.next.is_none().into())).max();
-        Self { before_s: before_s.min(next_s.unwrap_or(1)) }
+        let found = || observed.all_facts().map(|facts| &facts.kubernetes.ca_rotation);
+        let created_s = found().map(|own| own.created_s).max().unwrap_or_default();
+        let is_over = found().all(|own| own.next.is_none());
+        Self { before_s: before_s.min(created_s.saturating_add(is_over.into())) }
     }
 }
 
