@@ -192,6 +192,12 @@ impl Observed {
         }
     }
 
+    /// Blocks a procedure that cannot do without this node while it is unreachable.
+    pub(crate) fn require(&self, node: &NodeName) -> Result<(), Blocked> {
+        let absent = |why: &str| Err(Blocked::NotBack { node: node.clone(), why: why.to_owned() });
+        self.why_unreachable(node).map_or(Ok(()), absent)
+    }
+
     /// Returns the reachable nodes that have this address.
     pub fn with_address(&self, address: IpAddr) -> impl Iterator<Item = &NodeName> {
         let has = move |node: &&NodeName| {

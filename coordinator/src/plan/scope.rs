@@ -48,10 +48,8 @@ pub(super) fn restrict(
     observed: &Observed,
 ) -> Result<Findings, Blocked> {
     let scope = &desired.scope;
-    if let Some(last) = &scope.last
-        && let Some(why) = observed.why_unreachable(last)
-    {
-        return Err(Blocked::NotBack { node: last.clone(), why: why.to_owned() });
+    if let Some(last) = &scope.last {
+        observed.require(last)?;
     }
     let is_member = |node: &NodeName| observed.facts(node).is_some_and(runs_external_etcd);
     let changes_etcd = desired.steps.iter().any(|step| {

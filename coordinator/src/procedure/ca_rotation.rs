@@ -85,9 +85,7 @@ pub(super) fn check_nodes(
     is_under_way: bool,
 ) -> Result<(), Blocked> {
     for node in spec.kubernetes_nodes() {
-        if let Some(why) = observed.why_unreachable(&node.name) {
-            return Err(Blocked::NotBack { node: node.name.clone(), why: why.to_owned() });
-        }
+        observed.require(&node.name)?;
     }
     let nodes = observed.node_list()?;
     let locked_out = |node: &str, why| Err(Blocked::LockedOut { node: node.to_owned(), why });

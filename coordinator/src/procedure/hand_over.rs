@@ -39,9 +39,7 @@ impl Steps for HandOver {
 
     fn steps(&self, spec: &ClusterSpec, observed: &Observed) -> Result<DesiredSteps, Blocked> {
         let state = ClusterState::of_existing(spec, observed)?;
-        if let Some(why) = observed.why_unreachable(&self.node) {
-            return Err(Blocked::NotBack { node: self.node.clone(), why: why.to_owned() });
-        }
+        observed.require(&self.node)?;
         let builder = StepsBuilder::new(spec, &state);
         if self.returned {
             self.take_back(builder, spec, &state)

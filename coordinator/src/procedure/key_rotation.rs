@@ -131,9 +131,7 @@ impl Steps for KeyRotation {
 /// Checks that no node would miss a stage.
 fn check_agents(spec: &ClusterSpec, observed: &Observed) -> Result<(), Blocked> {
     for NodeSpec { name, .. } in members(spec) {
-        if let Some(why) = observed.why_unreachable(name) {
-            return Err(Blocked::NotBack { node: name.clone(), why: why.to_owned() });
-        }
+        observed.require(name)?;
     }
     let needed = Capability::KEY_ROTATION;
     let nodes = members(spec).chain(spec.kubernetes_nodes());

@@ -70,9 +70,7 @@ impl Maintenance {
     ) -> Result<DesiredSteps, Blocked> {
         let state = ClusterState::of_existing(spec, observed)?;
         for node in self.boots.keys() {
-            if let Some(why) = observed.why_unreachable(node) {
-                return Err(Blocked::NotBack { node: node.clone(), why: why.to_owned() });
-            }
+            observed.require(node)?;
         }
         let primary = &state.primary(spec)?.name;
         let mut builder = StepsBuilder::new(spec, &state);

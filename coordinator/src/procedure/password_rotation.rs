@@ -90,9 +90,7 @@ impl Steps for PasswordRotation {
         for node in members(spec) {
             let name = &node.name;
             // It would write the next keys of the cluster to the previous repository.
-            if let Some(why) = observed.why_unreachable(name) {
-                return Err(Blocked::NotBack { node: name.clone(), why: why.to_owned() });
-            }
+            observed.require(name)?;
             let held = observed.facts(name).map(|facts| &facts.kubernetes);
             if held.is_some_and(|held| held.backup_password.is_some() || held.backup.is_some()) {
                 let goal =
