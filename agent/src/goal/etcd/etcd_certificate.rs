@@ -79,8 +79,9 @@ pub(in crate::goal) async fn follow_rotation(
     let member = !on.is_control_plane();
     let subject =
         EtcdSubject { node: on.node.clone(), address: on.address, member, renew_before_s: None };
-    let present = host.read(&subject.path("crt")).await?.unwrap_or_default();
-    if pki::is_issued_by(&present, authority.public.as_bytes()) {
+    let present = host.text(&subject.path("crt")).await?.unwrap_or_default();
+    let requested = request(host, &subject).await?;
+    if flaw(host, &subject, &present, &authority.public, &requested).await.is_none() {
         return Ok(());
     }
     let now = UNIX_EPOCH + Duration::from_millis(host.clock_ms().await);

@@ -3,13 +3,16 @@
 use std::sync::LazyLock;
 use std::time::{Duration, UNIX_EPOCH};
 
-use quorate_proto::goal::{EtcdGoal, EtcdIssued, EtcdRelease, EtcdSigning, EtcdSubject};
+use quorate_proto::goal::{Entry, EtcdGoal, EtcdIssued, EtcdRelease, EtcdSigning, EtcdSubject};
 use quorate_proto::{Goal, Sha256};
 use quorate_trust::{EtcdAuthority, NodeKey};
 
 use super::apply;
+use crate::goal::etcd::etcd_certificate::follow_rotation;
 use crate::host::HostError;
 use crate::host::fake::FakeHost;
+use crate::kubeadm::keyring::Pair;
+use crate::kubeadm::sample;
 
 /// In January 2027.
 const NOW: Duration = Duration::from_secs(1_800_000_000);
@@ -93,4 +96,23 @@ async fn programs_of_unused_releases_are_removed() {
     let state = host.state();
     let programs = state.files.keys().filter_map(|path| path.strip_prefix("/usr/local/bin/etcd-"));
     assert_eq!(programs.collect::<Vec<_>>(), ["v3.5.36", "v3.6.11"]);
+}
+
+#[tokio::test]
+async fn rotation_replaces_a_certificate_for_another_key() {
+    let authority = EtcdAuthority::generate(UNIX_EPOCH + NOW).unwrap();
+    let pair = Pair {
+        previous: String::new(),
+        public: authority.certificate_pem(),
+        key: authority.key_pem(),
+    };
+    let host = machine();
+    let follow = async || {
+        follow_rotation(&host, &sample::node(Entry::Member), &pair).await.unwrap();
+        host.state().text(&subject().path("crt"))
+    };
+    let first = follow().await;
+    assert_eq!(follow().await, first);
+    host.state().put(&subject().path("csr"), &FILES[1]);
+    assert_ne!(follow().await, first);
 }
