@@ -56,6 +56,18 @@ pub(crate) async fn with_health(
     health: &Health,
     is_suspect: bool,
 ) -> Option<Finding> {
+    let report = examine(fleet, spec, survey, health, is_suspect).await?;
+    unless_maintained(report.worst()?, &survey.observed)
+}
+
+/// Returns the findings from which a verdict is chosen; `None` if there can be none.
+pub(super) async fn examine(
+    fleet: &Arc<dyn Fleet>,
+    spec: &ClusterSpec,
+    survey: &Survey,
+    health: &Health,
+    is_suspect: bool,
+) -> Option<Report> {
     let observed = &survey.observed;
     let is_new = |node: &NodeSpec| {
         node.main_role() != Role::LoadBalancer
@@ -80,7 +92,11 @@ pub(crate) async fn with_health(
         debug!("no verdict: the facts show no fault");
         return None;
     };
-    let worst = Report::of(spec, &gathered, now_ms()).worst()?.clone();
+    Some(Report::of(spec, &gathered, now_ms()))
+}
+
+/// Returns the finding, unless all of its nodes are in maintenance.
+pub(super) fn unless_maintained(worst: &Finding, observed: &Observed) -> Option<Finding> {
     let nodes = observed.node_list().ok();
     let object = |node| nodes.as_ref()?.get(node);
     let is_maintained = !worst.nodes.is_empty()
@@ -88,7 +104,7 @@ pub(crate) async fn with_health(
     if is_maintained {
         debug!(finding = worst.text, "no verdict: its nodes are in maintenance");
     }
-    (!is_maintained).then_some(worst)
+    (!is_maintained).then(|| worst.clone())
 }
 
 /// Returns the verdict after a step has failed or a plan was blocked. A cause of low confidence is

@@ -7,16 +7,20 @@ use quorate_proto::plain;
 
 use super::{Confidence, verdict};
 use crate::fleet::Fleet;
+use crate::health::Health;
 use crate::plan::Observed;
-use crate::run::driver::survey;
+use crate::run::driver::{now_ms, survey};
 use crate::spec::{ClusterSpec, first_few};
 
 /// Returns the worst finding as one line; `None` without one that is likely to be a cause.
 pub(crate) async fn verdict(fleet: &Arc<dyn Fleet>, spec: &ClusterSpec) -> Option<String> {
-    let worst = verdict::of(fleet, spec, &survey(fleet, spec, None).await, true).await;
-    let worst = worst.filter(|worst| worst.confidence > Confidence::Low);
+    let survey = survey(fleet, spec, None).await;
+    let health = Health::of(spec, &survey.observed, now_ms());
+    let mut report = verdict::examine(fleet, spec, &survey, &health, true).await?;
     // These are the pending steps of the run itself.
-    let worst = worst.filter(|worst| worst.cause != Cause::SettingsDiffer)?;
+    report.findings.retain(|finding| finding.cause != Cause::SettingsDiffer);
+    let worst = report.worst().filter(|worst| worst.confidence > Confidence::Low)?;
+    let worst = verdict::unless_maintained(worst, &survey.observed)?;
     let nodes = Vec::from_iter(worst.nodes.iter().map(ToString::to_string));
     let place =
         if nodes.is_empty() { String::new() } else { format!(" on {}", first_few(&nodes, 3)) };
