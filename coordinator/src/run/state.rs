@@ -84,6 +84,15 @@ pub struct Failed {
     pub failure: Option<Failure>,
 }
 
+impl Failed {
+    /// Returns the node, its work and the outermost cause.
+    pub(crate) fn summary(&self) -> String {
+        let cause = self.failure.as_ref().and_then(|failure| failure.causes.first());
+        let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
+        format!("{} failed while {}{cause}", self.step.node, self.doing)
+    }
+}
+
 impl RunState {
     /// Applies the next event.
     pub fn fold(&mut self, stamped: &Stamped) {

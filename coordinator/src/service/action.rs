@@ -49,6 +49,9 @@ impl Job<'_> {
             Ok(Outcome::Interrupted { .. } | Outcome::Superseded { .. }) => End::Yielded,
             Ok(Outcome::Blocked { reasons }) => End::Failed(reasons.join("; ")),
             Ok(Outcome::Failed { pending }) => {
+                if let Ok([first, ..]) = flow.failures().as_deref() {
+                    return End::Failed(first.summary());
+                }
                 let steps = Vec::from_iter(pending.iter().map(ToString::to_string));
                 End::Failed(format!("steps are pending: {}", first_few(&steps, 3)))
             }

@@ -152,11 +152,7 @@ pub fn timings(state: &RunState) -> String {
 
 /// Returns what prevented the pending steps, and what to do next.
 fn again(state: &RunState) -> String {
-    let failures = state.failed.iter().map(|failed| {
-        let cause = failed.failure.as_ref().and_then(|failure| failure.causes.first());
-        let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
-        format!("  {} failed while {}{cause}\n", failed.step.node, failed.doing)
-    });
+    let failures = state.failed.iter().map(|failed| format!("  {}\n", failed.summary()));
     let unreachable = state.nodes.iter();
     let unreachable = unreachable.filter_map(|(node, it)| Some((node, it.unreachable.as_deref()?)));
     let hints = unreachable.clone().map(|(node, why)| {

@@ -17,7 +17,7 @@ use crate::procedure::{Procedure, Title};
 use crate::run::driver::{
     LockError, LockHolder, Record, Request, RunLock, apply_titled, now_ms, watch_as_observed,
 };
-use crate::run::{Outcome, RunState, View};
+use crate::run::{Failed, Outcome, RunState, View};
 use crate::site::folder;
 use crate::store::{Store, StoredEvent, StoredRun};
 use crate::workflow::applied::Recording;
@@ -386,7 +386,12 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
 
     /// Returns the steps that failed in the run that has just ended.
     pub fn failed_steps(&self) -> Result<Vec<StepId>, WorkflowError> {
-        Ok(self.state_of(&self.holder.run)?.failed.into_iter().map(|failed| failed.step).collect())
+        Ok(self.failures()?.into_iter().map(|failed| failed.step).collect())
+    }
+
+    /// Returns the same steps with their causes.
+    pub(crate) fn failures(&self) -> Result<Vec<Failed>, WorkflowError> {
+        Ok(self.state_of(&self.holder.run)?.failed)
     }
 
     /// Returns the nodes that have done more than wait in any run so far.

@@ -159,6 +159,16 @@ async fn only_load_balancer_is_left_to_a_person() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn failed_duty_names_its_step() {
+    let scene = Scene::applied().await;
+    scene.cluster.install_kernel(&name("worker-1"));
+    scene.bench.fleet.nodes().failing.insert("node-drained:worker-1".to_owned());
+    scene.after(0).await;
+    let failure = scene.ledger().duties[&Duty::Reboot].failure.clone().unwrap();
+    assert!(failure.contains("failed while draining"), "{failure}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn blocked_action_is_a_run_and_a_metric() {
     let scene = Scene::applied().await;
     scene.cluster.install_kernel(&name("worker-1"));
