@@ -320,7 +320,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "The agent on {{ $labels.node }} does not answer"
-      description: "The machine or the agent is down, or metrics.listen in agent.yaml has no public address."
+      description: "The machine or the agent is down, or spec.metrics in cluster.yaml does not publish its metrics."
       runbook_url: file:///usr/share/doc/quorate/MONITORING.md#alerts
   - alert: ExecutorDown
     expr: quorate_executor_up == 0

@@ -47,8 +47,7 @@ pub(super) struct MaintainArgs {
     /// Meanwhile you can switch its machine off, or reinstall software there.
     #[arg(long, conflicts_with_all = ["reboot", "reboot_if_required", "run", "booted_before"])]
     until_uncordoned: bool,
-    /// Run this service of systemd on each node before it reboots, such as an upgrade of the
-    /// operating system
+    /// Run this service of systemd on each node before it reboots, such as a firmware update
     ///
     /// It has to be of type oneshot. If it fails, the node does not reboot, and the command stops.
     #[arg(long, value_name = "UNIT", value_parser = service)]

@@ -74,7 +74,7 @@ pub(super) struct ServeArgs {
 struct UpkeepArgs {
     /// Renew certificates, fetch and drill backups, defragment etcd, and reboot nodes in their window
     ///
-    /// It uses the specification of the last complete `quorate apply` with this state directory. It
+    /// It uses the specification of the last complete `quorate apply`, whoever ran it. It
     /// never applies an edit, upgrades, or removes a node, and it yields to other commands.
     #[arg(long, conflicts_with = "until_enrolled")]
     maintain: bool,

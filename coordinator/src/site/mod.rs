@@ -156,8 +156,8 @@ impl Diagnose for SiteError {
             Self::Missing { folder } => {
                 let folder = folder.display();
                 Diagnostic::new("site-missing", format!("{folder} contains no site")).hint(format!(
-                    "select the state directory of your site with --state or, for a new site, run \
-                     `quorate init --state {folder}`"
+                    "run this as the user who created the cluster, without sudo, or select its state \
+                     directory with --state; for a new site, run `quorate init --state {folder}`"
                 ))
             }
             Self::Incomplete { path } => {

@@ -73,8 +73,7 @@ fn warning(held: &CertificateStatus) -> Option<String> {
         let hint = if path == "/etc/kubernetes/pki/ca.crt" {
             "run `quorate certs rotate-ca`"
         } else {
-            "plan its replacement: \
-             <https://kubernetes.io/docs/tasks/tls/manual-rotation-of-ca-certificates/>"
+            "run `quorate certs rotate-keys`; the CA of an etcd of your own is yours to replace"
         };
         return Some(format!(
             "\nwarning: the certificate authority {path} of {node} expires in {days_left} days\n\
