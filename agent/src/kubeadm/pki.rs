@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use pem::{EncodeConfig, LineEnding, encode_config};
 use quorate_proto::{CaFacts, Sha256};
 use rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use rustls::pki_types::pem::PemObject as _;
@@ -116,8 +115,8 @@ pub fn created_s(pem: &str) -> Option<i64> {
 
 /// Returns a PEM block.
 pub(crate) fn pem(label: &str, content: &[u8]) -> String {
-    let lines = Vec::from_iter(content.chunks(48).map(|line| STANDARD.encode(line)));
-    format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", lines.join("\n"))
+    let block = pem::Pem::new(label, content);
+    encode_config(&block, EncodeConfig::new().set_line_ending(LineEnding::LF))
 }
 
 /// Returns the public key of a certificate as DER.

@@ -12,7 +12,7 @@ use crate::goal::Work;
 use crate::goal::kubeadm::transfer::receive;
 use crate::host::{Host, HostError, Result};
 use crate::kubeadm::keyring::{Keyring, Pair, Part, Rotation, SA_KEY, Seed};
-use crate::kubeadm::{STAGING, manifest, phase, pki, transfer};
+use crate::kubeadm::{ETCD_CLIENT, ETCD_SERVER, STAGING, manifest, phase, pki, transfer};
 
 pub(in crate::goal) async fn check(host: &dyn Host, goal: &NextKeys) -> Result<Finding> {
     if let Some(own) = Keyring::read(host).await?.progress() {
@@ -58,6 +58,8 @@ fn parts(on: &KubeNode) -> &'static [Part] {
 async fn obstacles(host: &dyn Host, on: &KubeNode) -> Result<Vec<String>> {
     let mut found = Vec::new();
     let mut flags = Vec::new();
+    let etcd_client = format!("{ETCD_CLIENT}.crt");
+    let etcd_server = format!("{ETCD_SERVER}.crt");
     for part in parts(on) {
         let path = part.public_path();
         let count = host.text(path).await?.unwrap_or_default().matches("-----BEGIN").count();
@@ -80,12 +82,8 @@ async fn obstacles(host: &dyn Host, on: &KubeNode) -> Result<Vec<String>> {
             ]),
             Part::Etcd => flags.extend([
                 ("kube-apiserver", "etcd-cafile", path),
-                (
-                    "kube-apiserver",
-                    "etcd-certfile",
-                    "/etc/kubernetes/pki/apiserver-etcd-client.crt",
-                ),
-                ("etcd", "cert-file", "/etc/kubernetes/pki/etcd/server.crt"),
+                ("kube-apiserver", "etcd-certfile", &etcd_client),
+                ("etcd", "cert-file", &etcd_server),
                 ("etcd", "peer-cert-file", "/etc/kubernetes/pki/etcd/peer.crt"),
                 ("etcd", "trusted-ca-file", path),
                 ("etcd", "peer-trusted-ca-file", path),
