@@ -32,10 +32,14 @@ pub(super) async fn of(host: &dyn Host) -> Result<Option<OtherLayout>> {
         return Ok(None);
     }
     let mut differences = Vec::new();
-    for OtherProgram { unit, started, .. } in other_programs(host).await? {
+    let containerd = Service::read(host, "containerd").await?;
+    let kubelet = Service::read(host, "kubelet").await?;
+    for OtherProgram { unit, started, .. } in
+        [&containerd, &kubelet].into_iter().filter_map(Service::other_program)
+    {
         differences.push(format!("{unit} starts {started}, which no package upgrades"));
     }
-    differences.extend(kubelet_settings(host).await?);
+    differences.extend(kubelet_settings(host, &kubelet).await?);
     for directory in ["/etc/kubernetes", PKI] {
         if host.is_link(directory).await? {
             differences.push(format!(
@@ -56,50 +60,58 @@ pub(super) async fn of(host: &dyn Host) -> Result<Option<OtherLayout>> {
 /// Returns the services of an installation from archives.
 pub(crate) async fn other_programs(host: &dyn Host) -> Result<Vec<OtherProgram>> {
     let mut found = Vec::new();
-    for service in ["containerd", "kubelet"] {
-        let files = unit_files(host, service).await?;
-        let last = files
-            .iter()
-            .rev()
-            .find_map(|(unit, text)| Some((unit, values(text, "ExecStart=").last()?)));
-        // /bin is a link to /usr/bin.
-        let other =
-            last.filter(|(_, path)| path.trim_start_matches("/usr") != format!("/bin/{service}"));
-        found.extend(other.map(|(unit, path)| OtherProgram {
-            service,
-            unit: unit.clone(),
-            started: path.to_owned(),
-        }));
+    for name in ["containerd", "kubelet"] {
+        found.extend(Service::read(host, name).await?.other_program());
     }
     Ok(found)
 }
 
-/// Returns the paths and texts of a unit and its drop-ins, in the order in which systemd applies them.
-async fn unit_files(host: &dyn Host, service: &str) -> Result<Vec<(String, String)>> {
-    let mut files = Vec::new();
-    let mut drop_ins = BTreeMap::new();
-    for directory in UNITS {
-        let unit = format!("{directory}/{service}.service");
-        for name in host.list(&format!("{unit}.d")).await? {
-            drop_ins.entry(name).or_insert_with_key(|name| format!("{unit}.d/{name}"));
-        }
-        if files.is_empty()
-            && let Ok(Some(text)) = host.text(&unit).await
-        {
-            files.push((unit, text));
-        }
-    }
-    for path in drop_ins.into_values().filter(|path| path.ends_with(".conf")) {
-        let text = text(host, &path).await;
-        files.push((path, text));
-    }
-    Ok(files)
+struct Service {
+    name: &'static str,
+    /// The paths and texts of its unit and drop-ins, in the order in which systemd applies them.
+    files: Vec<(String, String)>,
 }
 
-async fn kubelet_settings(host: &dyn Host) -> Result<Vec<String>> {
+impl Service {
+    async fn read(host: &dyn Host, name: &'static str) -> Result<Self> {
+        let mut files = Vec::new();
+        let mut drop_ins = BTreeMap::new();
+        for directory in UNITS {
+            let unit = format!("{directory}/{name}.service");
+            for file in host.list(&format!("{unit}.d")).await? {
+                drop_ins.entry(file).or_insert_with_key(|file| format!("{unit}.d/{file}"));
+            }
+            if files.is_empty()
+                && let Ok(Some(text)) = host.text(&unit).await
+            {
+                files.push((unit, text));
+            }
+        }
+        for path in drop_ins.into_values().filter(|path| path.ends_with(".conf")) {
+            let text = text(host, &path).await;
+            files.push((path, text));
+        }
+        Ok(Self { name, files })
+    }
+
+    fn other_program(&self) -> Option<OtherProgram> {
+        let mut files = self.files.iter().rev();
+        let (unit, path) =
+            files.find_map(|(unit, text)| Some((unit, values(text, "ExecStart=").last()?)))?;
+        // /bin is a link to /usr/bin.
+        let is_other = path.trim_start_matches("/usr") != format!("/bin/{}", self.name);
+        is_other.then(|| OtherProgram {
+            service: self.name,
+            unit: unit.clone(),
+            started: path.to_owned(),
+        })
+    }
+}
+
+async fn kubelet_settings(host: &dyn Host, kubelet: &Service) -> Result<Vec<String>> {
     let mut files = Vec::new();
-    for (_, text) in unit_files(host, "kubelet").await? {
-        files.extend(values(&text, "EnvironmentFile=").map(str::to_owned));
+    for (_, text) in &kubelet.files {
+        files.extend(values(text, "EnvironmentFile=").map(str::to_owned));
     }
     // Beside kubeadm's file, others add to its flags.
     if files.iter().any(|path| path == KUBELET_FLAGS) {
