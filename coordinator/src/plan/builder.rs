@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_proto::goal::{
-    ApiServerFiles, Arguments, CaRotation, CaStage, Cluster, Entry, ExternalEtcd, ExtraArgs, Kind,
+    ApiServerFiles, Arguments, CaRotation, CaStage, Cluster, Entry, ExternalEtcd, ExtraArgs,
     KubeNode, Lifetime, Material, Peer, SIGNING_CA, encryption_path,
 };
 use quorate_proto::{Facts, Goal, NodeName, StepId};
@@ -163,14 +163,7 @@ impl Step {
             id: StepId::new(node, goal.id()),
             after: Vec::new(),
             group: ConcurrencyGroup::Unlimited,
-            restarts: goal.interrupts().map(|what| {
-                let is_rotation = goal.kind() == Kind::KeysChanged;
-                if is_rotation {
-                    "restarts the servers that read the keys".to_owned()
-                } else {
-                    what.to_string()
-                }
-            }),
+            restarts: goal.interruption_text(),
             restores: goal.traits().lifetime == Lifetime::Restore,
             transient: goal.traits().lifetime != Lifetime::Lasting || goal.is_of_one_run(),
             deadline_s: goal.deadline_s(),

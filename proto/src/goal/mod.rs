@@ -221,6 +221,18 @@ impl Goal {
         self.traits().interrupts.filter(|_| !is_first)
     }
 
+    /// Returns the text by which a plan announces [`Self::interrupts`].
+    pub fn interruption_text(&self) -> Option<String> {
+        let interruption = self.interrupts()?;
+        // The arbiter orders a rotation like a restart of etcd, but API servers restart too.
+        Some(match self {
+            Self::Host(HostGoal::KeysChanged(_)) => {
+                "restarts the servers that read the keys".to_owned()
+            }
+            _ => interruption.to_string(),
+        })
+    }
+
     /// Returns the part of the run's join material that the operation needs.
     pub fn material(&self) -> Material {
         let joins_never = matches!(
