@@ -9,7 +9,7 @@
 #stateFolder: /var/lib/quorate-executor
 
 # The node's key and certificate from `quorate-agent enrol`. The user quorate-agent must own the
-# folder above it, and the condition in quorate-agent.service must name it.
+# directory above it, and the condition in quorate-agent.service must name it.
 #identityFolder: /var/lib/quorate-agent/identity
 
 # error, warn, info or debug.

@@ -91,7 +91,7 @@ impl Diagnose for FetchError {
                     ),
                 )
                 .on(node)
-                .hint("keep that folder under another name, and run the same command again")
+                .hint("keep that directory under another name, and run the same command again")
             }
             Self::Limit { node, folder, limit } => {
                 let folder = folder.display();
@@ -118,7 +118,7 @@ impl Diagnose for FetchError {
                     ),
                 )
                 .on(node)
-                .hint("free space there, or select a folder on another disk")
+                .hint("free space there, or select a directory on another disk")
             }
             Self::Record(error) => Diagnostic::new("fetch-record", error.to_string()),
             Self::Io(path, _) => {

@@ -35,7 +35,7 @@ pub(crate) async fn part(host: &dyn Host, file: &RepositoryFile, offset: u64) ->
 async fn folder(host: &dyn Host) -> Result<String> {
     let backups = plan(host).await?.backups;
     if backups.is_shared() {
-        let why = "the repository of this node is no folder: run `quorate apply`";
+        let why = "the repository of this node is not a directory: run `quorate apply`";
         return Err(HostError::Refused(why.to_owned()));
     }
     Ok(backups.repository)

@@ -33,7 +33,7 @@ pub enum AuditError {
     Write { folder: String, why: String },
     #[error(
         "the audit log in {folder} is damaged, so nothing is done on this node: {why}. Find out \
-         what damaged it, keep a copy of the folder, move the folder away, restart \
+         what damaged it, keep a copy of the directory, move it away, restart \
          quorate-executor, which starts a new log, and run `quorate audit accept` with this node's \
          name"
     )]

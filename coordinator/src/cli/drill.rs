@@ -161,5 +161,5 @@ fn unwritable(folder: &Path, error: &io::Error) -> CliError {
     let message = format!("cannot write to {}", folder.display());
     CliError::message(Exit::Failed, message)
         .because(error.to_string())
-        .hint("select another folder with --reports")
+        .hint("select another directory with --reports")
 }

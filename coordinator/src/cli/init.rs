@@ -14,7 +14,7 @@ use crate::ui::{self, trust_text};
 pub(super) struct InitArgs {
     /// Write the root CA keys to this directory, for example on removable media
     ///
-    /// Only `trust deny`, `trust rotate`, once a year `trust reissue`, and --recover need them.
+    /// Only `trust deny`, `trust push`, `trust rotate`, once a year `trust reissue`, and --recover need them.
     #[arg(long, value_name = "DIR")]
     root_keys: Option<PathBuf>,
     /// Recreate a site's lost state directory from its root CA keys

@@ -44,8 +44,9 @@ impl Diagnose for SshError {
         match self {
             Self::Program(why) => Diagnostic::new("ssh-program", format!("cannot run ssh: {why}"))
                 .hint("install the client of OpenSSH on this machine"),
-            Self::Folder(why) => Diagnostic::new("ssh-folder", why)
-                .hint("set XDG_RUNTIME_DIR to a short path of a folder that only you can access"),
+            Self::Folder(why) => Diagnostic::new("ssh-folder", why).hint(
+                "set XDG_RUNTIME_DIR to a short path of a directory that only you can access",
+            ),
             Self::Unreachable { host, why } => Diagnostic::new(
                 "ssh-unreachable",
                 format!("cannot connect to {host} by SSH: {why}"),

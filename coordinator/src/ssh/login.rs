@@ -233,7 +233,7 @@ fn folder() -> Result<PathBuf, SshError> {
     if is_own(&folder) {
         return Ok(folder);
     }
-    Err(SshError::Folder(format!("{} is not a private folder of this user", folder.display())))
+    Err(SshError::Folder(format!("{} is not a private directory of this user", folder.display())))
 }
 
 #[cfg(test)]

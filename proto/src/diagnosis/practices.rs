@@ -82,7 +82,7 @@ table! {
              --help`",
             "https://kubernetes.io/docs/setup/production-environment/tools/kubeadm/ha-topology/");
     ContainerdVersion "containerd-version"
-        => row("containerd is as new as its makers recommend for this Kubernetes",
+        => row("containerd is as new as upstream recommends for this Kubernetes",
             "set spec.containerd.version in cluster.yaml, and run `quorate apply`",
             "https://github.com/containerd/containerd/blob/main/RELEASES.md");
     PlannedRestarts "planned-restarts"

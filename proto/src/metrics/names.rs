@@ -159,6 +159,6 @@ table! {
         => gauge("Of the service: when a certificate authority of the site expires")
             .by(&["authority"]);
     ClusterHealthy "quorate_cluster_healthy"
-        => gauge("Of the service: 1 if its last survey has found the cluster healthy")
+        => gauge("Of the service: 1 if its last check has found the cluster healthy")
             .by(&["cluster"]);
 }

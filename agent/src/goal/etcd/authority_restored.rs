@@ -14,7 +14,7 @@ pub(super) async fn check(host: &dyn Host, _: &BackupPlan) -> Result<Finding> {
         return Ok(Finding::Satisfied);
     }
     if !host.list(PKI).await?.is_empty() {
-        let why = format!("{PKI} has files, but no ca.key: move the folder away");
+        let why = format!("{PKI} has files, but no ca.key: move the directory away");
         return Ok(Finding::Refused { why });
     }
     Ok(Finding::Drifted(vec![Drift::new(CA_KEY, "missing", "that of the newest backup")]))

@@ -214,7 +214,7 @@ impl<'a> Manifest<'a> {
         let path = manifest::path(self.component);
         match &self.found {
             Some((text, _)) if StaticPod::parse(text.as_bytes()).is_none() => vec![format!(
-                "{path} is not a pod in YAML: correct it, or move it out of its folder, so that \
+                "{path} is not a pod in YAML: correct it, or move it out of its directory, so that \
                  quorate writes it again"
             )],
             Some((_, merged)) => merged.conflicts(&path).collect(),

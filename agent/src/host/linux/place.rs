@@ -56,8 +56,8 @@ impl Place {
                 Err(Errno::ENOENT) => return Ok(None),
                 Err(Errno::ELOOP | Errno::ENOTDIR) => {
                     return Err(refused(format!(
-                        "{so_far} is a symbolic link or not a folder: quorate runs as root and \
-                         does not follow symbolic links; replace it with a folder or a mount"
+                        "{so_far} is a symbolic link or not a directory: quorate runs as root and \
+                         does not follow symbolic links; replace it with a directory or a mount"
                     )));
                 }
                 Err(error) => return Err(error.into()),

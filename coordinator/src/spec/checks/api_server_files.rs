@@ -40,7 +40,11 @@ pub(in crate::spec) fn files(
         }
         if files.iter().any(|other| other.name == name) {
             let message = format!("there is another file {name}");
-            report.error(&place, message, "rename one: API servers find all files in one folder");
+            report.error(
+                &place,
+                message,
+                "rename one: API servers find all files in one directory",
+            );
         }
         if content.as_ref().is_some_and(|text| has_secret(text)) {
             let hint = "copy it to /etc/kubernetes/pki on each control plane, with mode 0600, and write that \

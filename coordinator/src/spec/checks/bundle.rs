@@ -24,7 +24,7 @@ const CREATE: &str = "run `quorate bundle create`, which writes it beside this f
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(in crate::spec) struct Bundle {
-    /// Of `quorate bundle serve`, or of the folder into which the bundle was unpacked.
+    /// Of `quorate bundle serve`, or of the directory into which the bundle was unpacked.
     #[schemars(required)]
     url: Option<String>,
     /// The bundles for nodes of other architectures.
@@ -36,7 +36,7 @@ pub(in crate::spec) struct Bundle {
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct OtherBundle {
-    /// Of `quorate bundle serve`, or of the folder into which the bundle was unpacked.
+    /// Of `quorate bundle serve`, or of the directory into which the bundle was unpacked.
     #[schemars(required)]
     url: Option<String>,
     /// Path of its bundle.json, relative to this file.

@@ -116,7 +116,7 @@ pub(in crate::spec) fn data_dir(file: &file::Spec, report: &mut Report) -> Optio
     let mut taken = TAKEN.iter().chain(&["/tmp", "/var/tmp", "/usr", "/boot", "/home", "/root"]);
     let is_taken = taken.any(|other| std::path::Path::new(folder).starts_with(other));
     if is_taken || ["", "/var", "/var/lib"].contains(&folder) {
-        let hint = "write a folder of its own, such as /data/etcd";
+        let hint = "write a directory of its own, such as /data/etcd";
         report.error(FIELD, format!("etcd cannot keep its data in {folder}/"), hint);
     }
     Some(folder.to_owned()).filter(|folder| folder != EtcdFolder::DEFAULT)

@@ -160,7 +160,7 @@ const CERTIFICATES: &str = "remove it: etcd has certificates of its own authorit
 pub(in crate::spec) const ETCD: [Owned; 19] = [
     ("name", "remove it: it is the name of the node"),
     ("data-dir", "set spec.etcd.local.dataDir"),
-    ("wal-dir", "remove it: quorate keeps all data of etcd in one folder"),
+    ("wal-dir", "remove it: quorate keeps all data of etcd in one directory"),
     ("initial-cluster", "remove it: quorate manages the membership"),
     ("initial-cluster-state", "remove it: quorate manages the membership"),
     ("initial-cluster-token", "remove it: quorate manages the membership"),

@@ -122,7 +122,7 @@ fn of_folder(folder: &Path, report: &mut Report) -> Vec<(String, String, Patch)>
     let path = format!("{PATH}.directory");
     let entries = fs::read_dir(folder).and_then(Iterator::collect::<Result<Vec<_>, _>>);
     let entries = entries.map_err(|error| format!("cannot read {}: {error}", folder.display()));
-    let hint = "write the path of a folder on this machine, relative to this file";
+    let hint = "write the path of a directory on this machine, relative to this file";
     let mut entries = report.parsed(&path, entries, hint).unwrap_or_default();
     entries.sort_by_key(fs::DirEntry::file_name);
     let mut all = Vec::new();

@@ -92,7 +92,7 @@ impl Diagnose for ImportError {
     fn diagnostic(&self) -> Diagnostic {
         match self {
             Self::Unreadable(why) => Diagnostic::new("import-unreadable", why).hint(
-                "name a configuration of kubeadm, or an inventory of Kubespray or its folder",
+                "name a configuration of kubeadm, or an inventory of Kubespray or its directory",
             ),
             Self::Invalid { place, message, hint } => {
                 Diagnostic::new("import-invalid", format!("{place}: {message}"))

@@ -104,7 +104,7 @@ fn local(
     content: &mut AddonContent,
     report: &mut Report,
 ) -> Option<ChartOrigin> {
-    const HINT: &str = "write the path of a folder with Chart.yaml or of a .tgz, relative to this \
+    const HINT: &str = "write the path of a directory with Chart.yaml or of a .tgz, relative to this \
                         file; for a chart in a repository, add repo: URL and version";
     if entry.file.version.is_some() {
         let hint = "remove it, or add repo: URL for a chart in a repository";

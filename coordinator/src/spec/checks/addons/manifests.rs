@@ -82,7 +82,8 @@ fn reject_fields_of_charts(entry: &Entry, report: &mut Report) {
 
 /// Returns the objects in a file or a folder, with lists replaced by their items.
 fn documents(source: &Path, path: &str, report: &mut Report) -> Option<Vec<Value>> {
-    let hint = "write the path of a file or a folder, relative to this file; download a URL first";
+    let hint =
+        "write the path of a file or a directory, relative to this file; download a URL first";
     let mut objects = Vec::new();
     let listed =
         files(source).map_err(|error| format!("cannot read {}: {error}", source.display()));

@@ -27,7 +27,7 @@ const CERTIFICATES: [&str; 7] = [
 const API_SERVER: [(&str, Rule); 5] = [
     (
         "audit-log-path",
-        Each(is_log, "write - or a file in a folder for logs: /var/log/kubernetes/audit.log"),
+        Each(is_log, "write - or a file in a directory for logs: /var/log/kubernetes/audit.log"),
     ),
     (
         "authorization-mode",

@@ -18,10 +18,10 @@ pub(in crate::spec) struct Addon {
     pub(in crate::spec) name: Option<String>,
     /// Of the release, and of objects without one. It is created. Default: default.
     pub(in crate::spec) namespace: Option<String>,
-    /// YAML files of Kubernetes objects, or folders of them, relative to this file.
+    /// YAML files of Kubernetes objects, or directories of them, relative to this file.
     #[serde(default)]
     pub(in crate::spec) manifests: Vec<String>,
-    /// The name of a chart in repo, a reference with oci://, or the path of a folder or a .tgz.
+    /// The name of a chart in repo, a reference with oci://, or the path of a directory or a .tgz.
     pub(in crate::spec) chart: Option<String>,
     /// The URL of the chart's repository.
     pub(in crate::spec) repo: Option<String>,
@@ -81,7 +81,7 @@ pub(in crate::spec) struct PluginChart {
 pub(in crate::spec) struct Helm {
     /// A release of Helm 4. Default: v4.2.0.
     pub(in crate::spec) version: Option<String>,
-    /// The folder with helm-VERSION-linux-ARCH.tar.gz. Default: <https://get.helm.sh>.
+    /// The directory with helm-VERSION-linux-ARCH.tar.gz. Default: <https://get.helm.sh>.
     pub(in crate::spec) mirror: Option<String>,
     #[serde(default)]
     pub(in crate::spec) sha256: HelmDigests,

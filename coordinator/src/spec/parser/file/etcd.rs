@@ -31,7 +31,7 @@ pub(in crate::spec) enum EtcdSettings {
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(in crate::spec) struct LocalEtcd {
-    /// The folder of its data on each control plane. Default: /var/lib/etcd.
+    /// The directory of its data on each control plane. Default: /var/lib/etcd.
     pub(in crate::spec) data_dir: Option<String>,
 }
 

@@ -10,10 +10,10 @@ use serde_json::Value;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct Patches {
-    /// A folder of files named as for kubeadm, such as kube-apiserver0+merge.yaml, relative to this
+    /// A directory of files named as for kubeadm, such as kube-apiserver0+merge.yaml, relative to this
     /// file.
     pub directory: Option<String>,
-    /// Further patches, which are applied after those of the folder.
+    /// Further patches, which are applied after those of the directory.
     pub inline: Vec<InlinePatch>,
 }
 
@@ -33,7 +33,7 @@ pub struct InlinePatch {
     pub patch: Option<Value>,
 }
 
-/// Files and folders of a control plane that its static pods mount.
+/// Files and directories of a control plane that its static pods mount.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct ExtraVolumes {
