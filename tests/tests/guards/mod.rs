@@ -4,4 +4,5 @@
 mod backups;
 mod false_reports;
 mod removal;
+mod repair;
 mod stand_in;

@@ -9,6 +9,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use futures_util::StreamExt as _;
 use quorate::driver::now_ms;
 use quorate_agent::socket::{Call, Execute, Replies, Reply, Request};
+use quorate_proto::diagnosis::{Evidence, Objects};
 use quorate_proto::wire::{Command, OperationRequest, Statement};
 use quorate_proto::{Capability, Event, Facts, Finding, Goal, RepositoryFile, Sha256};
 use serde_json::json;
@@ -37,6 +38,8 @@ pub(super) struct Node {
     pub(super) facts: Facts,
     pub(super) finding: fn(&Goal) -> Finding,
     pub(super) orders: Vec<OperationRequest>,
+    /// Its answers to a diagnosis; `None` lets these calls fail.
+    pub(super) examined: Option<(Evidence, Objects)>,
     files: Vec<(RepositoryFile, String)>,
 }
 
@@ -50,10 +53,17 @@ pub(super) struct Cluster {
 
 impl Cluster {
     pub(super) fn healthy() -> Self {
+        let cluster = Self::enrolled_as(NODES.map(|(_, role)| role));
+        cluster.site.exits(0, "status --strict");
+        cluster
+    }
+
+    /// Returns the same nodes, with these roles in cluster.yaml and at their enrolment.
+    pub(super) fn enrolled_as(roles: [&str; 4]) -> Self {
         let site = LocalSite::empty();
         site.exits(0, "init");
         // `enrol` finds the line of a node by the text of its roles, so each has other spaces.
-        let role = |at: usize| format!("{}{}", NODES[at].1, " ".repeat(at));
+        let role = |at: usize| format!("{}{}", roles[at], " ".repeat(at));
         let line = |at: usize| {
             format!(
                 "  - {{name: {}, address: {}, roles: [{}]}}\n",
@@ -71,13 +81,13 @@ impl Cluster {
                 facts: facts(at),
                 finding: |_| Finding::Satisfied,
                 orders: Vec::new(),
+                examined: None,
                 files: Vec::new(),
             };
             let executor = Arc::new(Executor(Mutex::new(node)));
             agents.push(site.start(name, executor.clone()));
             nodes.insert(name, executor);
         }
-        site.exits(0, "status --strict");
         Self { _agents: agents, site, nodes }
     }
 
@@ -181,6 +191,14 @@ impl Node {
                     |it| if is_done(it) { Finding::Satisfied } else { (self.finding)(it) };
                 Reply::Findings(goals.iter().map(finding).collect())
             }
+            Call::Examine(_) => self
+                .examined
+                .clone()
+                .map_or(Reply::Recorded, |(evidence, _)| Reply::Evidence(Box::new(evidence))),
+            Call::Objects => self
+                .examined
+                .clone()
+                .map_or(Reply::Recorded, |(_, objects)| Reply::Objects(objects)),
             Call::Command(signed) => {
                 self.obey(Statement::from_json(&signed.statement).unwrap().command)
             }
