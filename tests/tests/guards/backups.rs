@@ -4,8 +4,9 @@ use std::fs;
 use std::io::Write as _;
 use std::process::Stdio;
 
-use quorate_proto::{PasswordTag, Secret};
+use quorate_proto::{PasswordTag, Secret, Sha256};
 use quorate_tests::lab::text;
+use serde_json::{from_value, json};
 
 use super::stand_in::Cluster;
 use crate::programs::site::LocalSite;
@@ -80,6 +81,26 @@ fn other_password_is_reported_until_saved() {
     let shown =
         |option| site.exits(0, &format!("status -o json{option}")).contains("backup_password");
     assert_eq!([shown(""), shown(" --credentials pipeline.json")], [true, false]);
+}
+
+#[test]
+fn other_password_blocks_only_a_new_key_rotation() {
+    const ROTATE: &str = "certs rotate-keys --dry-run";
+    let cluster = Cluster::healthy();
+    let site = &cluster.site;
+    // The generated one could have the same tag.
+    assert_eq!(set_key(site, "first").0, 0);
+    site.exits(0, ROTATE);
+
+    let other = PasswordTag::of(&Secret::new(OF_NODE.to_owned()));
+    cluster.node("cp-3").facts.kubernetes.backup_password = Some(other);
+    let printed = site.exits(4, ROTATE);
+    assert!(printed.contains("quorate backup rotate-key"), "{printed}");
+
+    let open = json!({ "id": Sha256::of(b"next"), "stage": "received", "is_reached": true });
+    let keys = json!({ "generation": 1, "changed_s": 1, "rotation": open });
+    cluster.node("cp-1").facts.kubernetes.keys = Some(from_value(keys).unwrap());
+    site.exits(0, ROTATE);
 }
 
 #[test]
