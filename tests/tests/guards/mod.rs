@@ -3,6 +3,7 @@
 
 mod backups;
 mod false_reports;
+mod key_rotation;
 mod removal;
 mod repair;
 mod stand_in;
