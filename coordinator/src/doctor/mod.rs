@@ -30,7 +30,7 @@ pub use gather::gather;
 pub(crate) use gather::gather_after;
 pub use practices::{PracticeResult, Verdict};
 pub use probes::dns_query;
-use quorate_proto::diagnosis::{Evidence, NodeObject, Objects};
+use quorate_proto::diagnosis::{Cause, Evidence, NodeObject, Objects};
 use quorate_proto::{Facts, NodeName};
 pub(crate) use remedies::Case;
 use serde::Serialize;
@@ -94,6 +94,16 @@ impl Report {
         gathered: &Gathered,
         now_ms: u64,
     ) -> (Self, Vec<Case>) {
+        Self::ignoring(None, spec, gathered, now_ms)
+    }
+
+    /// Leaves out the symptoms of a cause, so that they explain no others.
+    fn ignoring(
+        cause: Option<Cause>,
+        spec: &ClusterSpec,
+        gathered: &Gathered,
+        now_ms: u64,
+    ) -> (Self, Vec<Case>) {
         let now_s = i64::try_from(now_ms / 1_000).unwrap_or(i64::MAX);
         let observed = &gathered.survey.observed;
         let health = &Health::of(spec, observed, now_ms);
@@ -109,7 +119,9 @@ impl Report {
             gathered.failed_calls.iter().chain(survey.into_iter().flat_map(|it| &it.failed_calls));
         let skipped = survey.into_iter().flat_map(|it| &it.skipped);
         let clues = |symptom: &_| clues::of(cluster, symptom);
-        let cases = findings::cases(spec, &symptoms::of(cluster), &clues);
+        let mut symptoms = symptoms::of(cluster);
+        symptoms.retain(|symptom| Some(symptom.cause) != cause);
+        let cases = findings::cases(spec, &symptoms, &clues);
         let cases = verdict::with_remedy_of_etcd(cases, cluster);
         let report = Self {
             cluster: spec.name.clone(),

@@ -56,18 +56,18 @@ pub(crate) async fn with_health(
     health: &Health,
     is_suspect: bool,
 ) -> Option<Finding> {
-    let report = examine(fleet, spec, survey, health, is_suspect).await?;
-    unless_maintained(report.worst()?, &survey.observed)
+    let gathered = examine(fleet, spec, survey, health, is_suspect).await?;
+    unless_maintained(Report::of(spec, &gathered, now_ms()).worst()?, &survey.observed)
 }
 
-/// Returns the findings from which a verdict is chosen; `None` if there can be none.
+/// Returns the evidence for a verdict; `None` if there can be none.
 pub(super) async fn examine(
     fleet: &Arc<dyn Fleet>,
     spec: &ClusterSpec,
     survey: &Survey,
     health: &Health,
     is_suspect: bool,
-) -> Option<Report> {
+) -> Option<Gathered> {
     let observed = &survey.observed;
     let is_new = |node: &NodeSpec| {
         node.main_role() != Role::LoadBalancer
@@ -83,16 +83,15 @@ pub(super) async fn examine(
     // Its machine may be running, which the probes of other nodes show.
     let still_votes = observed.unreachable().any(|(node, _)| votes(node, observed));
     let fault = health.failures().find(|fault| has_evidence(fault, observed));
-    let gathered = if is_suspect || still_votes || fault.is_some() || blocks_plans(spec, observed) {
+    if is_suspect || still_votes || fault.is_some() || blocks_plans(spec, observed) {
         debug!(is_suspect, still_votes, fault = fault.map(Fault::to_string), "examining the nodes");
-        Box::pin(gather_after(survey.clone(), fleet, spec)).await
+        Some(Box::pin(gather_after(survey.clone(), fleet, spec)).await)
     } else if observed.unreachable().next().is_some() {
-        Gathered { survey: survey.clone(), ..Gathered::default() }
+        Some(Gathered { survey: survey.clone(), ..Gathered::default() })
     } else {
         debug!("no verdict: the facts show no fault");
-        return None;
-    };
-    Some(Report::of(spec, &gathered, now_ms()))
+        None
+    }
 }
 
 /// Returns the finding, unless all of its nodes are in maintenance.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_proto::diagnosis::Cause;
 use quorate_proto::plain;
 
-use super::{Confidence, verdict};
+use super::{Confidence, Report, verdict};
 use crate::fleet::Fleet;
 use crate::health::Health;
 use crate::plan::Observed;
@@ -16,9 +16,9 @@ use crate::spec::{ClusterSpec, first_few};
 pub(crate) async fn verdict(fleet: &Arc<dyn Fleet>, spec: &ClusterSpec) -> Option<String> {
     let survey = survey(fleet, spec, None).await;
     let health = Health::of(spec, &survey.observed, now_ms());
-    let mut report = verdict::examine(fleet, spec, &survey, &health, true).await?;
+    let gathered = verdict::examine(fleet, spec, &survey, &health, true).await?;
     // These are the pending steps of the run itself.
-    report.findings.retain(|finding| finding.cause != Cause::SettingsDiffer);
+    let (report, _) = Report::ignoring(Some(Cause::SettingsDiffer), spec, &gathered, now_ms());
     let worst = report.worst().filter(|worst| worst.confidence > Confidence::Low)?;
     let worst = verdict::unless_maintained(worst, &survey.observed)?;
     let nodes = Vec::from_iter(worst.nodes.iter().map(ToString::to_string));
@@ -50,7 +50,7 @@ mod tests {
     use crate::fleet::FleetError;
     use crate::status::tests::Site;
 
-    /// On worker-1 a step is pending and the kubelet exits. On worker-2 containerd exits.
+    /// On worker-1 a step is pending, and the kubelet exits.
     struct Troubled(Observed);
 
     #[async_trait]
@@ -70,11 +70,10 @@ mod tests {
         }
 
         async fn examine(&self, node: &NodeName, _: &Probes) -> Result<Evidence, FleetError> {
-            let name = match node.as_str() {
-                "worker-1" => "kubelet".to_owned(),
-                "worker-2" => "containerd".to_owned(),
-                _ => return Err(FleetError::Refused { node: node.clone(), why: String::new() }),
-            };
+            if node.as_str() != "worker-1" {
+                return Err(FleetError::Refused { node: node.clone(), why: String::new() });
+            }
+            let name = "kubelet".to_owned();
             let exited = Component { name, state: RunState::Exited, log: Vec::new() };
             Ok(Evidence { components: vec![exited], ..Evidence::default() })
         }
@@ -94,7 +93,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn pending_step_yields_to_the_next_finding() {
+    async fn pending_step_hides_no_failure() {
         let site = Site::healthy();
         let fleet: Arc<dyn Fleet> = Arc::new(Troubled(site.survey.observed));
         let surveyed = survey(&fleet, &site.spec, None).await;
@@ -102,10 +101,7 @@ mod tests {
         assert_eq!(worst.cause, Cause::SettingsDiffer);
 
         let line = Box::pin(verdict(&fleet, &site.spec)).await.unwrap();
-        assert_eq!(
-            ["worker-1", "worker-2"].map(|node| line.contains(node)),
-            [false, true],
-            "{line}"
-        );
+        assert!(line.contains("worker-1") && line.contains("kubelet"), "{line}");
+        assert!(!line.contains("swap"), "{line}");
     }
 }
