@@ -225,12 +225,10 @@ impl Goal {
     pub fn interruption_text(&self) -> Option<String> {
         let interruption = self.interrupts()?;
         // The arbiter orders a rotation like a restart of etcd, but API servers restart too.
-        Some(match self {
-            Self::Host(HostGoal::KeysChanged(_)) => {
-                "restarts the servers that read the keys".to_owned()
-            }
-            _ => interruption.to_string(),
-        })
+        if matches!(self, Self::Host(HostGoal::KeysChanged(_))) {
+            return Some("restarts the servers that read the keys".to_owned());
+        }
+        Some(interruption.to_string())
     }
 
     /// Returns the part of the run's join material that the operation needs.
