@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use quorate_tests::lab::text;
+use quorate_tests::lab::{FIRST, NEXT_PATCH, text};
 use serde_json::Value;
 
 use crate::cluster::{Cluster, lab};
@@ -16,7 +16,7 @@ const SERVERS: &str = "kubelet containerd haproxy kube-proxy flanneld";
 #[test]
 #[ignore = "needs the lab"]
 fn cluster_of_0_1_continues_with_new_packages() {
-    continues("30366e60", |new| {
+    continues("30366e60", &["etcd-sealed"], |new| {
         let pinned = ("  containerd:\n", "  containerd:\n    version: 2.2.1\n");
         new.edit(&[pinned]);
         let blocked = new.quorate(&["plan"]);
@@ -30,15 +30,27 @@ fn cluster_of_0_1_continues_with_new_packages() {
 #[test]
 #[ignore = "needs the lab"]
 fn cluster_of_0_2_continues_with_new_packages() {
-    continues("a067959a", |new| {
-        let package = new.lab.program("quorate-agent.deb");
-        new.must(&["agent", "upgrade", "--agent-package", package.to_str().unwrap()]);
-    });
+    continues("a067959a", &["etcd-sealed"], agents_upgrade_themselves);
+}
+
+#[test]
+#[ignore = "needs the lab"]
+fn cluster_of_0_3_continues_with_new_packages() {
+    let cluster = continues("f76fe1d0", &[], agents_upgrade_themselves);
+    cluster.edit(&[(FIRST, NEXT_PATCH)]);
+    cluster.must(&["upgrade"]);
+    assert_eq!(cluster.typed("get nodes").matches(NEXT_PATCH).count(), 2);
+    cluster.is_as_specified();
+}
+
+fn agents_upgrade_themselves(new: &Cluster) {
+    let package = new.lab.program("quorate-agent.deb");
+    new.must(&["agent", "upgrade", "--agent-package", package.to_str().unwrap()]);
 }
 
 /// Brings up a cluster with the release of a commit, upgrades its agents, and restores the backup
-/// that the release has made.
-fn continues(commit: &str, upgrade_agents: impl FnOnce(&Cluster)) {
+/// that the release has made. Only the goals in `restarts` may interrupt anything.
+fn continues(commit: &str, restarts: &[&str], upgrade_agents: impl FnOnce(&Cluster)) -> Cluster {
     let new = Cluster { lab: lab() };
     let programs = PathBuf::from(new.lab.must("../compat/build", &[commit]).trim());
     let old = Cluster { lab: new.lab.with_programs(&programs) };
@@ -71,7 +83,10 @@ fn continues(commit: &str, upgrade_agents: impl FnOnce(&Cluster)) {
     let steps = plan.pointer("/plan/steps").and_then(Value::as_array).unwrap();
     let restarting = steps.iter().filter(|it| it.pointer("/step/restarts") != Some(&Value::Null));
     let restarting = Vec::from_iter(restarting.filter_map(|it| it.pointer("/step/id")));
-    assert!(matches!(&restarting[..], [id] if id.to_string().contains("etcd-sealed")), "{plan}");
+    assert_eq!(restarting.len(), restarts.len(), "{plan}");
+    for (id, goal) in restarting.iter().zip(restarts) {
+        assert!(id.to_string().contains(goal), "{plan}");
+    }
     new.must(&["apply"]);
     assert_eq!(processes(), before, "servers were restarted");
     operate(&old);
@@ -79,6 +94,7 @@ fn continues(commit: &str, upgrade_agents: impl FnOnce(&Cluster)) {
     new.must(&["restore", "--snapshot", backup, "--replace"]);
     new.kubectl(&["get", "configmap", "kept"]);
     new.is_as_specified();
+    new
 }
 
 /// Installs the package that is beside the coordinator.
