@@ -23,7 +23,7 @@ IN_CHROMIUM := cargo test $(CARGO_FLAGS) --test all web::browser -- --ignored --
 # Removes the nodes also if the command fails. KEEP=1 leaves them.
 DOWN_AFTER = $(if $(KEEP),,trap '$(LAB_COMMAND) down' EXIT;)
 
-.PHONY: help help-all stories runner build test check test-all fmt lint doc api deny units ansible unit schema cases lab lab-test crash-matrix topologies doctor-matrix soak cilium-test drill-matrix monitoring-test rules demo demo-down web-test web-shots bench-loop bench-page bench-bringup bench-failover bench-etcd bench-overhead bench-upgrade upgrade-chain restore-matrix bench-backup bench-apply bench-agent bench-storm bench-storm-lab bench-enrol bench-fleet bench-waves bench-growth bench-doctor bench-rollout fleet measured bench-large bench-ansible sim fuzz mac packages packages-check release release-test agent-deb vm-test
+.PHONY: help help-all stories runner build test check test-all fmt lint doc api deny units ansible unit schema cases lab lab-test crash-matrix topologies doctor-matrix soak conformance cilium-test drill-matrix monitoring-test rules demo demo-down web-test web-shots bench-loop bench-page bench-bringup bench-failover bench-etcd bench-overhead bench-upgrade upgrade-chain restore-matrix bench-backup bench-apply bench-agent bench-storm bench-storm-lab bench-enrol bench-fleet bench-waves bench-growth bench-doctor bench-rollout fleet measured bench-large bench-ansible sim fuzz mac packages packages-check release release-test agent-deb vm-test
 
 TARGETS = sed -n 's/^\#\# /\n/p; s/^\([a-z-]*\):.*\#\# /  \1\t/p' | tail -n +2 | expand -t 20
 
@@ -167,6 +167,9 @@ doctor-matrix: agent-deb ## `quorate doctor` has to name provoked failures, and 
 
 soak: agent-deb ## pairs of faults on a cluster with tenants, and `quorate repair`; ROUNDS=30 from SEED=1 (root, Debian, hours)
 	$(PLAY) --rounds $(or $(ROUNDS),30) --seed $(or $(SEED),1) soak
+
+conformance: agent-deb ## Kubernetes' conformance suite, after an upgrade, a restore, a repair and new keys (root, Debian, over an hour)
+	$(PLAY) conformance
 
 cilium-test: agent-deb ## Cilium, built from its Go module, replaces kube-proxy and enforces a NetworkPolicy (root, Debian, half an hour)
 	$(PLAY) cilium

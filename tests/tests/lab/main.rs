@@ -20,6 +20,7 @@ mod charts;
 mod cilium;
 mod cluster;
 mod company;
+mod conformance;
 mod crash;
 mod day2;
 mod debian_13;
