@@ -42,14 +42,19 @@ func (n nodes) watchQuorum() {
 }
 
 func (n nodes) watchPlanes() {
+	planes := []string{"cp-1", "cp-2", "cp-3"}
+	members := planes
+	if _, err := n.process("etcd-1"); err == nil {
+		members = []string{"etcd-1", "etcd-2", "etcd-3"}
+	}
 	for ; ; time.Sleep(300 * time.Millisecond) {
 		down := ""
-		for _, name := range []string{"cp-1", "cp-2", "cp-3"} {
-			if n.refuses(name, "127.0.0.1:6443") {
-				down += " api:" + name
+		for i := range planes {
+			if n.refuses(planes[i], "127.0.0.1:6443") {
+				down += " api:" + planes[i]
 			}
-			if n.refuses(name, "127.0.0.1:2381") {
-				down += " etcd:" + name
+			if n.refuses(members[i], "127.0.0.1:2381") {
+				down += " etcd:" + members[i]
 			}
 		}
 		fmt.Println(down)
