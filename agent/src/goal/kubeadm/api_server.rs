@@ -44,11 +44,9 @@ pub(in crate::goal) async fn processes(host: &dyn Host, node: &KubeNode) -> Resu
     Ok(found.into_iter().filter(|process| process.arguments.contains(&own)).collect())
 }
 
-/// Returns whether the node has a ready API server, and is not the only control plane.
-pub(super) async fn serves_beside_others(host: &dyn Host, node: &KubeNode) -> bool {
-    node.is_control_plane()
-        && node.cluster.control_planes.len() > 1
-        && check(host, node).await.is_ok_and(|found| found.is_satisfied())
+/// Returns whether the node has a ready API server.
+pub(super) async fn serves(host: &dyn Host, node: &KubeNode) -> bool {
+    node.is_control_plane() && check(host, node).await.is_ok_and(|found| found.is_satisfied())
 }
 
 /// Lets the clients that keep their connections, which no load balancer can move, change to another
@@ -61,7 +59,7 @@ pub(in crate::goal) async fn hand_over_clients(
     work: &Work<'_>,
     node: &KubeNode,
 ) -> Result<bool> {
-    if !serves_beside_others(host, node).await {
+    if node.cluster.control_planes.len() <= 1 || !serves(host, node).await {
         return Ok(false);
     }
     let ending = processes(host, node).await?;

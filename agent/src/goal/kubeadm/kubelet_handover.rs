@@ -3,6 +3,9 @@
 //! That kubelet usually gives them other UIDs, and would end all previous ones in the same second, so
 //! the API server could not hand over its clients. Therefore that ends first. A kubelet without an
 //! API server ends no pod, so the agent ends each of the others when its successor is being created.
+//!
+//! The only control plane keeps its API server until then too. A successor that finds its port taken
+//! twice is delayed for so long that the API server exits without etcd.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -44,13 +47,16 @@ impl Handover {
         Ok(Self { before, running })
     }
 
-    /// Ends the API server while no kubelet runs.
+    /// Ends the API server while no kubelet runs, if there is another one.
     pub(super) async fn begin(
         &self,
         host: &dyn Host,
         work: &Work<'_>,
         node: &KubeNode,
     ) -> Result<()> {
+        if node.cluster.control_planes.len() == 1 {
+            return Ok(());
+        }
         for (scheduler, process) in
             self.running.iter().filter(|(name, _)| *name == "kube-scheduler")
         {
@@ -88,7 +94,7 @@ impl Handover {
                 if !starts.has_started(&self.before, component) {
                     left.push((component, process));
                 } else if host.processes(component).await?.contains(&process) {
-                    host.terminate(component, &process.arguments).await?;
+                    end(host, component, &process).await?;
                 }
             }
         }
@@ -96,10 +102,18 @@ impl Handover {
     }
 }
 
-/// Returns whether the node serves beside other control planes, and its installed kubelet can be
-/// executed and has a newer minor version than the running one.
+async fn end(host: &dyn Host, component: &str, process: &Process) -> Result<()> {
+    if component == "kube-apiserver" {
+        // After SIGTERM it would keep its port for its shutdown delay, and etcd would await its watches.
+        return host.kill(component, &process.arguments).await;
+    }
+    host.terminate(component, &process.arguments).await
+}
+
+/// Returns whether the node has a ready API server, and its installed kubelet can be executed and has
+/// a newer minor version than the running one.
 async fn is_due(host: &dyn Host, node: &KubeNode) -> bool {
-    if !api_server::serves_beside_others(host, node).await {
+    if !api_server::serves(host, node).await {
         return false;
     }
     let object = nodes::own(host, &node.node).await.ok().flatten();

@@ -157,6 +157,29 @@ async fn clients_leave_only_for_a_new_minor_kubelet() {
     }
 }
 
+#[tokio::test]
+async fn only_control_plane_frees_ports_for_successors() {
+    let host = outdated().await;
+    edit(&host, "/api/v1/nodes/cp-1", |node| {
+        node["status"]["nodeInfo"]["kubeletVersion"] = "v1.34.3".into();
+    });
+    let Goal::Kubeadm(kind, mut node) = goals().remove(2) else { unreachable!() };
+    node.cluster.control_planes.truncate(1);
+    let (goal, material) = (Goal::Kubeadm(kind, node), material(&host));
+    let kubelet = async {
+        while !host.history().contains(&"stopping kubelet".to_owned()) {
+            tokio::task::yield_now().await;
+        }
+        assert!(!host.history().iter().any(|change| change.ends_with("ing kube-apiserver")));
+        for name in ["etcd", "kube-apiserver"] {
+            host.state()
+                .put(&format!("/var/log/pods/kube-system_{name}-cp-1_new/{name}/0.log"), "");
+        }
+    };
+    futures_util::future::join(apply(&goal, &host, &material), kubelet).await.0.unwrap();
+    assert_order(&host, &["stopping kubelet", "terminating etcd", "killing kube-apiserver"]);
+}
+
 /// Its arguments are those of the new one.
 #[tokio::test]
 async fn former_api_server_is_not_awaited_in_an_upgrade() {
