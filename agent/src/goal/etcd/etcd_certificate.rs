@@ -41,6 +41,15 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &EtcdIssued) -
             subject.node
         )));
     }
+    let key = host.read_secret(&subject.path("key")).await?;
+    if key.is_some_and(|key| !pki::is_key_of(key.expose().as_bytes(), certificate_pem.as_bytes())) {
+        return Err(HostError::Refused(format!(
+            "{} was replaced, and its certificate request was not: delete {}, then run the same \
+             command again",
+            subject.path("key"),
+            subject.path("csr")
+        )));
+    }
     let own = host.text(ETCD_CA).await?;
     if own.as_ref().is_some_and(|own| trusts(own, authority_pem)) {
         return own_file::put(host, &subject.path("crt"), certificate_pem).await;

@@ -116,3 +116,13 @@ async fn rotation_replaces_a_certificate_for_another_key() {
     host.state().put(&subject().path("csr"), &FILES[1]);
     assert_ne!(follow().await, first);
 }
+
+#[tokio::test]
+async fn certificate_for_a_replaced_key_is_refused() {
+    let host = with_key();
+    host.state().put(&subject().path("key"), NodeKey::generate().unwrap().to_pem().expose());
+    host.state().put(&subject().path("crt"), "renewed by hand");
+    let error = apply(&certificate(), &host).await.unwrap_err();
+    assert!(matches!(error, HostError::Refused(_)), "{error:?}");
+    assert_eq!(host.state().text(&subject().path("crt")), "renewed by hand");
+}
