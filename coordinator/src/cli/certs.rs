@@ -138,9 +138,6 @@ impl RotateCaArgs {
     async fn run(&self) -> Result<Exit, CliError> {
         let began = Instant::now();
         let session = self.cluster.open()?;
-        let rotation =
-            AuthorityRotation::of(&session.observe().await, rotates_before_s(self.again));
-        let procedure = Procedure::RotateAuthority(rotation);
         let Self { dry_run, cluster, .. } = self;
         if !dry_run {
             self.consent.confirm(
@@ -149,6 +146,10 @@ impl RotateCaArgs {
                 "replace the certificate authority, which ends all kubeconfigs",
             )?;
         }
+        // The control plane with the last files of a rotation may return while the question waits.
+        let rotation =
+            AuthorityRotation::of(&session.observe().await, rotates_before_s(self.again));
+        let procedure = Procedure::RotateAuthority(rotation);
         show_or_carry_out(cluster, session, procedure, Detail::Grouped, *dry_run, began).await
     }
 }
