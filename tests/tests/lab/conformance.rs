@@ -64,14 +64,15 @@ fn keys_are_rotated(cluster: &Cluster) {
 fn specs_pass(cluster: &Cluster, labels: &str, processes: u8) {
     install_suite(cluster);
     let script = format!(
-        "set -o pipefail; export PATH=/root/suite:$PATH
+        "set -o pipefail; cd /root; export PATH=/root/suite:$PATH
          ginkgo --procs={processes} --label-filter='{labels}' --timeout=3h --no-color suite/e2e.test -- \
              --kubeconfig /root/kubeconfig --provider=skeleton 2>&1 | tee ginkgo.log"
     );
     let mut suite = cluster.lab.command("lab");
     let status = suite.args(["exec", CLIENT, "--", "bash", "-c", &script]).status().unwrap();
     assert!(status.success(), "the suite has failed: its summary is above");
-    let count = |pattern| cluster.in_node(CLIENT, &format!("grep -oP -m1 '{pattern}' ginkgo.log"));
+    let count =
+        |pattern| cluster.in_node(CLIENT, &format!("grep -oP -m1 '{pattern}' /root/ginkgo.log"));
     let selected = count(r"^Will run \K\d+");
     let passed = count(r"! -- \K\d+(?= Passed)");
     println!("\n| specs that have passed | {} of {} |", passed.trim(), selected.trim());
@@ -94,7 +95,7 @@ fn install_suite(cluster: &Cluster) {
     for worker in WORKERS {
         for archive in [&format!("conformance-images-{NEXT_PATCH}"), AGGREGATOR_ETCD] {
             copy(archive, worker, "/root/images.tar");
-            cluster.in_node(worker, "ctr --namespace=k8s.io images import images.tar");
+            cluster.in_node(worker, "ctr --namespace=k8s.io images import /root/images.tar");
         }
     }
 }
