@@ -13,7 +13,7 @@ in_node() {
     shift
     nsenter --target "$pid" --mount --uts --ipc --net --pid --cgroup -- env --ignore-environment HOME=/root \
         LANG=C.UTF-8 TERM="${TERM:-dumb}" PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin \
-        --chdir=/root "$@"
+        "$@"
 }
 
 # Creates the node's folders at the first boot, and mounts its root if it is not mounted.
