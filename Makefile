@@ -168,7 +168,7 @@ doctor-matrix: agent-deb ## `quorate doctor` has to name provoked failures, and 
 soak: agent-deb ## pairs of faults on a cluster with tenants, and `quorate repair`; ROUNDS=30 from SEED=1 (root, Debian, hours)
 	$(PLAY) --rounds $(or $(ROUNDS),30) --seed $(or $(SEED),1) soak
 
-conformance: agent-deb ## Kubernetes' conformance suite, after an upgrade, a restore, a repair and new keys (root, Debian, over an hour)
+conformance: agent-deb ## Kubernetes' conformance suite, after an upgrade, a restore, a repair and new keys (root, Debian, an hour)
 	$(PLAY) conformance
 
 cilium-test: agent-deb ## Cilium, built from its Go module, replaces kube-proxy and enforces a NetworkPolicy (root, Debian, half an hour)
