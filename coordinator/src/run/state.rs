@@ -87,9 +87,21 @@ pub struct Failed {
 impl Failed {
     /// Returns the node, its work and the outermost cause.
     pub(crate) fn summary(&self) -> String {
-        let cause = self.failure.as_ref().and_then(|failure| failure.causes.first());
-        let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
+        let cause = self.cause().map(|cause| format!(": {cause}")).unwrap_or_default();
         format!("{} failed while {}{cause}", self.step.node, self.doing)
+    }
+
+    /// Returns the operation's error or, without one, the result of the check that followed it.
+    fn cause(&self) -> Option<String> {
+        let error = self.failure.as_ref().and_then(|failure| failure.causes.first());
+        error.cloned().or_else(|| match self.finding.without_secrets() {
+            Finding::Satisfied => None,
+            Finding::Drifted(drifts) => {
+                drifts.first().map(|drift| format!("{}: {}", drift.what, drift.found))
+            }
+            Finding::Unknown { why } => Some(why),
+            refused @ Finding::Refused { .. } => refused.refusals().next().map(str::to_owned),
+        })
     }
 }
 
@@ -270,5 +282,26 @@ impl RunState {
 
     fn state_of(&self, name: &NodeName) -> Option<&NodeState> {
         self.nodes.get(*self.places.get(name)?).map(|(_, node)| node)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_proto::Drift;
+    use quorate_proto::goal::Kind;
+
+    use super::*;
+
+    #[test]
+    fn failure_without_an_error_names_its_finding() {
+        for (finding, cause) in [
+            (Finding::from_drifts([Drift::new("kubelet", "stopped", "running")]), "stopped"),
+            (Finding::Unknown { why: "timed out".to_owned() }, "timed out"),
+            (Finding::Refused { why: "foreign data".to_owned() }, "foreign data"),
+        ] {
+            let step = StepId::new(&"cp-1".try_into().unwrap(), Kind::Rebooted);
+            let failed = Failed { step, doing: "rebooting".to_owned(), finding, failure: None };
+            assert!(failed.summary().contains(cause), "{}", failed.summary());
+        }
     }
 }
