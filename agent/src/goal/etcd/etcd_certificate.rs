@@ -44,10 +44,8 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &EtcdIssued) -
     let key = host.read_secret(&subject.path("key")).await?;
     if key.is_some_and(|key| !pki::is_key_of(key.expose().as_bytes(), certificate_pem.as_bytes())) {
         return Err(HostError::Refused(format!(
-            "{} was replaced, and its certificate request was not: delete {}, then run the same \
-             command again",
-            subject.path("key"),
-            subject.path("csr")
+            "{} was replaced during the run: run the same command again",
+            subject.path("key")
         )));
     }
     let own = host.text(ETCD_CA).await?;

@@ -5,14 +5,14 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use quorate_proto::goal::{Entry, EtcdGoal, EtcdIssued, EtcdRelease, EtcdSigning, EtcdSubject};
 use quorate_proto::{Goal, Sha256};
-use quorate_trust::{EtcdAuthority, NodeKey};
+use quorate_trust::{EtcdAuthority, NodeKey, certificate_matches};
 
 use super::apply;
 use crate::goal::etcd::etcd_certificate::follow_rotation;
 use crate::host::HostError;
 use crate::host::fake::FakeHost;
 use crate::kubeadm::keyring::Pair;
-use crate::kubeadm::sample;
+use crate::kubeadm::{ETCD_CA, sample};
 
 /// In January 2027.
 const NOW: Duration = Duration::from_secs(1_800_000_000);
@@ -125,4 +125,28 @@ async fn certificate_for_a_replaced_key_is_refused() {
     let error = apply(&certificate(), &host).await.unwrap_err();
     assert!(matches!(error, HostError::Refused(_)), "{error:?}");
     assert_eq!(host.state().text(&subject().path("crt")), "renewed by hand");
+}
+
+#[tokio::test]
+async fn key_renewed_by_hand_keeps_its_certificate() {
+    let host = with_key();
+    let other = NodeKey::generate().unwrap().request_pem().unwrap();
+    host.state().put(&subject().path("csr"), &other);
+    host.state().put(&subject().path("crt"), &FILES[2]);
+    host.state().put(ETCD_CA, &FILES[3]);
+    for goal in [key(), certificate()] {
+        apply(&goal, &host).await.unwrap();
+    }
+    assert_eq!(host.changes(), 1);
+    assert!(certificate_matches(&FILES[2], &host.state().text(&subject().path("csr"))));
+}
+
+#[tokio::test]
+async fn key_that_cannot_be_certified_is_kept() {
+    let host = with_key();
+    let other_curve = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P384_SHA384).unwrap();
+    host.state().put(&subject().path("key"), &other_curve.serialize_pem());
+    let error = apply(&key(), &host).await.unwrap_err();
+    assert!(matches!(error, HostError::Refused(_)), "{error:?}");
+    assert_eq!(host.changes(), 0);
 }
