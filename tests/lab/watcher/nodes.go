@@ -29,9 +29,20 @@ const query = "\x12\x34\x01\x00\x00\x01\x00\x00\x00\x00\x00\x00" +
 // The directory that has one directory for each node.
 type nodes string
 
+// members returns the nodes that can run etcd: the three of a new cluster, and a spare one.
+func (n nodes) members() []string {
+	if process, err := n.process("etcd-1"); err == nil {
+		if _, err := os.Stat(process + "/root/etc/systemd/system/etcd.service"); err == nil {
+			return []string{"etcd-1", "etcd-2", "etcd-3", "etcd-4"}
+		}
+	}
+	return []string{"cp-1", "cp-2", "cp-3", "cp-4"}
+}
+
 func (n nodes) watchQuorum() {
+	members := n.members()
 	for ; ; time.Sleep(500 * time.Millisecond) {
-		for _, name := range []string{"cp-1", "cp-2", "cp-3", "cp-4"} {
+		for _, name := range members {
 			// etcd answers 503 unless its read has succeeded.
 			if n.get(name, "http://127.0.0.1:2381/health") == nil {
 				fmt.Println(name)
@@ -43,10 +54,7 @@ func (n nodes) watchQuorum() {
 
 func (n nodes) watchPlanes() {
 	planes := []string{"cp-1", "cp-2", "cp-3"}
-	members := planes
-	if _, err := n.process("etcd-1"); err == nil {
-		members = []string{"etcd-1", "etcd-2", "etcd-3"}
-	}
+	members := n.members()
 	for ; ; time.Sleep(300 * time.Millisecond) {
 		down := ""
 		for i := range planes {
