@@ -18,7 +18,7 @@ fn broken_nodes_are_repaired_by_apply() {
     let cluster = Cluster::ready();
     lost_files_come_back(&cluster);
     reset_node_joins_after_interrupted_join(&cluster);
-    removed_member_is_refused_until_its_node_is_reset(&cluster);
+    removed_member_is_refused_until_its_node_rejoins(&cluster);
 }
 
 fn lost_files_come_back(cluster: &Cluster) {
@@ -42,7 +42,7 @@ fn reset_node_joins_after_interrupted_join(cluster: &Cluster) {
     cluster.is_as_specified();
 }
 
-fn removed_member_is_refused_until_its_node_is_reset(cluster: &Cluster) {
+fn removed_member_is_refused_until_its_node_rejoins(cluster: &Cluster) {
     let etcdctl = |args: &[&str]| {
         let pki = "/etc/kubernetes/pki/etcd";
         let cert = ["cacert=ca.crt", "cert=peer.crt", "key=peer.key"]
@@ -60,10 +60,8 @@ fn removed_member_is_refused_until_its_node_is_reset(cluster: &Cluster) {
     let output = cluster.quorate(&["apply"]);
     assert_ne!(output.status.code(), Some(0), "{}", text(&output));
     assert!(began.elapsed() < IMMEDIATELY, "it waited for {:?}", began.elapsed());
-    for words in ["cp-3", "kubeadm reset -f"] {
-        assert!(text(&output).contains(words), "{words:?}: {}", text(&output));
-    }
-    cluster.in_node("cp-3", "kubeadm reset -f");
+    assert!(text(&output).contains("quorate node rejoin cp-3"), "{}", text(&output));
+    cluster.must(&["node", "rejoin", "cp-3", "--yes"]);
     cluster.must(&["apply"]);
     cluster.is_as_specified();
 }
