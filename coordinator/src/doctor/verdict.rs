@@ -95,7 +95,7 @@ pub(super) async fn examine(
 }
 
 /// Returns the finding, unless all of its nodes are in maintenance.
-pub(super) fn unless_maintained(worst: &Finding, observed: &Observed) -> Option<Finding> {
+pub(crate) fn unless_maintained(worst: &Finding, observed: &Observed) -> Option<Finding> {
     let nodes = observed.node_list().ok();
     let object = |node| nodes.as_ref()?.get(node);
     let is_maintained = !worst.nodes.is_empty()

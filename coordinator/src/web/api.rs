@@ -9,7 +9,7 @@ use axum::response::{IntoResponse as _, Response};
 use http::header::CONTENT_TYPE;
 use jiff::Timestamp;
 use quorate_proto::redact::{HIDDEN, names_secret};
-use quorate_proto::{LogLine, Right};
+use quorate_proto::{Diagnose, Diagnostic, LogLine, Right};
 use serde_json::{Value, json};
 
 use super::App;
@@ -22,6 +22,7 @@ use super::parts::clean;
 use super::refusal::Refusal;
 use crate::run::driver::now_ms;
 use crate::ui;
+use crate::ui::hints::Hints;
 
 /// How long a request waits for current data. Programs do not see its age.
 const PATIENCE: Duration = Duration::from_mins(1);
@@ -44,15 +45,28 @@ async fn examination(app: &App) -> Result<Arc<Examination>, Refusal> {
     found.ok_or_else(|| Refusal::busy("The examination of the nodes has not ended yet."))
 }
 
+/// Returns the verdict if the visitor may read doctor's findings.
+fn verdict_for<'a>(visitor: &Visitor, found: &'a Examination) -> Option<&'a Diagnostic> {
+    found.verdict.as_ref().filter(|_| visitor.role >= Right::Examine.least())
+}
+
 /// `quorate status`
-pub(super) async fn status(State(app): State<Arc<App>>) -> Answer {
+pub(super) async fn status(
+    State(app): State<Arc<App>>,
+    Extension(visitor): Extension<Visitor>,
+) -> Answer {
     let look = look(&app).await?;
     // The status does not wait for an examination, but agrees with the page if there is one.
     let examination = app.live.current_examination();
-    let worst = examination.and_then(|found| Some(found.report.as_ref()?.worst()?.severity));
+    let worst =
+        examination.as_ref().and_then(|found| Some(found.report.as_ref()?.worst()?.severity));
     blocking(move || {
-        let report = ui::json::status_value(&look.status, look.session.loaded.spec.version);
-        object(&ui::json::line(&ui::json::with_health(report, &look.health.summary(worst))))
+        let verdict = examination.as_ref().and_then(|found| verdict_for(&visitor, found));
+        let status = look.status.clone().with_verdict(verdict);
+        let report = ui::json::status_value(&status, look.session.loaded.spec.version);
+        let report = ui::json::with_health(report, &look.health.summary(worst));
+        let report = ui::json::diagnosed(report, verdict, &look.blocked, &Hints::default());
+        object(&ui::json::line(&report))
     })
     .await
 }
@@ -74,7 +88,10 @@ pub(super) async fn doctor(
 }
 
 /// `quorate plan`. Visitors do not have cluster.yaml, so the files in its goals are hidden.
-pub(super) async fn plan(State(app): State<Arc<App>>) -> Answer {
+pub(super) async fn plan(
+    State(app): State<Arc<App>>,
+    Extension(visitor): Extension<Visitor>,
+) -> Answer {
     let found = examination(&app).await?;
     blocking(move || {
         let plan = found.plan.as_ref().map_err(|reasons| Refusal::blocked(reasons))?;
@@ -86,6 +103,9 @@ pub(super) async fn plan(State(app): State<Arc<App>>) -> Answer {
             let data = goal.as_object_mut().into_iter().flat_map(|it| it.values_mut());
             data.for_each(hide_settings);
         }
+        let warnings = Vec::from_iter(plan.warnings.iter().map(Diagnose::diagnostic));
+        let verdict = verdict_for(&visitor, &found);
+        let value = ui::json::diagnosed(value, verdict, &warnings, &Hints::default());
         Ok(lines("application/json", [value]))
     })
     .await

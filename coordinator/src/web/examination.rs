@@ -8,13 +8,15 @@ use async_trait::async_trait;
 use quorate_proto::diagnosis::{Evidence, Objects, Probes};
 use quorate_proto::wire::OperationRequest;
 use quorate_proto::{
-    Event, Facts, Finding, Goal, NodeName, Secret, Sha256, StepId, Term, in_one_line,
+    Diagnose as _, Diagnostic, Event, Facts, Finding, Goal, NodeName, Secret, Sha256, StepId, Term,
+    in_one_line,
 };
 use quorate_trust::Right;
 use tokio::sync::mpsc::UnboundedSender;
 
 use super::look::Look;
 use super::pages::Changes;
+use crate::doctor::verdict::unless_maintained;
 use crate::doctor::{Report, gather};
 use crate::fleet::{Fleet, FleetError};
 use crate::plan::{Findings, Plan};
@@ -34,6 +36,8 @@ pub(super) struct Examination {
     state: Sha256,
     /// `None` if the credentials of this process do not allow it.
     pub(super) report: Option<Report>,
+    /// The cause of the cluster's trouble, from the report.
+    pub(super) verdict: Option<Diagnostic>,
     /// Whether a node reaches a ready API server at the endpoint; `None` if no node has tried.
     pub(super) endpoint_serves: Option<bool>,
     /// The text of each lasting goal of a node, with its finding.
@@ -55,7 +59,7 @@ impl Examination {
         let checks = checked.as_ref().map(of_nodes).unwrap_or_default();
         let findings = checked.map(|it| it.findings).unwrap_or_default();
         let reading: Arc<dyn Fleet> = Arc::new(Reading { fleet: Arc::clone(fleet), findings });
-        let (mut report, mut endpoint_serves) = (None, None);
+        let (mut report, mut verdict, mut endpoint_serves) = (None, None, None);
         if session.require_role(Right::Examine.least()).is_ok() {
             let mut gathered = gather(&reading, spec).await;
             gathered.measurements = None;
@@ -64,7 +68,9 @@ impl Examination {
             }
             let tried = gathered.evidence.values().filter_map(|it| it.endpoint.as_ref());
             endpoint_serves = tried.map(|it| it.problem.is_none()).max();
-            report = Some(Report::of(spec, &gathered, now_ms()));
+            let worst = report.insert(Report::of(spec, &gathered, now_ms())).worst();
+            let worst = worst.and_then(|worst| unless_maintained(worst, &gathered.survey.observed));
+            verdict = worst.map(|worst| worst.diagnostic());
         }
         let reading = Session::over(session.loaded.clone(), paths.clone(), reading);
         let assess = async |procedure: &Procedure| match &reading {
@@ -78,7 +84,18 @@ impl Examination {
         let changes =
             upgrade.as_ref().unwrap_or(&plan).as_ref().map(Changes::of).unwrap_or_default();
         let (took_ms, state) = (now_ms().saturating_sub(at_ms), look.state.clone());
-        Self { at_ms, took_ms, state, report, endpoint_serves, checks, plan, upgrade, changes }
+        Self {
+            at_ms,
+            took_ms,
+            state,
+            report,
+            verdict,
+            endpoint_serves,
+            checks,
+            plan,
+            upgrade,
+            changes,
+        }
     }
 
     fn period_ms(&self) -> u64 {

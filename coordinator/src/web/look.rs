@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use quorate_proto::team::SharedRun;
-use quorate_proto::{Sha256, in_one_line};
+use quorate_proto::{Diagnostic, Sha256, in_one_line};
 
 use super::parts::{Badge, Tone, clean, pairs};
 use crate::health::Health;
@@ -15,7 +15,7 @@ use crate::run::driver::{RunLock, now_ms, survey};
 use crate::site::{TrustReport, history};
 use crate::spec::{NodeSpec, Role};
 use crate::status::{
-    CertificatesStatus, MemberState, MemberStatus, NodeStatus, Runs, Stage, Status,
+    CertificatesStatus, MemberState, MemberStatus, NodeStatus, Runs, Stage, Status, blocked,
 };
 use crate::ui::status_text;
 use crate::workflow::Session;
@@ -32,6 +32,8 @@ pub(super) struct Look {
     pub(super) at_ms: u64,
     took_ms: u64,
     pub(super) status: Status,
+    /// The reasons of the status that block `apply`, as data.
+    pub(super) blocked: Vec<Diagnostic>,
     /// In the order of the specification, as the nodes of the status.
     pub(super) rows: Vec<NodeRow>,
     pub(super) expiry: Option<Expiry>,
@@ -80,6 +82,7 @@ impl Look {
         let other_runs = activity.ok().flatten().map(|it| it.others(&own().unwrap_or_default()));
         let health = Health::of(spec, &survey.observed, now_ms());
         let status = Status::with_health(spec, &survey, &health, &runs, now_ms());
+        let blocked = if status.blocked.is_empty() { Vec::new() } else { blocked(spec, &survey) };
         let objects = survey.observed.cluster_nodes().iter();
         let cordoned: HashSet<&str> =
             objects.filter(|it| it.unschedulable).map(|it| it.name.as_str()).collect();
@@ -105,6 +108,7 @@ impl Look {
             at_ms,
             took_ms: now_ms().saturating_sub(at_ms),
             status,
+            blocked,
             rows,
             expiry,
             health,

@@ -74,6 +74,19 @@ async fn page_status_and_doctor_agree_on_health() {
 }
 
 #[tokio::test]
+async fn status_route_has_a_verdict_for_operators() {
+    let stage = Stage::start();
+    let (admin, viewer) = (stage.owner().await, stage.member("alice", Role::Viewer).await);
+    stage.lose("cp-1");
+    admin.until("/", "[machine-down]").await;
+    assert_eq!(admin.get("/api/status").await.json()["verdict"]["kind"], "machine-down");
+    viewer.until("/", "need the role operator").await;
+    let status = viewer.get("/api/status").await.json();
+    assert_eq!(status.get("verdict"), Some(&Value::Null));
+    assert!(status["diagnostics"].is_array(), "{status}");
+}
+
+#[tokio::test]
 async fn visitors_share_one_survey() {
     let stage = Stage::start();
     stage.fleet.nodes().is_frozen = true;
@@ -174,10 +187,10 @@ async fn json_routes_have_the_types_of_commands() {
     let parse = |line: &str| serde_json::from_str::<Value>(line).unwrap();
 
     let plan = session.assess(&Procedure::BringUp).await.unwrap().plan;
-    assert_eq!(
-        client.get("/api/plan").await.json(),
-        parse(&json::plan(&plan, &session.loaded.defaults))
-    );
+    let mut printed = parse(&json::plan(&plan, &session.loaded.defaults));
+    printed["verdict"] = Value::Null;
+    printed["diagnostics"] = Value::Array(Vec::new());
+    assert_eq!(client.get("/api/plan").await.json(), printed);
     let store = Store::open(&stage.path("state")).unwrap();
     let runs = Vec::from_iter(quorate::driver::past_runs(&store, None).unwrap().flatten());
     assert_eq!(client.get("/api/runs").await.json(), parse(&json::runs(&runs, now_ms())));
