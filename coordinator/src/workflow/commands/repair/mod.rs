@@ -381,7 +381,7 @@ impl RepairRequest {
     }
 }
 
-/// Lets the nodes record their goals and working files again, which a reset or a remedy has dropped.
+/// Lets the nodes record their goals again, which a reset or a remedy has dropped.
 async fn watch(
     baseline: &Baseline,
     observed: &Observed,
