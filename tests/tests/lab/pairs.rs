@@ -154,7 +154,7 @@ fn lose(cluster: &Cluster, nodes: &[&str]) {
 fn remove(cluster: &Cluster, nodes: &[&str]) {
     for node in nodes {
         let command = ["node", "remove", node, "--no-backup"];
-        await_output(cluster, &command, |it| it.contains("removed from cluster"));
+        await_output(cluster, &command, |it| it.contains("removed from cluster lab"));
     }
 }
 
