@@ -69,15 +69,7 @@ pub(super) async fn examine(
     is_suspect: bool,
 ) -> Option<Gathered> {
     let observed = &survey.observed;
-    let is_new = |node: &NodeSpec| {
-        node.main_role() != Role::LoadBalancer
-            && observed.facts(&node.name).is_some_and(|facts| !has_cluster(facts))
-    };
-    let is_busy = observed.all_facts().any(|facts| facts.under_way.is_some());
-    let is_changing = is_busy && !(is_suspect && super::waiting::only_waits(observed));
-    let is_restoring = unfinished_restore(observed).is_some();
-    if !exists(observed) || is_changing || is_restoring || spec.nodes.iter().any(is_new) {
-        debug!(is_changing, is_restoring, "no verdict: a bring-up or a change is not complete");
+    if !is_settled(spec, observed, is_suspect) {
         return None;
     }
     // Its machine may be running, which the probes of other nodes show.
@@ -94,8 +86,34 @@ pub(super) async fn examine(
     }
 }
 
+/// Returns the verdict of a report that was made for another purpose.
+pub(crate) fn of_report(
+    report: &Report,
+    spec: &ClusterSpec,
+    observed: &Observed,
+) -> Option<Finding> {
+    let worst = report.worst().filter(|_| is_settled(spec, observed, false))?;
+    unless_maintained(worst, observed)
+}
+
+/// Returns whether the bring-up and all changes are complete. Until then, they explain faults.
+fn is_settled(spec: &ClusterSpec, observed: &Observed, is_suspect: bool) -> bool {
+    let is_new = |node: &NodeSpec| {
+        node.main_role() != Role::LoadBalancer
+            && observed.facts(&node.name).is_some_and(|facts| !has_cluster(facts))
+    };
+    let is_busy = observed.all_facts().any(|facts| facts.under_way.is_some());
+    let is_changing = is_busy && !(is_suspect && super::waiting::only_waits(observed));
+    let is_restoring = unfinished_restore(observed).is_some();
+    if !exists(observed) || is_changing || is_restoring || spec.nodes.iter().any(is_new) {
+        debug!(is_changing, is_restoring, "no verdict: a bring-up or a change is not complete");
+        return false;
+    }
+    true
+}
+
 /// Returns the finding, unless all of its nodes are in maintenance.
-pub(crate) fn unless_maintained(worst: &Finding, observed: &Observed) -> Option<Finding> {
+pub(super) fn unless_maintained(worst: &Finding, observed: &Observed) -> Option<Finding> {
     let nodes = observed.node_list().ok();
     let object = |node| nodes.as_ref()?.get(node);
     let is_maintained = !worst.nodes.is_empty()

@@ -16,7 +16,7 @@ use tokio::sync::mpsc::UnboundedSender;
 
 use super::look::Look;
 use super::pages::Changes;
-use crate::doctor::verdict::unless_maintained;
+use crate::doctor::verdict::of_report;
 use crate::doctor::{Report, gather};
 use crate::fleet::{Fleet, FleetError};
 use crate::plan::{Findings, Plan};
@@ -68,8 +68,8 @@ impl Examination {
             }
             let tried = gathered.evidence.values().filter_map(|it| it.endpoint.as_ref());
             endpoint_serves = tried.map(|it| it.problem.is_none()).max();
-            let worst = report.insert(Report::of(spec, &gathered, now_ms())).worst();
-            let worst = worst.and_then(|worst| unless_maintained(worst, &gathered.survey.observed));
+            let report = report.insert(Report::of(spec, &gathered, now_ms()));
+            let worst = of_report(report, spec, &gathered.survey.observed);
             verdict = worst.map(|worst| worst.diagnostic());
         }
         let reading = Session::over(session.loaded.clone(), paths.clone(), reading);
