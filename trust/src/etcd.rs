@@ -67,11 +67,6 @@ impl NodeKey {
     pub fn request_pem(&self) -> Result<String, TrustError> {
         Ok(encode(&Pem::new(REQUEST, self.request()?)))
     }
-
-    /// Returns whether a PEM request is for this key, and an [`EtcdAuthority`] would sign it.
-    pub fn matches_request(&self, request_pem: &str) -> bool {
-        read_request(request_pem).is_ok_and(|request| request.key_digest() == self.key_digest())
-    }
 }
 
 /// Returns whether a certificate belongs to the key of a request. Both are PEM.

@@ -25,6 +25,7 @@ fn external_etcd_is_operated() {
     let writes = Watcher::start(&cluster.lab, "writes");
     let began = Instant::now();
     writes.expect(5, "after the bring-up");
+    key_is_replaced(&cluster);
 
     let worker = "  - {name: worker-1,";
     let member =
@@ -71,4 +72,23 @@ fn external_etcd_is_operated() {
     let gap = writes.longest_gap(began, Instant::now());
     println!("longest gap between writes {:.3} s", gap.as_secs_f64());
     assert!(gap < WRITE_GAP, "no write for {gap:?}");
+}
+
+/// A running member has a copy of its key, which no certificate for a new one matches.
+fn key_is_replaced(cluster: &Cluster) {
+    let in_pki =
+        |script| cluster.in_node("etcd-2", &format!("cd /etc/kubernetes/pki/etcd && {script}"));
+    let previous = in_pki("cp server.csr /root && rm server.key && cat server.crt");
+    let refused = cluster.quorate(&["certs", "renew", "--expiring"]);
+    assert!(text(&refused).contains("systemctl stop etcd"), "{}", text(&refused));
+    assert_eq!(in_pki("cat server.crt"), previous);
+    in_pki("systemctl stop etcd");
+    cluster.must(&["apply"]);
+
+    // A renewal by hand leaves the request for the previous key.
+    let renewed = in_pki("cp /root/server.csr . && cat server.crt");
+    assert_ne!(renewed, previous);
+    cluster.must(&["apply"]);
+    assert_eq!(in_pki("cat server.crt"), renewed);
+    cluster.is_as_specified();
 }

@@ -9,6 +9,7 @@ use quorate_proto::{ActivityKind, Drift, Finding};
 use quorate_trust::{EtcdAuthority, NodeKey, TrustError, certificate_matches};
 
 use super::etcd_key::refused;
+use super::etcd_member::external::uses_previous_key;
 use crate::goal::{Work, own_file};
 use crate::host::{Host, HostError, Result};
 use crate::kubeadm::keyring::Pair;
@@ -44,7 +45,18 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &EtcdIssued) -
     let key = host.read_secret(&subject.path("key")).await?;
     if key.is_some_and(|key| !pki::is_key_of(key.expose().as_bytes(), certificate_pem.as_bytes())) {
         return Err(HostError::Refused(format!(
-            "{} was replaced during the run: run the same command again",
+            "{} was replaced by a key without a certificate, or by one that quorate cannot \
+             certify: on one node at a time, move it to a safe place and run `quorate apply`, \
+             which creates a new key and certificate",
+            subject.path("key")
+        )));
+    }
+    // The member would fail each handshake until a restart, and all members get certificates together.
+    if subject.member && uses_previous_key(host).await? {
+        return Err(HostError::Refused(format!(
+            "etcd on {} was started with another key than {}: on one member at a time, run \
+             `systemctl stop etcd`, then `quorate apply`",
+            subject.node,
             subject.path("key")
         )));
     }

@@ -142,11 +142,19 @@ async fn key_renewed_by_hand_keeps_its_certificate() {
 }
 
 #[tokio::test]
-async fn key_that_cannot_be_certified_is_kept() {
+async fn key_without_a_certificate_gets_no_request() {
     let host = with_key();
-    let other_curve = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P384_SHA384).unwrap();
-    host.state().put(&subject().path("key"), &other_curve.serialize_pem());
-    let error = apply(&key(), &host).await.unwrap_err();
+    host.state().put(&subject().path("key"), NodeKey::generate().unwrap().to_pem().expose());
+    host.state().put(&subject().path("crt"), &FILES[2]);
+    apply(&key(), &host).await.unwrap();
+    assert_eq!(host.changes(), 0);
+}
+
+#[tokio::test]
+async fn running_key_keeps_its_certificate() {
+    let host = with_key();
+    host.state().put("/run/credentials/etcd.service/server.key", "the previous key");
+    let error = apply(&certificate(), &host).await.unwrap_err();
     assert!(matches!(error, HostError::Refused(_)), "{error:?}");
     assert_eq!(host.changes(), 0);
 }

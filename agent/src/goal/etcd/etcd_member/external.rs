@@ -96,11 +96,15 @@ async fn changes(host: &dyn Host, node: &KubeNode) -> Result<Vec<Drift>> {
         let what = format!("{} in {ETCD_CONFIG}", it.path);
         Drift::new(what, it.found.to_string(), it.wanted.to_string())
     });
-    // systemd copies the key when it starts the service.
-    let copy = host.read(KEY).await?;
-    let is_former = copy.is_some() && copy != host.read(&format!("{ETCD_SERVER}.key")).await?;
+    let is_former = uses_previous_key(host).await?;
     let key = is_former.then(|| Drift::new("key of the running etcd", "replaced", "in use"));
     Ok(unit.into_iter().chain(key).chain(changed).collect())
+}
+
+/// Returns whether the key has changed since systemd copied it for the running service.
+pub(in crate::goal::etcd) async fn uses_previous_key(host: &dyn Host) -> Result<bool> {
+    let copy = host.read(KEY).await?;
+    Ok(copy.is_some() && copy != host.read(&format!("{ETCD_SERVER}.key")).await?)
 }
 
 /// Starts the member with its data or, without data, as one of the first members, which form a
