@@ -78,17 +78,18 @@ fn external_etcd_is_operated() {
 fn key_is_replaced(cluster: &Cluster) {
     let in_pki =
         |script| cluster.in_node("etcd-2", &format!("cd /etc/kubernetes/pki/etcd && {script}"));
-    let previous = in_pki("cp server.csr /root && rm server.key && cat server.crt");
+    let previous = in_pki("cp -p server.key server.crt /root && rm server.key && cat server.crt");
     let refused = cluster.quorate(&["certs", "renew", "--expiring"]);
     assert!(text(&refused).contains("systemctl stop etcd"), "{}", text(&refused));
     assert_eq!(in_pki("cat server.crt"), previous);
     in_pki("systemctl stop etcd");
     cluster.must(&["apply"]);
+    assert_ne!(in_pki("cat server.crt"), previous);
 
-    // A renewal by hand leaves the request for the previous key.
-    let renewed = in_pki("cp /root/server.csr . && cat server.crt");
-    assert_ne!(renewed, previous);
+    // A renewal by hand leaves the request and the running member with another key.
+    in_pki("cp -p /root/server.key /root/server.crt .");
     cluster.must(&["apply"]);
-    assert_eq!(in_pki("cat server.crt"), renewed);
+    assert_eq!(in_pki("cat server.crt"), previous);
+    in_pki("cmp server.key /run/credentials/etcd.service/server.key");
     cluster.is_as_specified();
 }

@@ -9,7 +9,7 @@ use quorate_proto::{ActivityKind, Drift, Finding};
 use quorate_trust::{EtcdAuthority, NodeKey, TrustError, certificate_matches};
 
 use super::etcd_key::refused;
-use super::etcd_member::external::uses_previous_key;
+use super::running_key;
 use crate::goal::{Work, own_file};
 use crate::host::{Host, HostError, Result};
 use crate::kubeadm::keyring::Pair;
@@ -52,10 +52,10 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &EtcdIssued) -
         )));
     }
     // The member would fail each handshake until a restart, and all members get certificates together.
-    if subject.member && uses_previous_key(host).await? {
+    if subject.member && running_key::is_previous(host).await? {
         return Err(HostError::Refused(format!(
-            "etcd on {} was started with another key than {}: on one member at a time, run \
-             `systemctl stop etcd`, then `quorate apply`",
+            "etcd on {} was started with another key than {}: run `systemctl stop etcd` there, \
+             unless another member is stopped, then run `quorate apply`",
             subject.node,
             subject.path("key")
         )));

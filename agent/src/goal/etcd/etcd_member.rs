@@ -16,7 +16,7 @@ use quorate_proto::{
     RestoreStage, Version,
 };
 
-use super::{etcd_sealed, first_start, learner, log_snapshot};
+use super::{etcd_sealed, first_start, learner, log_snapshot, running_key};
 use crate::backup::restore;
 use crate::etcd_data::witness;
 use crate::goal::Work;
@@ -71,6 +71,12 @@ pub(super) async fn check(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
             },
         };
         return Ok(Finding::Refused { why });
+    }
+    // Such members keep their quorum on existing connections. A restarted one could open none.
+    if is_external(node) && membership.is_err() && running_key::needs_restart(host).await? {
+        let why = "runs etcd with its previous key, and no member answers: run `systemctl restart \
+                   --no-block etcd` on all such members together, then the same command again";
+        return Ok(Finding::Refused { why: why.to_owned() });
     }
     let found = shortcoming(node, &membership);
     // Settings such as the quota can make a member unhealthy.

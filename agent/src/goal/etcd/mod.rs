@@ -27,6 +27,7 @@ mod repository_checked;
 mod restore_aborted;
 mod restore_ended;
 mod restore_prepared;
+mod running_key;
 mod servers_resumed;
 mod spec_copied;
 #[cfg(test)]

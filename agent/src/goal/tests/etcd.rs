@@ -19,7 +19,7 @@ const NOW: Duration = Duration::from_secs(1_800_000_000);
 const ARCHIVE: &str = "3.6.11";
 
 /// The key of etcd-1, its request, and the certificates of etcd-1 and its authority, as PEM.
-static FILES: LazyLock<[String; 4]> = LazyLock::new(|| {
+pub(in crate::goal) static FILES: LazyLock<[String; 4]> = LazyLock::new(|| {
     let key = NodeKey::generate().unwrap();
     let request = key.request_pem().unwrap();
     let authority = EtcdAuthority::generate(UNIX_EPOCH + NOW).unwrap();
@@ -153,7 +153,8 @@ async fn key_without_a_certificate_gets_no_request() {
 #[tokio::test]
 async fn running_key_keeps_its_certificate() {
     let host = with_key();
-    host.state().put("/run/credentials/etcd.service/server.key", "the previous key");
+    host.state().systemd.services.entry("etcd".to_owned()).or_default().active = true;
+    host.state().systemd.etcd_key = Some("the previous key".to_owned());
     let error = apply(&certificate(), &host).await.unwrap_err();
     assert!(matches!(error, HostError::Refused(_)), "{error:?}");
     assert_eq!(host.changes(), 0);

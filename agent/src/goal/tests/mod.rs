@@ -3,7 +3,7 @@
 mod additions;
 mod conformance;
 mod downloads;
-mod etcd;
+pub(super) mod etcd;
 mod files;
 mod foreign;
 mod images;

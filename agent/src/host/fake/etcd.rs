@@ -7,16 +7,17 @@ use async_trait::async_trait;
 use quorate_proto::{Divergence, EtcdDatabase, EtcdFacts, EtcdMember};
 use serde_json::Value;
 
-use super::{FakeHost, State, cluster, printed};
+use super::{FakeHost, State, cluster, failed, printed};
 use crate::host::{
     Comparison, Etcd, EtcdValue, Files as _, HostError, MemberChange, Output, Upkeep,
 };
 use crate::kubeadm::manifest;
-use crate::kubeadm::paths::ETCD_CONFIG;
+use crate::kubeadm::paths::{ETCD_CONFIG, ETCD_SERVER};
 
 /// The path of the program without its version.
 pub(super) const PROGRAM: &str = "/usr/local/bin/etcd-";
 pub(super) const FIRST_START: &str = "quorate-first-start";
+pub(super) const KEY_COPY: &str = "/run/credentials/etcd.service/server.key";
 const UNIT: &str = "/etc/systemd/system/etcd.service";
 
 /// The database, which is the same on all members.
@@ -197,6 +198,13 @@ fn start_learner(state: &State) {
     }
 }
 
+/// Runs the unit that compares the member's key with systemd's copy, which the agent cannot read.
+pub(super) fn compare_key(state: &State) -> Output {
+    let key = state.text(&format!("{ETCD_SERVER}.key"));
+    let copy = state.systemd.etcd_key.as_ref().filter(|_| state.systemd.active("etcd"));
+    if copy.is_some_and(|copy| *copy != key) { failed(3, "") } else { printed("") }
+}
+
 /// Runs `etcd --version`; `None` if it is not installed.
 pub(super) fn version(state: &State, program: &str) -> Option<Output> {
     let version = state.files.contains_key(program).then(|| state.text(program))?;
@@ -224,6 +232,7 @@ pub(super) fn started(state: &mut State) {
     let config = manifest::yaml(&state.text(ETCD_CONFIG).into_bytes());
     let text = |key: &str| config.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();
     state.put("/var/lib/etcd/member/wal/0.wal", "log");
+    state.systemd.etcd_key = Some(state.text(&format!("{ETCD_SERVER}.key")));
     let (name, url) = (text("name"), text("initial-advertise-peer-urls"));
     let cluster = state.cluster.clone();
     let members = &mut cluster.shared().members;

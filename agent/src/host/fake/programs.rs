@@ -76,6 +76,7 @@ impl State {
             }
             "restic" => restic::run(self, &args),
             "systemd-run" if args.contains(&etcd::FIRST_START) => etcd::first_start(self, &args),
+            "systemd-run" if command.line().contains(etcd::KEY_COPY) => Ok(etcd::compare_key(self)),
             "systemd-run" => Ok(restic::start(self, &args)),
             "systemd-analyze" | "mkdir" | "chown" | "cp" | "sync" => Ok(printed("")),
             program if program.ends_with("/etcdutl") => Ok(printed("")),

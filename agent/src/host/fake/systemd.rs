@@ -20,6 +20,8 @@ pub struct Systemd {
     pub environment: String,
     /// The journal of all units.
     pub journal: String,
+    /// The copy of its key that an external etcd got at its start, which is not among the files.
+    pub(crate) etcd_key: Option<String>,
     invocations: u32,
 }
 

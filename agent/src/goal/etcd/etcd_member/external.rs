@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 
 use crate::etcd_data::witness;
 use crate::goal::etcd::etcd_installed::program;
-use crate::goal::etcd::learner;
+use crate::goal::etcd::{learner, running_key};
 use crate::goal::replacement::Replacement;
 use crate::goal::{Work, own_file, wait};
 use crate::host::systemd::{ServiceState, reload_units, systemctl_within};
@@ -20,8 +20,6 @@ const SERVICE: &str = "etcd";
 /// The service's user. It is not dynamic, because systemd cannot move the state folder of a dynamic
 /// one if a disk is mounted there.
 const USERS: &str = "/etc/sysusers.d/etcd.conf";
-/// A copy of the key, which only the service's user can read.
-const KEY: &str = "/run/credentials/etcd.service/server.key";
 /// Arguments with commas that are lists in the configuration file.
 const LISTS: [&str; 2] = ["cipher-suites", "log-outputs"];
 /// The units of Go's durations, in nanoseconds.
@@ -96,15 +94,9 @@ async fn changes(host: &dyn Host, node: &KubeNode) -> Result<Vec<Drift>> {
         let what = format!("{} in {ETCD_CONFIG}", it.path);
         Drift::new(what, it.found.to_string(), it.wanted.to_string())
     });
-    let is_former = uses_previous_key(host).await?;
+    let is_former = running_key::needs_restart(host).await?;
     let key = is_former.then(|| Drift::new("key of the running etcd", "replaced", "in use"));
     Ok(unit.into_iter().chain(key).chain(changed).collect())
-}
-
-/// Returns whether the key has changed since systemd copied it for the running service.
-pub(in crate::goal::etcd) async fn uses_previous_key(host: &dyn Host) -> Result<bool> {
-    let copy = host.read(KEY).await?;
-    Ok(copy.is_some() && copy != host.read(&format!("{ETCD_SERVER}.key")).await?)
 }
 
 /// Starts the member with its data or, without data, as one of the first members, which form a
@@ -249,7 +241,7 @@ fn settings(node: &KubeNode) -> Map<String, Value> {
     let (client, peer) = (EtcdMember::client_url(node.address), EtcdMember::peer_url(node.address));
     let tls = json!({
         "cert-file": format!("{ETCD_SERVER}.crt"),
-        "key-file": KEY,
+        "key-file": running_key::COPY,
         "trusted-ca-file": ETCD_CA,
         "client-cert-auth": true,
     });

@@ -7,6 +7,7 @@ use quorate_proto::goal::{EtcdGoal, ExternalEtcd};
 use super::*;
 use crate::goal::of;
 use crate::goal::tests::apply;
+use crate::goal::tests::etcd::FILES;
 use crate::host::fake::FakeHost;
 use crate::host::fake::cluster::Cluster;
 use crate::kubeadm::sample;
@@ -154,16 +155,37 @@ fn arguments_have_the_types_of_the_file() {
     assert_eq!(typed("log-level", "debug"), "\"debug\"");
 }
 
-#[tokio::test]
-async fn replaced_key_restarts_the_member() {
+/// Returns a running member whose key was replaced since its start, and its goal.
+async fn with_replaced_key() -> (FakeHost, Goal) {
     let host = machine(&Cluster::default());
     let goal = Goal::Etcd(EtcdGoal::EtcdMember(node(Entry::FirstMember, "v3.6.11")));
     apply(&goal, &host).await.unwrap();
-    for (key, is_current) in [("new", false), ("old", true)] {
-        host.state().put(KEY, "old");
-        host.state().put(&format!("{ETCD_SERVER}.key"), key);
-        assert_eq!(is_satisfied(&goal, &host).await, is_current, "{key}");
-    }
+    host.state().uptime_ms += 1;
+    host.state().put(&format!("{ETCD_SERVER}.key"), &FILES[0]);
+    (host, goal)
+}
+
+#[tokio::test]
+async fn replaced_key_restarts_the_member_only_with_its_certificate() {
+    let (host, goal) = with_replaced_key().await;
+    assert!(is_satisfied(&goal, &host).await);
+    host.state().put(&format!("{ETCD_SERVER}.crt"), &FILES[2]);
+    assert!(!is_satisfied(&goal, &host).await);
+    apply(&goal, &host).await.unwrap();
+    assert_eq!(host.state().systemd.etcd_key.as_ref(), Some(&FILES[0]));
+    assert!(is_satisfied(&goal, &host).await);
+}
+
+#[tokio::test]
+async fn replaced_key_restarts_no_member_that_could_not_rejoin() {
+    let (host, goal) = with_replaced_key().await;
+    host.state().put(&format!("{ETCD_SERVER}.crt"), &FILES[2]);
+    host.state().cluster.shared().members.clear();
+    let finding = of(&goal).check(&host).await.unwrap();
+    assert!(
+        matches!(&finding, Finding::Refused { why } if why.contains("together")),
+        "{finding:?}"
+    );
 }
 
 #[tokio::test]
