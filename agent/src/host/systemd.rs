@@ -9,6 +9,7 @@ use super::{Command, Host, HostError, Result, shared};
 /// systemd's own timeout for the start of a service is 90 s.
 const DEADLINE: Duration = Duration::from_secs(100);
 const ENABLED: &str = "UnitFileState=enabled";
+const PROPERTIES: &str = "--property=Type,LoadState,ActiveState,UnitFileState,InvocationID,ExecMainStartTimestampMonotonic";
 
 /// The units that the checks of most nodes read. One query returns all of them.
 const USUAL: [&str; 7] = [
@@ -37,6 +38,21 @@ pub(crate) async fn systemctl_within(
     host.output_of(&command.within(deadline)).await.map(drop)
 }
 
+/// Returns a command that runs another one outside the agent's sandbox, and ends with its status.
+/// The unit belongs to no operation, as one may be under way. `options` are those of `systemd-run`.
+pub(crate) fn in_own_unit(options: Vec<String>, Command { program, args, .. }: Command) -> Command {
+    let mut command = Command::new("systemd-run", &["--quiet", "--wait", "--collect"]);
+    command.args.extend(options);
+    command.args.extend(["--".to_owned(), program]);
+    command.args.extend(args.iter().map(|arg| literal(arg)));
+    command
+}
+
+/// Escapes an argument of a unit's command, in which systemd would expand variables.
+pub(super) fn literal(arg: &str) -> String {
+    arg.replace('$', "$$")
+}
+
 /// Lets systemd read changed units.
 pub(crate) async fn reload_units(host: &dyn Host) -> Result<()> {
     host.output_of(&Command::new("systemctl", &["daemon-reload"])).await.map(drop)
@@ -56,8 +72,7 @@ pub(crate) async fn is_timer_disabled(host: &dyn Host, timer: &str) -> Result<bo
 async fn properties(host: &dyn Host, unit: &str) -> Result<String> {
     let position = USUAL.iter().position(|it| *it == unit).filter(|_| shared::is_active());
     let units = if position.is_some() { &USUAL[..] } else { &[unit] };
-    let show = ["show", "--property=Type,LoadState,ActiveState,UnitFileState,InvocationID", "--"];
-    let command = Command::new("systemctl", &[&show, units].concat());
+    let command = Command::new("systemctl", &[&["show", PROPERTIES, "--"], units].concat());
     let shown = shared::once(command.line(), host.output_of(&command)).await?;
     // systemctl keeps the order of its arguments, and also prints a unit that does not exist.
     let own = shown.split("\n\n").nth(position.unwrap_or_default()).map(str::to_owned);
@@ -96,6 +111,8 @@ pub(crate) struct ServiceState {
     enabled: String,
     /// systemd's ID of one run of the service, from start to stop.
     pub(crate) invocation: String,
+    /// The uptime at its last start; 0 if it has had none.
+    pub(crate) started_ms: u64,
 }
 
 impl ServiceState {
@@ -107,6 +124,7 @@ impl ServiceState {
             let value = lines.find_map(|line| line.strip_prefix(key)?.strip_prefix('='));
             value.unwrap_or_default().to_owned()
         };
+        let started_us: u64 = value("ExecMainStartTimestampMonotonic").parse().unwrap_or_default();
         Ok(Self {
             unit: unit.to_owned(),
             kind: value("Type"),
@@ -114,6 +132,7 @@ impl ServiceState {
             active: value("ActiveState"),
             enabled: value("UnitFileState"),
             invocation: value("InvocationID"),
+            started_ms: started_us / 1_000,
         })
     }
 

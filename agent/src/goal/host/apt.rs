@@ -184,7 +184,7 @@ impl PackageManager for Apt {
 
     async fn lock_holder(&self, host: &dyn Host) -> Result<Option<String>> {
         let check = Command::new("apt-get", &["--quiet", "-o", "DPkg::Lock::Timeout=0", "check"]);
-        let errors = super::updated::in_own_unit(host, check).await?.stderr;
+        let errors = super::updated::query(host, check).await?.stderr;
         Ok(errors.lines().find(|line| is_lock_error(line)).map(str::to_owned))
     }
 

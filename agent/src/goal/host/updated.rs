@@ -9,7 +9,7 @@ use quorate_proto::{ActivityKind, Drift, Finding};
 use super::package_manager::{has_dnf, package_manager};
 use super::{proxy, rebooted};
 use crate::goal::{Work, download, wait};
-use crate::host::{Command, Host, HostError, Output, Result};
+use crate::host::{Command, Host, HostError, Output, Result, systemd};
 use crate::node::updates::{self, Installed};
 
 /// `quorate upgrade` and `quorate agent upgrade` change these, also if somebody has ended a hold.
@@ -77,7 +77,7 @@ pub(in crate::goal) async fn refresh(host: &dyn Host) -> Result<()> {
         let holder = match manager.lock_holder(host).await? {
             Some(holder) => holder,
             None => {
-                let output = in_own_unit(host, manager.refreshing(host).await?).await?;
+                let output = query(host, manager.refreshing(host).await?).await?;
                 if output.status == 0 {
                     return Ok(());
                 }
@@ -102,17 +102,12 @@ pub(in crate::goal) async fn refresh(host: &dyn Host) -> Result<()> {
     }
 }
 
-/// The unit is none of an operation, as one may be under way.
-pub(super) async fn in_own_unit(
-    host: &dyn Host,
-    Command { program, args, .. }: Command,
-) -> Result<Output> {
-    let mut command = Command::new("systemd-run", &["--quiet", "--wait", "--pipe", "--collect"]);
-    command.args.push(format!("--property=RuntimeMaxSec={}", LISTS_DEADLINE.as_secs()));
-    command.args.extend(proxy::FILES.map(|path| format!("--property=EnvironmentFile=-{path}")));
-    command.args.extend(["--setenv=LC_ALL=C.UTF-8".to_owned(), "--".to_owned(), program]);
-    command.args.extend(args);
-    host.run(&command.within(LISTS_DEADLINE)).await
+/// Runs a query of the package manager with the node's proxy, and returns its output.
+pub(super) async fn query(host: &dyn Host, command: Command) -> Result<Output> {
+    let mut options = vec!["--pipe".to_owned(), "--setenv=LC_ALL=C.UTF-8".to_owned()];
+    options.push(format!("--property=RuntimeMaxSec={}", LISTS_DEADLINE.as_secs()));
+    options.extend(proxy::FILES.map(|path| format!("--property=EnvironmentFile=-{path}")));
+    host.run(&systemd::in_own_unit(options, command).within(LISTS_DEADLINE)).await
 }
 
 async fn installed(host: &dyn Host, goal: &OsUpdate) -> Result<Option<Installed>> {

@@ -38,6 +38,7 @@ pub struct Service {
     /// It exits at its start if its configuration file contains this text.
     pub exits_with: Option<&'static str>,
     invocation: u32,
+    started_ms: u64,
     /// Its new workers have not started yet.
     reloading: bool,
 }
@@ -140,6 +141,8 @@ pub(super) fn run(state: &mut State, args: &[&str]) -> Result<Output, HostError>
         ["start" | "restart", ..] => {
             state.change(format!("starting {name}"))?;
             state.systemd.start(&name, &state.files);
+            let now_ms = state.uptime_ms;
+            state.systemd.services.entry(name.clone()).and_modify(|it| it.started_ms = now_ms);
             if name == "kubelet" {
                 cluster::kubelet_started(state)?;
             }
@@ -207,11 +210,13 @@ fn show(systemd: &Systemd, name: &str) -> String {
         return "LoadState=not-found\nActiveState=inactive\nUnitFileState=\nInvocationID=\n".into();
     };
     format!(
-        "Type={}\nLoadState={}\nActiveState={}\nUnitFileState={}\nInvocationID={:032x}\n",
+        "Type={}\nLoadState={}\nActiveState={}\nUnitFileState={}\nInvocationID={:032x}\n\
+         ExecMainStartTimestampMonotonic={}\n",
         if service.ends { "oneshot" } else { "notify" },
         if service.masked { "masked" } else { "loaded" },
         if service.active { "active" } else { "inactive" },
         if service.enabled { "enabled" } else { "disabled" },
         service.invocation,
+        service.started_ms * 1_000,
     )
 }

@@ -16,7 +16,7 @@ use super::output::{Forwarder, Lines};
 use super::{LinuxHost, PATH, command, files};
 use crate::host::progress::Progress;
 use crate::host::{
-    Command, Commands as _, Files as _, HostError, PROXY_VARIABLES, Profile, Result, Unit,
+    Command, Commands as _, Files as _, HostError, PROXY_VARIABLES, Profile, Result, Unit, systemd,
 };
 
 /// It must not match the agent's own unit, quorate-agent.service.
@@ -166,8 +166,7 @@ fn systemd_run(name: &str, unit: &Unit) -> Command {
     // The policy of SELinux has domains for package managers, which label the files they create.
     args.extend((unit.profile != Profile::Packages).then(|| Unit::LAUNCHER.to_owned()));
     args.push(unit.command.program.clone());
-    // systemd expands variables, and replaces `$$` with a dollar.
-    let literal = |arg: &String| arg.replace("{dir}", &folder).replace('$', "$$");
+    let literal = |arg: &String| systemd::literal(&arg.replace("{dir}", &folder));
     args.extend(unit.command.args.iter().map(literal));
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
     Command::new("systemd-run", &args)
