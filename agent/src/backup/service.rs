@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::host::{Command, Host, HostError, Result, Unit};
+use crate::host::{Command, Host, HostError, Result, Unit, systemd};
 
 /// For etcd with 8 GiB, the largest database that it recommends, on a slow disk.
 const DEADLINE: Duration = Duration::from_mins(30);
@@ -63,15 +63,21 @@ pub(crate) async fn start(
     line: &[&str],
 ) -> Result<()> {
     let since_s = host.clock_s().await;
+    match host.output_of(&systemd_run(unit, options, line)).await {
+        Ok(_) => Ok(()),
+        Err(error) => Err(failure(host, unit, since_s, &error).await),
+    }
+}
+
+fn systemd_run(unit: &str, options: &[&str], line: &[&str]) -> Command {
     // The journal cannot look up the unit of a process that has ended immediately.
     let identifier = format!("--property=SyslogIdentifier={unit}");
     let mut args = vec!["--quiet", "--collect", "--unit", unit, &identifier];
     args.extend(["--property=RuntimeMaxSec=1h", "--property=Nice=10", "--property=UMask=0077"]);
-    args.extend([options, &["--", Unit::LAUNCHER], line].concat());
-    match host.output_of(&Command::new("systemd-run", &args).within(DEADLINE)).await {
-        Ok(_) => Ok(()),
-        Err(error) => Err(failure(host, unit, since_s, &error).await),
-    }
+    args.extend([options, &["--", Unit::LAUNCHER]].concat());
+    let mut command = Command::new("systemd-run", &args);
+    command.args.extend(line.iter().map(|arg| systemd::literal(arg)));
+    command.within(DEADLINE)
 }
 
 /// Returns whether a unit is running.
@@ -107,7 +113,13 @@ fn cause(log: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::cause;
+    use super::{cause, systemd_run};
+
+    #[test]
+    fn argument_is_not_expanded() {
+        let command = systemd_run("unit", &[], &["kube-apiserver", "--oidc-groups-prefix=${TEAM}"]);
+        assert_eq!(command.args.last().unwrap(), "--oidc-groups-prefix=$${TEAM}");
+    }
 
     #[test]
     fn cause_has_no_stack_trace() {

@@ -49,7 +49,7 @@ pub(crate) fn in_own_unit(options: Vec<String>, Command { program, args, .. }: C
 }
 
 /// Escapes an argument of a unit's command, in which systemd would expand variables.
-pub(super) fn literal(arg: &str) -> String {
+pub(crate) fn literal(arg: &str) -> String {
     arg.replace('$', "$$")
 }
 
