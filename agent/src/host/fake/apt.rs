@@ -99,7 +99,7 @@ pub(super) fn preinstall(state: &mut State, names: &[&str]) {
         let version = offered.cloned().unwrap_or_default();
         let installed = Installed { version, configured: true, held: true };
         state.apt.installed.insert((*name).to_owned(), installed);
-        state.systemd.installed(name, &state.files);
+        state.systemd.installed(name, &state.files, state.uptime_ms);
     }
 }
 
@@ -293,7 +293,7 @@ fn configure(state: &mut State) -> Result<Output, HostError> {
         if name == "haproxy" && !state.files.contains_key("/etc/haproxy/haproxy.cfg") {
             state.put("/etc/haproxy/haproxy.cfg", "frontend debian\n");
         }
-        state.systemd.installed(&name, &state.files);
+        state.systemd.installed(&name, &state.files, state.uptime_ms);
     }
     state.files.remove(JOURNAL);
     Ok(printed(""))

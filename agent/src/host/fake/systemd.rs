@@ -46,7 +46,12 @@ pub struct Service {
 impl Systemd {
     /// Adds the service of a package. Debian's packages enable and start their services, except for
     /// the kubelet's.
-    pub(super) fn installed(&mut self, package: &str, files: &BTreeMap<String, Vec<u8>>) {
+    pub(super) fn installed(
+        &mut self,
+        package: &str,
+        files: &BTreeMap<String, Vec<u8>>,
+        uptime_ms: u64,
+    ) {
         if ["keepalived", "kubelet"].contains(&package) {
             self.services.entry(package.to_owned()).or_default();
         }
@@ -56,7 +61,7 @@ impl Systemd {
         }
         if ["chrony", "containerd", "haproxy", "nginx"].contains(&package) {
             self.services.entry(package.to_owned()).or_default().enabled = true;
-            self.start(package, files);
+            self.start(package, files, uptime_ms);
         }
     }
 
@@ -76,10 +81,11 @@ impl Systemd {
         }
     }
 
-    fn start(&mut self, name: &str, files: &BTreeMap<String, Vec<u8>>) {
+    fn start(&mut self, name: &str, files: &BTreeMap<String, Vec<u8>>, uptime_ms: u64) {
         self.invocations += 1;
         if let Some(service) = self.services.get_mut(name) {
             service.invocation = self.invocations;
+            service.started_ms = uptime_ms;
             service.read = config_of(name).and_then(|path| files.get(path).cloned());
             let read = String::from_utf8_lossy(service.read.as_deref().unwrap_or_default());
             service.active = service.exits_with.is_none_or(|text| !read.contains(text));
@@ -140,9 +146,7 @@ pub(super) fn run(state: &mut State, args: &[&str]) -> Result<Output, HostError>
         ["start", ..] if state.systemd.active(&name) => {}
         ["start" | "restart", ..] => {
             state.change(format!("starting {name}"))?;
-            state.systemd.start(&name, &state.files);
-            let now_ms = state.uptime_ms;
-            state.systemd.services.entry(name.clone()).and_modify(|it| it.started_ms = now_ms);
+            state.systemd.start(&name, &state.files, state.uptime_ms);
             if name == "kubelet" {
                 cluster::kubelet_started(state)?;
             }
