@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use quorate_proto::{Drift, Finding, Restore, RestoreRecord, RestoreStage};
 
-use super::first_start;
+use super::{SERVICE, first_start};
 use crate::backup;
 use crate::backup::restore::{self, make_folder, rename};
 use crate::goal::replacement::Replacement;
@@ -18,7 +18,6 @@ use crate::host::{Command, Host, Process, Result};
 use crate::kubeadm::manifest::StaticPod;
 use crate::kubeadm::{etcd_folder, manifest};
 
-const SERVICE: &str = "etcd";
 const KUBELET: &str = "kubelet";
 const TIMEOUT: Duration = Duration::from_secs(60);
 

@@ -38,6 +38,9 @@ use quorate_proto::goal::EtcdGoal;
 pub(in crate::goal) use self::etcd_member::{hand_over_lead, loading, upgrade as member_upgrade};
 use super::modules;
 
+/// The systemd service of an external member.
+const SERVICE: &str = "etcd";
+
 modules!(EtcdGoal {
     EtcdGoal::EtcdInstalled(release) => etcd_installed(release),
     EtcdGoal::EtcdKey(subject) => etcd_key(subject),

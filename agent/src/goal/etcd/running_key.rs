@@ -2,6 +2,7 @@
 //!
 //! etcd reads its certificate at each handshake, which fails if that is for another key.
 
+use super::SERVICE;
 use crate::host::systemd::{ServiceState, in_own_unit};
 use crate::host::{Command, Host, Result, Unit};
 use crate::kubeadm::{ETCD_SERVER, pki};
@@ -34,7 +35,7 @@ pub(super) async fn needs_restart(host: &dyn Host) -> Result<bool> {
     let certificate = host.read(&format!("{ETCD_SERVER}.crt")).await?.unwrap_or_default();
     // The usual case needs no unit, which would leave lines in the journal at each check.
     Ok(pki::is_key_of(&key, &certificate)
-        && host.changed_ms(&path).await? > ServiceState::of(host, "etcd").await?.started_ms
+        && host.changed_ms(&path).await? > ServiceState::of(host, SERVICE).await?.started_ms
         && is_previous(host).await?)
 }
 

@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 
 use crate::etcd_data::witness;
 use crate::goal::etcd::etcd_installed::program;
-use crate::goal::etcd::{learner, running_key};
+use crate::goal::etcd::{SERVICE, learner, running_key};
 use crate::goal::replacement::Replacement;
 use crate::goal::{Work, own_file, wait};
 use crate::host::systemd::{ServiceState, reload_units, systemctl_within};
@@ -16,7 +16,6 @@ use crate::host::{Command, Host, HostError, MemberChange, Result};
 use crate::kubeadm::external_etcd::{START, UNIT, used_version};
 use crate::kubeadm::{ETCD_CA, ETCD_CONFIG, ETCD_SERVER, config, etcd_folder, manifest};
 
-const SERVICE: &str = "etcd";
 /// The service's user. It is not dynamic, because systemd cannot move the state folder of a dynamic
 /// one if a disk is mounted there.
 const USERS: &str = "/etc/sysusers.d/etcd.conf";
