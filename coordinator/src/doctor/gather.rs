@@ -1,21 +1,23 @@
 //! Makes the calls of a diagnosis: the facts of all nodes first, then their evidence and their
 //! checks in parallel. Each has a time limit, so that nodes that hang cost only seconds.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use quorate_proto::diagnosis::{Evidence, Objects};
-use quorate_proto::{Capability, Facts, Finding, Goal, NodeName};
+use quorate_proto::{Capability, Drift, Facts, Finding, Goal, NodeName};
 use tokio::time::timeout;
+use tracing::debug;
 
 use super::{Gathered, exists, measure, probes};
 use crate::fleet::Fleet;
+use crate::health::{Health, State};
 use crate::plan::{Blocked, Observed, Step};
 use crate::procedure::Procedure;
-use crate::run::driver::{Survey, survey};
+use crate::run::driver::{Survey, now_ms, survey};
 use crate::spec::ClusterSpec;
 
 /// The checks of a node take a second or two, and five more for each server that hangs.
@@ -49,11 +51,16 @@ pub(crate) async fn gather_after(
         Err(blocked) => (BTreeMap::new(), blocked.reasons()),
     };
     let (mut failed_calls, mut failed_checks) = (Vec::new(), Vec::new());
-    let ((objects, evidence), differences) = tokio::join!(
+    let ((objects, evidence), mut differences) = tokio::join!(
         examine(&**fleet, spec, observed, &mut failed_calls),
         check(&**fleet, steps, observed, &mut failed_checks),
     );
     failed_calls.extend(failed_checks);
+    differences.retain(|(_, finding)| !finding.is_satisfied());
+    // Facts that show a fault confirm it, and a server that hangs would cost its seconds again.
+    if Health::of(spec, observed, now_ms()).state == State::Healthy {
+        confirm(&**fleet, observed, &mut differences).await;
+    }
     Gathered { survey, evidence, objects, differences, blocked, failed_calls, measurements: None }
 }
 
@@ -117,14 +124,38 @@ async fn check(
         };
         Err(format!("{node}: settings: {why}"))
     });
-    let mut differences = Vec::new();
+    let mut findings = Vec::new();
     for answer in join_all(calls).await {
         match answer {
-            Ok(found) => differences.extend(found.filter(|(_, finding)| !finding.is_satisfied())),
+            Ok(found) => findings.extend(found),
             Err(why) => failed.push(why),
         }
     }
-    differences
+    findings
+}
+
+/// Returns whether a goal differs in a setting. The other differences of Kubernetes and etcd may only
+/// say that a component does not serve.
+pub(super) fn is_setting(goal: &Goal, drifts: &[Drift]) -> bool {
+    matches!(goal, Goal::Host(_)) || drifts.iter().any(|drift| drift.in_use)
+}
+
+/// Removes the differences that a second check finds satisfied. The first ran beside the collection
+/// of the evidence, whose load can make a healthy component miss its time limit.
+async fn confirm(fleet: &dyn Fleet, observed: &Observed, differences: &mut Vec<(Step, Finding)>) {
+    let mut doubtful = BTreeMap::<NodeName, Vec<Step>>::new();
+    for (step, finding) in &*differences {
+        if matches!(finding, Finding::Drifted(drifts) if !is_setting(&step.goal, drifts)) {
+            doubtful.entry(step.id.node.clone()).or_default().push(step.clone());
+        }
+    }
+    // If a call fails, the node's first findings remain, so nothing is left unexamined.
+    let second = check(fleet, doubtful, observed, &mut Vec::new()).await;
+    let satisfied = second.iter().filter(|(_, finding)| finding.is_satisfied());
+    let satisfied = BTreeSet::from_iter(satisfied.map(|(step, _)| &step.id));
+    for (step, first) in differences.extract_if(.., |(step, _)| satisfied.contains(&step.id)) {
+        debug!(step = %step.id, first = ?first.without_secrets(), "satisfied at the second check");
+    }
 }
 
 impl Gathered {
@@ -137,5 +168,54 @@ impl Gathered {
             Some((from, node.map_or_else(|| server.to_string(), |node| node.name.to_string())))
         });
         answers.collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    use quorate_proto::goal::Kind;
+
+    use super::*;
+    use crate::doctor::fake::Nodes;
+    use crate::status::tests::Site;
+
+    fn unhealthy() -> Finding {
+        Finding::from_drifts([Drift::new("etcd member cp-2", "not healthy", "a healthy voter")])
+    }
+
+    /// Returns the differences of a diagnosis in which the member of cp-2 fails its first check.
+    async fn differences(site: Site, second: Finding) -> Vec<Finding> {
+        let was_checked = AtomicBool::new(false);
+        let check = move |node: &str, goal: &Goal| {
+            if node != "cp-2" || goal.kind() != Kind::EtcdMember {
+                return Finding::Satisfied;
+            }
+            if was_checked.swap(true, Ordering::Relaxed) { second.clone() } else { unhealthy() }
+        };
+        let observed = site.survey.observed.clone();
+        let fleet: Arc<dyn Fleet> = Arc::new(Nodes { observed, evidence: BTreeMap::new(), check });
+        let gathered = Box::pin(gather_after(site.survey, &fleet, &site.spec)).await;
+        gathered.differences.into_iter().map(|(_, finding)| finding).collect()
+    }
+
+    #[tokio::test]
+    async fn one_slow_answer_is_no_difference() {
+        assert_eq!(differences(Site::healthy(), Finding::Satisfied).await, []);
+    }
+
+    #[tokio::test]
+    async fn difference_remains_unless_satisfied() {
+        for second in [unhealthy(), Finding::Unknown { why: "timed out".to_owned() }] {
+            assert_eq!(differences(Site::healthy(), second).await, [unhealthy()]);
+        }
+    }
+
+    #[tokio::test]
+    async fn degraded_cluster_is_checked_once() {
+        let mut site = Site::healthy();
+        site.set_unreachable("worker-1");
+        assert_eq!(differences(site, Finding::Satisfied).await, [unhealthy()]);
     }
 }

@@ -8,6 +8,8 @@
 pub mod bundle;
 mod capacity;
 mod clues;
+#[cfg(test)]
+mod fake;
 mod findings;
 mod gather;
 mod log_line;

@@ -39,63 +39,28 @@ pub(crate) fn only_waits(observed: &Observed) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use async_trait::async_trait;
-    use quorate_proto::diagnosis::{Component, Evidence, Probes, RunState};
+    use quorate_proto::diagnosis::{Component, Evidence, RunState};
     use quorate_proto::goal::Kind;
-    use quorate_proto::wire::OperationRequest;
-    use quorate_proto::{Drift, Event, Facts, Finding, Goal, NodeName, Secret, Term};
-    use tokio::sync::mpsc::UnboundedSender;
+    use quorate_proto::{Drift, Finding, Goal};
 
     use super::*;
-    use crate::fleet::FleetError;
+    use crate::doctor::fake::Nodes;
     use crate::status::tests::Site;
-
-    /// On worker-1 a step is pending, and the kubelet exits.
-    struct Troubled(Observed);
-
-    #[async_trait]
-    impl Fleet for Troubled {
-        async fn describe(&self, node: &NodeName, _: Option<&Term>) -> Result<Facts, FleetError> {
-            let mut facts = self.0.facts(node).unwrap().clone();
-            facts.machine.clock_ms = now_ms();
-            Ok(facts)
-        }
-
-        async fn check(&self, node: &NodeName, goals: &[Goal]) -> Result<Vec<Finding>, FleetError> {
-            let finding = |goal: &Goal| {
-                let is_pending = node.as_str() == "worker-1" && goal.kind() == Kind::SwapOff;
-                Finding::from_drifts(is_pending.then(|| Drift::new("swap", "on", "off")))
-            };
-            Ok(goals.iter().map(finding).collect())
-        }
-
-        async fn examine(&self, node: &NodeName, _: &Probes) -> Result<Evidence, FleetError> {
-            if node.as_str() != "worker-1" {
-                return Err(FleetError::Refused { node: node.clone(), why: String::new() });
-            }
-            let name = "kubelet".to_owned();
-            let exited = Component { name, state: RunState::Exited, log: Vec::new() };
-            Ok(Evidence { components: vec![exited], ..Evidence::default() })
-        }
-
-        async fn ensure(
-            &self,
-            _: &NodeName,
-            _: OperationRequest,
-            _: UnboundedSender<Event>,
-        ) -> Result<(), FleetError> {
-            unreachable!("a diagnosis changes nothing")
-        }
-
-        async fn kubeconfig(&self, _: &NodeName) -> Result<Secret, FleetError> {
-            unreachable!("a diagnosis needs no kubeconfig")
-        }
-    }
 
     #[tokio::test]
     async fn pending_step_hides_no_failure() {
         let site = Site::healthy();
-        let fleet: Arc<dyn Fleet> = Arc::new(Troubled(site.survey.observed));
+        let name = "kubelet".to_owned();
+        let exited = Component { name, state: RunState::Exited, log: Vec::new() };
+        let evidence = Evidence { components: vec![exited], ..Evidence::default() };
+        let fleet: Arc<dyn Fleet> = Arc::new(Nodes {
+            observed: site.survey.observed,
+            evidence: [("worker-1", evidence)].into(),
+            check: |node: &str, goal: &Goal| {
+                let is_pending = node == "worker-1" && goal.kind() == Kind::SwapOff;
+                Finding::from_drifts(is_pending.then(|| Drift::new("swap", "on", "off")))
+            },
+        });
         let surveyed = survey(&fleet, &site.spec, None).await;
         let worst = Box::pin(verdict::of(&fleet, &site.spec, &surveyed, true)).await.unwrap();
         assert_eq!(worst.cause, Cause::SettingsDiffer);
