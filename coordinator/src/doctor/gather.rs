@@ -1,20 +1,20 @@
 //! Makes the calls of a diagnosis: the facts of all nodes first, then their evidence and their
 //! checks in parallel. Each has a time limit, so that nodes that hang cost only seconds.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use quorate_proto::diagnosis::{Evidence, Objects};
-use quorate_proto::{Capability, Drift, Facts, Finding, Goal, NodeName};
+use quorate_proto::{Capability, Facts, Finding, Goal, NodeName};
 use tokio::time::timeout;
 use tracing::debug;
 
 use super::{Gathered, exists, measure, probes};
 use crate::fleet::Fleet;
-use crate::health::{Health, State};
+use crate::health::{Health, Work};
 use crate::plan::{Blocked, Observed, Step};
 use crate::procedure::Procedure;
 use crate::run::driver::{Survey, now_ms, survey};
@@ -57,8 +57,8 @@ pub(crate) async fn gather_after(
     );
     failed_calls.extend(failed_checks);
     differences.retain(|(_, finding)| !finding.is_satisfied());
-    // Facts that show a fault confirm it, and a server that hangs would cost its seconds again.
-    if Health::of(spec, observed, now_ms()).state == State::Healthy {
+    // Facts that show a server's fault confirm it, and one that hangs would cost its seconds again.
+    if Health::of(spec, observed, now_ms()).obstacle_to(Work::OnServers).is_none() {
         confirm(&**fleet, observed, &mut differences).await;
     }
     Gathered { survey, evidence, objects, differences, blocked, failed_calls, measurements: None }
@@ -134,28 +134,29 @@ async fn check(
     findings
 }
 
-/// Returns whether a goal differs in a setting. The other differences of Kubernetes and etcd may only
-/// say that a component does not serve.
-pub(super) fn is_setting(goal: &Goal, drifts: &[Drift]) -> bool {
-    matches!(goal, Goal::Host(_)) || drifts.iter().any(|drift| drift.in_use)
-}
-
-/// Removes the differences that a second check finds satisfied. The first ran beside the collection
-/// of the evidence, whose load can make a healthy component miss its time limit.
+/// Checks once more the steps whose components may only have answered late. The first check ran
+/// beside the collection of the evidence, whose load can make them miss their time limits.
 async fn confirm(fleet: &dyn Fleet, observed: &Observed, differences: &mut Vec<(Step, Finding)>) {
     let mut doubtful = BTreeMap::<NodeName, Vec<Step>>::new();
     for (step, finding) in &*differences {
-        if matches!(finding, Finding::Drifted(drifts) if !is_setting(&step.goal, drifts)) {
+        if let Finding::Drifted(drifts) = finding
+            && !matches!(step.goal, Goal::Host(_))
+            && drifts.iter().any(|drift| !drift.in_use)
+        {
             doubtful.entry(step.id.node.clone()).or_default().push(step.clone());
         }
     }
-    // If a call fails, the node's first findings remain, so nothing is left unexamined.
-    let second = check(fleet, doubtful, observed, &mut Vec::new()).await;
-    let satisfied = second.iter().filter(|(_, finding)| finding.is_satisfied());
-    let satisfied = BTreeSet::from_iter(satisfied.map(|(step, _)| &step.id));
-    for (step, first) in differences.extract_if(.., |(step, _)| satisfied.contains(&step.id)) {
-        debug!(step = %step.id, first = ?first.without_secrets(), "satisfied at the second check");
-    }
+    // Without a second result the first remains, so a failed call leaves nothing unexamined.
+    let second = check(fleet, doubtful, observed, &mut Vec::new()).await.into_iter();
+    let known = second.filter(|(_, finding)| !matches!(finding, Finding::Unknown { .. }));
+    let mut known = BTreeMap::from_iter(known.map(|(step, finding)| (step.id, finding)));
+    differences.retain_mut(|(step, finding)| {
+        if let Some(second) = known.remove(&step.id).filter(|second| second != finding) {
+            debug!(step = %step.id, first = ?finding.without_secrets(), "the second check differs");
+            *finding = second;
+        }
+        !finding.is_satisfied()
+    });
 }
 
 impl Gathered {
@@ -175,6 +176,7 @@ impl Gathered {
 mod tests {
     use std::sync::atomic::{AtomicBool, Ordering};
 
+    use quorate_proto::Drift;
     use quorate_proto::goal::Kind;
 
     use super::*;
@@ -213,9 +215,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn degraded_cluster_is_checked_once() {
-        let mut site = Site::healthy();
-        site.set_unreachable("worker-1");
-        assert_eq!(differences(site, Finding::Satisfied).await, [unhealthy()]);
+    async fn second_difference_replaces_the_first() {
+        let quota = Finding::from_drifts([Drift::new("quota", "2 GiB", "8 GiB").in_use()]);
+        assert_eq!(differences(Site::healthy(), quota.clone()).await, [quota]);
+    }
+
+    #[tokio::test]
+    async fn only_a_servers_fault_confirms_the_first() {
+        for (node, expected) in [("cp-3", vec![unhealthy()]), ("worker-1", vec![])] {
+            let mut site = Site::healthy();
+            site.set_unreachable(node);
+            assert_eq!(differences(site, Finding::Satisfied).await, expected, "{node}");
+        }
     }
 }

@@ -7,7 +7,6 @@ use quorate_proto::goal::{EtcdGoal, Interruption, Kind, Material};
 use quorate_proto::{Drift, Finding, Goal, NodeName};
 
 use crate::doctor::Cluster;
-use crate::doctor::gather::is_setting;
 use crate::doctor::symptom::Confidence::{High, Low, Medium};
 use crate::doctor::symptom::{Part, Symptom};
 use crate::plan::Step;
@@ -122,7 +121,9 @@ fn difference(cluster: Cluster<'_>, step: &Step, drifts: &[Drift]) -> Option<Sym
     let lines: Vec<String> = others
         .map(|Drift { what, found, wanted, .. }| format!("{what}: {found} (expected: {wanted})"))
         .collect();
-    let confidence = if is_setting(&step.goal, drifts) { Medium } else { Low };
+    // The other differences of Kubernetes and etcd may only say that a component does not serve.
+    let is_setting = matches!(step.goal, Goal::Host(_)) || drifts.iter().any(|drift| drift.in_use);
+    let confidence = if is_setting { Medium } else { Low };
     // No component fails because the agent would not start at the next boot.
     let is_of_agent = step.goal.kind() == Kind::Packages
         && drifts.iter().all(|drift| drift.what.contains("quorate-"));
