@@ -12,7 +12,7 @@ use super::drill::{self, Server, UNIT};
 use super::temporary_etcd::{self, Programs, SOCKET};
 use super::{FOLDER, RESTORED, image, in_work_folder, parse, service};
 use crate::host::{Command, Host, HostError, Output, Result, stored};
-use crate::kubeadm::manifest;
+use crate::kubeadm::{manifest, variables};
 
 const RECORD: &str = "/var/lib/quorate-executor/rehearsal.json";
 const READY_WITHIN: Duration = Duration::from_mins(2);
@@ -129,9 +129,8 @@ async fn rehearse(host: &dyn Host, order: &Order) -> Result<Vec<String>> {
 
 /// Returns the arguments of a static pod for a server that touches nothing of the cluster.
 async fn arguments(host: &dyn Host, pod: &Value) -> Result<Vec<String>> {
-    let lists = ["command", "args"].map(|it| manifest::container(pod)?.get(it)?.as_array());
-    let flags =
-        lists.into_iter().flatten().flatten().filter_map(|it| it.as_str()?.strip_prefix("--"));
+    let words = manifest::container(pod).map(variables::command_line).unwrap_or_default();
+    let flags = words.iter().filter_map(|word| word.strip_prefix("--"));
     let mut args = Vec::new();
     for (name, value) in flags.map(|flag| flag.split_once('=').unwrap_or((flag, "true"))) {
         let mut value = manifest::on_host(pod, value);

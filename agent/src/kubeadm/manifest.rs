@@ -7,7 +7,7 @@ use quorate_proto::{EtcdMember, NodeName};
 use serde_json::Value;
 use serde_saphyr::DuplicateKeyPolicy;
 
-use super::MANIFESTS;
+use super::{MANIFESTS, variables};
 use crate::host::{Host, HostError, Process, Result, shared};
 
 /// The static pods of a control plane.
@@ -18,7 +18,7 @@ pub const COMPONENTS: [&str; 4] =
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StaticPod {
     pub image: String,
-    /// Arguments by name, without dashes.
+    /// Arguments by name, without dashes, and with the values of the container's variables.
     pub args: BTreeMap<String, String>,
     /// The folders of the node that quorate adds to those of kubeadm, by the name of their volume.
     pub volumes: BTreeMap<String, String>,
@@ -42,8 +42,7 @@ impl StaticPod {
     pub fn parse(manifest: &[u8]) -> Option<Self> {
         let pod = yaml(manifest);
         let container = container(&pod)?;
-        let lists = ["command", "args"].into_iter().filter_map(|it| container.get(it)?.as_array());
-        let words = lists.flatten().filter_map(Value::as_str);
+        let words = variables::command_line(container);
         let image = container.get("image").and_then(Value::as_str).unwrap_or_default().to_owned();
         let volumes = pod.pointer("/spec/volumes").and_then(Value::as_array);
         let volume = |volume: &Value| {
@@ -51,7 +50,7 @@ impl StaticPod {
             Some((name.to_owned(), volume.pointer("/hostPath/path")?.as_str()?.to_owned()))
         };
         let volumes = volumes.into_iter().flatten().filter_map(volume).collect();
-        Some(Self { image, args: args(words), volumes })
+        Some(Self { image, args: args(words.iter().map(String::as_str)), volumes })
     }
 }
 
@@ -188,7 +187,7 @@ pub(crate) async fn processes(
     pod: &StaticPod,
 ) -> Result<Vec<Process>> {
     let mut own = host.processes(program).await?;
-    own.retain(|process| process_args(process) == pod.args);
+    own.retain(|process| has_args(process, &pod.args));
     Ok(own)
 }
 
@@ -197,9 +196,43 @@ pub fn process_args(process: &Process) -> BTreeMap<String, String> {
     args(process.arguments.iter().map(String::as_str))
 }
 
+/// Returns the arguments of a process for a comparison with those of a manifest. A value that only
+/// the kubelet knows counts as equal.
+pub(crate) fn comparable_args(
+    process: &Process,
+    wanted: &BTreeMap<String, String>,
+) -> BTreeMap<String, String> {
+    let mut args = process_args(process);
+    for (name, value) in wanted.iter().filter(|(_, value)| variables::is_unresolved(value)) {
+        if let Some(found) = args.get_mut(name) {
+            found.clone_from(value);
+        }
+    }
+    args
+}
+
+/// Returns whether a process has the arguments of a manifest.
+pub(crate) fn has_args(process: &Process, wanted: &BTreeMap<String, String>) -> bool {
+    comparable_args(process, wanted) == *wanted
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn process_has_the_expanded_arguments() {
+        let text = b"spec:\n  containers:\n  - command: [etcd, --v=$(LEVEL), --bind=$(IP)]\n    \
+                     env: [{name: LEVEL, value: '2'}, {name: IP, valueFrom: {fieldRef: {}}}]\n";
+        let wanted = StaticPod::parse(text).unwrap().args;
+        for (line, expected) in
+            [("--v=2 --bind=10.0.0.1", true), ("--v=3 --bind=10.0.0.1", false), ("--v=2", false)]
+        {
+            let arguments = line.split(' ').map(str::to_owned).collect();
+            let process = Process { arguments, started_ms: 0, outdated: false };
+            assert_eq!(has_args(&process, &wanted), expected, "{line}");
+        }
+    }
 
     #[test]
     fn repeated_argument_keeps_all_values() {

@@ -19,6 +19,7 @@ pub mod pki;
 pub mod render;
 #[cfg(test)]
 pub(crate) mod sample;
+pub(crate) mod variables;
 
 use std::collections::BTreeMap;
 

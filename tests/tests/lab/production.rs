@@ -47,7 +47,8 @@ spec:
 const API_SERVER: &str =
     "spec: {containers: [{name: kube-apiserver, resources: {requests: {cpu: 210m}}}]}\n";
 /// The lines of `spec.kubeadm` that the last part removes.
-const REMOVED: [&str; 5] = ["- {target:", "inline:", "extraEnvs:", "staticPods:", "dns:"];
+const REMOVED: [&str; 6] =
+    ["- {target:", "inline:", "extraArgs:", "extraEnvs:", "staticPods:", "dns:"];
 const KUBEADM: &str = "  hardening: cis
   kubeadm:
     patches:
@@ -59,7 +60,8 @@ const KUBEADM: &str = "  hardening: cis
     extraVolumes:
       apiServer:
       - {name: company, hostPath: /srv/company, mountPath: /first, pathType: DirectoryOrCreate}
-    extraEnvs: {controllerManager: [{name: GOGC, value: '110'}]}
+    extraEnvs: {controllerManager: [{name: GOGC, value: '110'}], apiServer: [{name: SITE, value: example}]}
+    extraArgs: {apiServer: {cors-allowed-origins: '//$(SITE)$$'}}
     staticPods: [{file: beacon.yaml}]
     certificateValidityPeriod: 4800h
     caCertificateValidityPeriod: 43800h
@@ -205,6 +207,8 @@ fn has_settings(cluster: &Cluster, edits: usize) {
         ] {
             expect(cluster, &format!("pod/{pod}-{node}"), path, of(values));
         }
+        let arguments = cluster.arguments(node, "kube-apiserver");
+        assert!(arguments.contains("--cors-allowed-origins=//example$ "), "{node}: {arguments}");
         cluster.in_node(node, "test -d /var/lib/etcd/own/member && test ! -e /var/lib/etcd/member");
         for (name, days) in [("apiserver", of(["200", "300"])), ("ca", "1825")] {
             let show = format!("openssl x509 -noout -in /etc/kubernetes/pki/{name}.crt");

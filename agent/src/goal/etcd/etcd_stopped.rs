@@ -108,6 +108,7 @@ async fn ended(host: &dyn Host, former: &str) -> Result<Finding> {
         let processes = host.processes(component).await?.into_iter();
         let is_it = |it: &Process| {
             manifest::process_args(it).get(identity).map(String::as_str) == pod.arg(identity)
+                || manifest::has_args(it, &pod.args)
         };
         for process in processes.filter(is_it) {
             host.kill(component, &process.arguments).await?;

@@ -17,8 +17,8 @@ use crate::backup::{image, service};
 use crate::etcd_data::witness;
 use crate::goal::{Work, own_file};
 use crate::host::{Command, Host, HostError, Result};
-use crate::kubeadm::etcd_folder;
 use crate::kubeadm::manifest::{self, StaticPod};
+use crate::kubeadm::{etcd_folder, variables};
 
 pub(crate) const UNIT: &str = "quorate-first-start.service";
 /// The kubelet does not see it, as it lacks the labels of the CRI.
@@ -185,8 +185,9 @@ async fn command_line(
     else {
         return Err(HostError::Refused("the manifest of etcd is not a pod".to_owned()));
     };
-    // Only the kubelet expands variables.
-    args.retain(|name, value| !REPLACED.contains(&name.as_str()) && !value.contains('$'));
+    args.retain(|name, value| {
+        !REPLACED.contains(&name.as_str()) && !variables::is_unresolved(value)
+    });
     let bind = |from: &str, to: &str, mode| {
         format!("--mount=type=bind,src={from},dst={to},options=rbind:{mode}")
     };
@@ -224,8 +225,9 @@ mod tests {
 spec:
   containers:
   - image: mirror/etcd:3.6.6-0
-    command: [etcd, --name=cp-2, --data-dir=/data, --cert-file=/pki/server.crt, --quota-backend-bytes=9,
-      '--listen-client-urls=https://127.0.0.1:2379', --initial-cluster-state=existing]
+    command: [etcd, --name=cp-2, --data-dir=/data, --cert-file=/pki/server.crt, --quota-backend-bytes=$(QUOTA),
+      '--listen-client-urls=https://127.0.0.1:2379', --initial-cluster-state=existing, --listen-metrics-urls=$(IP)]
+    env: [{name: QUOTA, value: '9'}, {name: IP, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}]
     volumeMounts: [{name: data, mountPath: /data}, {name: certs, mountPath: /pki}]
   volumes: [{name: data, hostPath: {path: /data}}, {name: certs, hostPath: {path: /etc/pki}}]";
 

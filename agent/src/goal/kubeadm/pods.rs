@@ -17,7 +17,7 @@ pub(in crate::goal) async fn process_drifts(
     ignored: &[&str],
 ) -> Result<Vec<Drift>> {
     let processes = host.processes(component).await?;
-    let found = processes.iter().map(manifest::process_args);
+    let found = processes.iter().map(|process| manifest::comparable_args(process, wanted));
     // An application on this machine may have its own etcd.
     let own = found.filter(|args| component != "etcd" || args.get("name") == wanted.get("name"));
     let place = format!("of the running {component}");

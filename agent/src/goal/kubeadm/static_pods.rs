@@ -186,7 +186,7 @@ async fn former_api_servers(
     let mut found = api_server::processes(host, node).await?;
     found.retain(|process| {
         let is_former = is_changed && before.is_former(process);
-        is_former || manifest::process_args(process) != wanted
+        is_former || !manifest::has_args(process, &wanted)
     });
     Ok(found)
 }

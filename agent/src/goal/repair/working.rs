@@ -149,15 +149,8 @@ async fn runs_own_manifest(host: &dyn Host, component: Component, node: &KubeNod
             return Ok(false);
         }
     }
-    // The kubelet expands variables.
-    let is_equal = |name: &String, found: Option<&String>| {
-        args.get(name) == found || args.get(name).is_some_and(|value| value.contains("$("))
-    };
     let processes = components::processes(host, component, node).await?;
-    Ok(processes
-        .iter()
-        .map(manifest::process_args)
-        .all(|found| args.keys().chain(found.keys()).all(|name| is_equal(name, found.get(name)))))
+    Ok(processes.iter().all(|process| manifest::has_args(process, &args)))
 }
 
 async fn write(host: &dyn Host, name: &str, record: &Record) -> Result<()> {
