@@ -60,6 +60,7 @@ fn observed(cluster: &Cluster, command: &str) -> Output {
 fn deleted_node_returns(cluster: &Cluster) {
     let subnet = || cluster.typed("get node worker-2 --output=jsonpath={.spec.podCIDR}");
     let former = subnet();
+    skip_free_subnet(cluster);
     cluster.typed("delete node worker-2");
     cluster.in_node(
         "worker-1",
@@ -80,6 +81,16 @@ fn deleted_node_returns(cluster: &Cluster) {
                    --kubeconfig=/etc/kubernetes/admin.conf --output=jsonpath={.items[0].status.podIP}";
     let reached = format!("curl --verbose --max-time 2 http://$({address}) 2>&1 | grep refused");
     cluster.in_node("cp-2", &format!("timeout 120 sh -c 'until {reached}; do sleep 2; done'"));
+}
+
+/// A controller manager continues after the last pod subnet that it has assigned. One that has just
+/// started takes the lowest free one, so a deleted Node would get its own again.
+fn skip_free_subnet(cluster: &Cluster) {
+    let file = cluster.lab.site.join("../node.yaml");
+    std::fs::write(&file, "apiVersion: v1\nkind: Node\nmetadata: {name: placeholder}\n").unwrap();
+    cluster.kubectl(&["create", "--filename", file.to_str().unwrap()]);
+    cluster.typed("wait node/placeholder --for=jsonpath={.spec.podCIDR}");
+    cluster.typed("delete node placeholder");
 }
 
 /// 38 MB of Secrets, and less than that of room.
