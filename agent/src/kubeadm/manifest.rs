@@ -203,8 +203,9 @@ pub(crate) fn comparable_args(
     wanted: &BTreeMap<String, String>,
 ) -> BTreeMap<String, String> {
     let mut args = process_args(process);
-    for (name, value) in wanted.iter().filter(|(_, value)| variables::is_unresolved(value)) {
-        if let Some(found) = args.get_mut(name) {
+    for (name, value) in wanted {
+        if let Some(found) = args.get_mut(name).filter(|found| variables::may_become(value, found))
+        {
             found.clone_from(value);
         }
     }
@@ -222,12 +223,16 @@ mod tests {
 
     #[test]
     fn process_has_the_expanded_arguments() {
-        let text = b"spec:\n  containers:\n  - command: [etcd, --v=$(LEVEL), --bind=$(IP)]\n    \
+        let text =
+            b"spec:\n  containers:\n  - command: [etcd, --v=$(LEVEL), '--bind=$(IP):1']\n    \
                      env: [{name: LEVEL, value: '2'}, {name: IP, valueFrom: {fieldRef: {}}}]\n";
         let wanted = StaticPod::parse(text).unwrap().args;
-        for (line, expected) in
-            [("--v=2 --bind=10.0.0.1", true), ("--v=3 --bind=10.0.0.1", false), ("--v=2", false)]
-        {
+        for (line, expected) in [
+            ("--v=2 --bind=10.0.0.1:1", true),
+            ("--v=2 --bind=10.0.0.1:2", false),
+            ("--v=3 --bind=10.0.0.1:1", false),
+            ("--v=2", false),
+        ] {
             let arguments = line.split(' ').map(str::to_owned).collect();
             let process = Process { arguments, started_ms: 0, outdated: false };
             assert_eq!(has_args(&process, &wanted), expected, "{line}");

@@ -28,6 +28,13 @@ pub(crate) fn is_unresolved(word: &str) -> bool {
     word.contains("$(")
 }
 
+/// Returns whether the kubelet can have made a text of a word that has references left.
+pub(super) fn may_become(word: &str, text: &str) -> bool {
+    let Some((start, rest)) = word.split_once("$(") else { return false };
+    let Some((_, end)) = rest.rsplit_once(')') else { return false };
+    text.strip_prefix(start).is_some_and(|rest| rest.ends_with(end))
+}
+
 fn expand(mut rest: &str, variables: &BTreeMap<&str, String>) -> String {
     let mut expanded = String::new();
     while let Some((before, after)) = rest.split_once('$') {

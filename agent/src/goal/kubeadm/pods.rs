@@ -17,9 +17,11 @@ pub(in crate::goal) async fn process_drifts(
     ignored: &[&str],
 ) -> Result<Vec<Drift>> {
     let processes = host.processes(component).await?;
-    let found = processes.iter().map(|process| manifest::comparable_args(process, wanted));
     // An application on this machine may have its own etcd.
-    let own = found.filter(|args| component != "etcd" || args.get("name") == wanted.get("name"));
+    let own = processes.iter().filter(|process| {
+        component != "etcd" || manifest::process_args(process).get("name") == wanted.get("name")
+    });
+    let own = own.map(|process| manifest::comparable_args(process, wanted));
     let place = format!("of the running {component}");
     let drifts = own.map(|args| differing(&args, wanted, ignored, &place));
     Ok(drifts.min_by_key(Vec::len).unwrap_or_default())
