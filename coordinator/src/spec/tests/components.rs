@@ -45,6 +45,7 @@ fn invalid_setting_of_a_component_is_an_error() {
         (flag("kubelet: {eviction-hard: 'memory.available<500MB'}"), "spec.kubeadm.extraArgs.kubelet.eviction-hard"),
         (flag("kubelet: {healthz-port: 10249}"), "spec.kubeadm.extraArgs.kubelet.healthz-port"),
         (flag("kubelet: {cgroup_driver: cgroupfs}"), "spec.kubeadm.extraArgs.kubelet.cgroup_driver"),
+        (flag("apiServer: {etcd-prefix: '/$(SITE)'}"), "spec.kubeadm.extraArgs.apiServer.etcd-prefix"),
         (flag("apiServer: {enable-admission-plugins: 'NodeRestriction,SecurityContextDeny'}"), "spec.kubeadm.extraArgs.apiServer.enable-admission-plugins"),
         (flag("apiServer: {oidc-issuer-url: 'https://a'}"), "spec.kubeadm.extraArgs.apiServer.oidc-issuer-url"),
         (flag("apiServer: {audit-log-path: audit.log}"), "spec.kubeadm.extraArgs.apiServer.audit-log-path"),

@@ -54,6 +54,9 @@ const LISTS: [&str; 5] = [
     "enable-admission-plugins",
     "tls-cipher-suites",
 ];
+/// The flags whose text quorate uses itself, while the component would get it with expanded variables.
+const LITERAL: [&str; 4] =
+    ["audit-log-path", "encryption-provider-config", "etcd-prefix", "service-account-issuer"];
 const NUMBER: Rule = Each(
     |text| text.parse::<u64>().is_ok(),
     "write a number of bytes or milliseconds, without a unit",
@@ -92,6 +95,15 @@ pub(super) fn check(spec: &file::Spec, version: Version, report: &mut Report) {
 
 fn api_server(settings: &Settings<'_>, version: Version, report: &mut Report) {
     settings.follow(&API_SERVER, report);
+    for flag in LITERAL {
+        let is_expanded = |value: &String| value.contains("$(") || value.contains("$$");
+        if let Some(Setting { path, .. }) = settings.get(flag)
+            && settings.list(flag).iter().any(is_expanded)
+        {
+            let message = "quorate needs this value, and only the kubelet expands $(NAME) and $$";
+            report.correct(&path, message, "write the value itself");
+        }
+    }
     for flag in ["enable-admission-plugins", "disable-admission-plugins"] {
         let Some(Setting { path, text }) = settings.get(flag) else { continue };
         items(&text).for_each(|name| check_admission_plugin(&path, name, version, report));
