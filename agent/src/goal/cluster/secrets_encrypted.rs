@@ -4,7 +4,8 @@
 //! only then. So no field of it changes, and a repeated run writes only those that are left. A
 //! ConfigMap records the end: what etcd contains is not visible in the API.
 
-use std::collections::BTreeSet;
+mod history;
+
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Secret;
@@ -13,6 +14,8 @@ use kube::core::PartialObjectMeta;
 use quorate_proto::{ActivityKind, Drift, EtcdDatabase, Finding, in_one_line};
 use serde_json::json;
 
+use self::history::History;
+use super::rollout;
 use crate::goal::Work;
 use crate::host::{Host, HostError, Result, Upkeep};
 use crate::kubeadm::keyring::Keyring;
@@ -22,7 +25,7 @@ use crate::node::etcd_space;
 const RECORD: &str = "quorate-encryption";
 /// Secrets of one page, and most writes between two looks at etcd. The API server reads their data
 /// also for a list of names.
-const PAGE: u32 = 50;
+const PAGE: u8 = 50;
 /// The limit of a request to etcd, and so of a Secret.
 const LARGEST: u64 = 3 << 19;
 /// One in so many parts of the quota is left to the other writers of the cluster.
@@ -48,13 +51,19 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, key: u16) -> Result<
     config_maps::record(host, RECORD, json!({"key": ""})).await?;
     // All names come first, because a compaction would end the list.
     let named = |PartialObjectMeta::<Secret> { metadata, .. }| {
-        Some((metadata.namespace?, metadata.name?, metadata.resource_version))
+        let written_s = rollout::written(&metadata).unwrap_or_default().as_second();
+        Some((metadata.namespace?, metadata.name?, metadata.resource_version, written_s))
     };
-    let secrets = list(all(host).await?, ListParams::default().limit(PAGE), named).await?;
-    let revisions = secrets.iter().filter_map(|(.., version)| version.as_ref()?.parse().ok());
-    let mut revisions = BTreeSet::from_iter(revisions);
+    let secrets = list(all(host).await?, ListParams::default().limit(PAGE.into()), named).await?;
+    let now_s = host.clock_s().await;
+    let mut history = History::default();
+    for (.., version, written_s) in &secrets {
+        if let Some(revision) = version.as_ref().and_then(|version| version.parse().ok()) {
+            history.add(revision, now_s - written_s);
+        }
+    }
     let (mut fitting, mut uncompacted) = (0, 0);
-    for (done, (namespace, name, version)) in secrets.iter().enumerate() {
+    for (done, (namespace, name, version, _)) in secrets.iter().enumerate() {
         while fitting == 0 {
             let doing = format!("writing Secrets: {done} of {}", secrets.len());
             work.progress.doing(ActivityKind::Wait, doing);
@@ -64,7 +73,7 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, key: u16) -> Result<
                 if std::mem::take(&mut uncompacted) == 0 {
                     return Err(room.exhausted());
                 }
-                compact(host, work, room, std::mem::take(&mut revisions)).await?;
+                compact(host, work, room, &mut history).await?;
             }
         }
         fitting -= 1;
@@ -80,18 +89,15 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, key: u16) -> Result<
 }
 
 /// Frees former revisions, which the API server would do only after five minutes.
-///
-/// Those of others, such as of leases, lie between the `revisions` of recent Secrets. One compaction
-/// would copy all these Secrets together, so it advances by as many as fit.
 async fn compact(
     host: &dyn Host,
     work: &Work<'_>,
     mut room: Room,
-    revisions: BTreeSet<i64>,
+    history: &mut History,
 ) -> Result<()> {
     work.progress.doing(ActivityKind::Wait, "compacting etcd");
-    let mut revisions = revisions.into_iter().chain([room.database.revision]);
-    while let Some((_, revision)) = (0..room.fitting(0).max(1)).zip(&mut revisions).last() {
+    let last = room.database.revision;
+    while let Some(revision) = history.advance(room.fitting(0), last) {
         if room.bytes() == 0 {
             return Err(room.exhausted());
         }
@@ -146,9 +152,9 @@ impl Room {
     }
 
     /// Returns how many Secrets can be written, so that all former revisions can still be compacted.
-    fn fitting(&self, uncompacted: u64) -> u64 {
+    fn fitting(&self, uncompacted: u64) -> u8 {
         let bytes = self.bytes().saturating_sub(uncompacted * NEIGHBOURS);
-        (bytes / (LARGEST * (1 + NEIGHBOURS))).min(PAGE.into())
+        u8::try_from(bytes / (LARGEST * (1 + NEIGHBOURS))).unwrap_or(PAGE).min(PAGE)
     }
 
     fn exhausted(&self) -> HostError {

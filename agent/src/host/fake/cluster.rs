@@ -72,6 +72,8 @@ pub struct Shared {
     pub pages_expire: bool,
     /// The paths of the Secrets that are stored with a former key, and their sizes.
     pub stale_secrets: BTreeMap<String, u64>,
+    /// The revisions of etcd that have created no object.
+    pub(crate) rewrites: i64,
     /// Content of the Secret kubeadm-certs, by path.
     sealed: BTreeMap<String, Vec<u8>>,
 }
@@ -212,7 +214,7 @@ pub(super) fn etcd(state: &mut State, _peers: &[String]) -> Result<EtcdFacts, Ho
     Ok(EtcdFacts {
         cluster_id,
         leader: Some(leader),
-        revision: 1 + written,
+        revision: 1 + written + state.cluster.shared().rewrites,
         database_bytes: 20 << 20,
         members,
     })

@@ -32,6 +32,7 @@ async fn with_secrets(quota_bytes: u64) -> (FakeHost, Cluster) {
         edit(&host, &path, |secret| secret["metadata"]["resourceVersion"] = revision.into());
         cluster.shared().stale_secrets.insert(path, 600_000);
     }
+    cluster.shared().rewrites = 100;
     cluster.shared().database.live_bytes = 78_000_000;
     cluster.shared().database.quota_bytes = quota_bytes;
     (host, cluster)

@@ -156,6 +156,7 @@ fn write_stale_secret(state: &mut State, path: &str, secret: &mut Value) -> Resu
     let mut shared = state.cluster.shared();
     objects::merge(secret, &json!({"metadata": {"resourceVersion": "2"}}));
     shared.stale_secrets.remove(path);
+    shared.rewrites += 1;
     let database = &mut shared.database;
     database.history_bytes += bytes;
     database.free_bytes = database.free_bytes.saturating_sub(bytes);
