@@ -15,7 +15,6 @@ use quorate_proto::{ActivityKind, Drift, EtcdDatabase, Finding, in_one_line};
 use serde_json::json;
 
 use self::history::History;
-use super::rollout;
 use crate::goal::Work;
 use crate::host::{Host, HostError, Result, Upkeep};
 use crate::kubeadm::keyring::Keyring;
@@ -51,19 +50,13 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, key: u16) -> Result<
     config_maps::record(host, RECORD, json!({"key": ""})).await?;
     // All names come first, because a compaction would end the list.
     let named = |PartialObjectMeta::<Secret> { metadata, .. }| {
-        let written_s = rollout::written(&metadata).unwrap_or_default().as_second();
-        Some((metadata.namespace?, metadata.name?, metadata.resource_version, written_s))
+        Some((metadata.namespace?, metadata.name?, metadata.resource_version))
     };
     let secrets = list(all(host).await?, ListParams::default().limit(PAGE.into()), named).await?;
-    let now_s = host.clock_s().await;
-    let mut history = History::default();
-    for (.., version, written_s) in &secrets {
-        if let Some(revision) = version.as_ref().and_then(|version| version.parse().ok()) {
-            history.add(revision, now_s - written_s);
-        }
-    }
+    let revisions = secrets.iter().filter_map(|(.., version)| version.as_ref()?.parse().ok());
+    let mut history = History::new(revisions);
     let (mut fitting, mut uncompacted) = (0, 0);
-    for (done, (namespace, name, version, _)) in secrets.iter().enumerate() {
+    for (done, (namespace, name, version)) in secrets.iter().enumerate() {
         while fitting == 0 {
             let doing = format!("writing Secrets: {done} of {}", secrets.len());
             work.progress.doing(ActivityKind::Wait, doing);
@@ -97,7 +90,8 @@ async fn compact(
 ) -> Result<()> {
     work.progress.doing(ActivityKind::Wait, "compacting etcd");
     let last = room.database.revision;
-    while let Some(revision) = history.advance(room.fitting(0), last) {
+    let is_gone = |revision| history::is_gone(host, revision);
+    while let Some(revision) = history.advance(room.fitting(0), last, is_gone).await? {
         if room.bytes() == 0 {
             return Err(room.exhausted());
         }
