@@ -72,12 +72,10 @@ pub(crate) async fn start(
 fn systemd_run(unit: &str, options: &[&str], line: &[&str]) -> Command {
     // The journal cannot look up the unit of a process that has ended immediately.
     let identifier = format!("--property=SyslogIdentifier={unit}");
-    let mut args = vec!["--quiet", "--collect", "--unit", unit, &identifier];
+    let mut args = vec!["--collect", "--unit", unit, &identifier];
     args.extend(["--property=RuntimeMaxSec=1h", "--property=Nice=10", "--property=UMask=0077"]);
-    args.extend([options, &["--", Unit::LAUNCHER]].concat());
-    let mut command = Command::new("systemd-run", &args);
-    command.args.extend(line.iter().map(|arg| systemd::literal(arg)));
-    command.within(DEADLINE)
+    args.extend(options);
+    systemd::transient(args, Unit::LAUNCHER, line).within(DEADLINE)
 }
 
 /// Returns whether a unit is running.

@@ -41,16 +41,21 @@ pub(crate) async fn systemctl_within(
 /// Returns a command that runs another one outside the agent's sandbox, and ends with its status.
 /// The unit belongs to no operation, as one may be under way. `options` are those of `systemd-run`.
 pub(crate) fn in_own_unit(options: Vec<String>, Command { program, args, .. }: Command) -> Command {
-    let mut command = Command::new("systemd-run", &["--quiet", "--wait", "--collect"]);
-    command.args.extend(options);
-    command.args.extend(["--".to_owned(), program]);
-    command.args.extend(args.iter().map(|arg| literal(arg)));
-    command
+    transient(["--wait", "--collect"].map(str::to_owned).into_iter().chain(options), &program, args)
 }
 
-/// Escapes an argument of a unit's command, in which systemd would expand variables.
-pub(crate) fn literal(arg: &str) -> String {
-    arg.replace('$', "$$")
+/// Returns the call of `systemd-run` that starts a program as a unit. The program gets its
+/// arguments as they are, although systemd expands variables in them.
+pub(crate) fn transient(
+    options: impl IntoIterator<Item: Into<String>>,
+    program: &str,
+    args: impl IntoIterator<Item: AsRef<str>>,
+) -> Command {
+    let mut command = Command::new("systemd-run", &["--quiet"]);
+    command.args.extend(options.into_iter().map(Into::into));
+    command.args.extend(["--", program].map(str::to_owned));
+    command.args.extend(args.into_iter().map(|arg| arg.as_ref().replace('$', "$$")));
+    command
 }
 
 /// Lets systemd read changed units.

@@ -131,7 +131,6 @@ async fn remove(folder: PathBuf) -> Result<()> {
 fn systemd_run(name: &str, unit: &Unit) -> Command {
     let folder = folder_of(name);
     let mut args = vec![
-        "--quiet".to_owned(),
         format!("--unit={name}"),
         format!("--description=quorate: {}", unit.command.program),
         "--property=Type=exec".to_owned(),
@@ -162,14 +161,13 @@ fn systemd_run(name: &str, unit: &Unit) -> Command {
     if unit.command.stdin.is_some() {
         args.push(format!("--property=StandardInput=file:{folder}/stdin"));
     }
-    args.push("--".to_owned());
+    let program = &unit.command.program;
+    let arguments = unit.command.args.iter().map(|arg| arg.replace("{dir}", &folder));
     // The policy of SELinux has domains for package managers, which label the files they create.
-    args.extend((unit.profile != Profile::Packages).then(|| Unit::LAUNCHER.to_owned()));
-    args.push(unit.command.program.clone());
-    let literal = |arg: &String| systemd::literal(&arg.replace("{dir}", &folder));
-    args.extend(unit.command.args.iter().map(literal));
-    let args: Vec<&str> = args.iter().map(String::as_str).collect();
-    Command::new("systemd-run", &args)
+    if unit.profile == Profile::Packages {
+        return systemd::transient(args, program, arguments);
+    }
+    systemd::transient(args, Unit::LAUNCHER, [program.clone()].into_iter().chain(arguments))
 }
 
 /// Returns the restrictions of a unit. Units are children of PID 1, so those of the agent do not
