@@ -126,3 +126,30 @@ fn identifying_argument(component: &str) -> &'static str {
         _ => "kubeconfig",
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::host::fake::FakeHost;
+
+    #[tokio::test]
+    async fn only_the_members_etcd_is_killed() {
+        const PEER: &str = "--initial-advertise-peer-urls";
+        for (address, running, is_killed) in [
+            ("10.0.0.1", ["--name=previous", "10.0.0.1"], true),
+            ("10.0.0.1", ["--name=cp-1", "10.244.0.5"], false),
+            ("$(IP)", ["--name=cp-1", "10.0.0.1"], true),
+            ("$(IP)", ["--name=application", "10.244.0.5"], false),
+        ] {
+            let host = FakeHost::bare();
+            let command = format!("[etcd, --name=cp-1, '{PEER}=https://{address}:2380']");
+            let manifest = format!("spec: {{containers: [{{command: {command}}}]}}");
+            host.state().put("/previous/etcd.yaml", &manifest);
+            let [name, own_address] = running;
+            let arguments = vec![name.to_owned(), format!("{PEER}=https://{own_address}:2380")];
+            host.state().in_pods.push(("etcd".to_owned(), arguments));
+            let finding = ended(&host, "/previous").await.unwrap();
+            assert_eq!(!finding.is_satisfied(), is_killed, "{address}: {running:?}");
+        }
+    }
+}

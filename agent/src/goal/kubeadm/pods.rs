@@ -17,11 +17,9 @@ pub(in crate::goal) async fn process_drifts(
     ignored: &[&str],
 ) -> Result<Vec<Drift>> {
     let processes = host.processes(component).await?;
+    let all = processes.iter().map(|process| manifest::comparable_args(process, wanted));
     // An application on this machine may have its own etcd.
-    let own = processes.iter().filter(|process| {
-        component != "etcd" || manifest::process_args(process).get("name") == wanted.get("name")
-    });
-    let own = own.map(|process| manifest::comparable_args(process, wanted));
+    let own = all.filter(|args| component != "etcd" || args.get("name") == wanted.get("name"));
     let place = format!("of the running {component}");
     let drifts = own.map(|args| differing(&args, wanted, ignored, &place));
     Ok(drifts.min_by_key(Vec::len).unwrap_or_default())
@@ -56,6 +54,7 @@ fn changes<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::host::fake::FakeHost;
 
     fn args(list: &[(&str, &str)]) -> BTreeMap<String, String> {
         list.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
@@ -69,5 +68,17 @@ mod tests {
         let expected =
             [("--a of x", "1", "3"), ("--c of x", "not set", "4"), ("--b of x", "2", "not set")];
         assert_eq!(drifts, expected.map(|(what, found, wanted)| Drift::new(what, found, wanted)));
+    }
+
+    #[tokio::test]
+    async fn etcd_with_a_name_from_the_kubelet_is_compared() {
+        let host = FakeHost::bare();
+        let running = ["--name=cp-1", "--log-level=info"].map(str::to_owned);
+        host.state().in_pods.push(("etcd".to_owned(), running.into()));
+        let outdated = Drift::new("--log-level of the running etcd", "info", "warn");
+        for (name, expected) in [("$(NODE)", vec![outdated]), ("cp-2", vec![])] {
+            let wanted = args(&[("name", name), ("log-level", "warn")]);
+            assert_eq!(process_drifts(&host, "etcd", &wanted, &[]).await.unwrap(), expected);
+        }
     }
 }
