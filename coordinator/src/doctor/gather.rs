@@ -53,14 +53,10 @@ pub(crate) async fn gather_after(
     let (mut failed_calls, mut failed_checks) = (Vec::new(), Vec::new());
     let ((objects, evidence), mut differences) = tokio::join!(
         examine(&**fleet, spec, observed, &mut failed_calls),
-        check(&**fleet, steps, observed, &mut failed_checks),
+        check(&**fleet, steps, observed, |finding| !finding.is_satisfied(), &mut failed_checks),
     );
     failed_calls.extend(failed_checks);
-    differences.retain(|(_, finding)| !finding.is_satisfied());
-    // Facts that show a server's fault confirm it, and one that hangs would cost its seconds again.
-    if Health::of(spec, observed, now_ms()).obstacle_to(Work::OnServers).is_none() {
-        confirm(&**fleet, observed, &mut differences).await;
-    }
+    confirm(&**fleet, spec, observed, &mut differences).await;
     Gathered { survey, evidence, objects, differences, blocked, failed_calls, measurements: None }
 }
 
@@ -108,17 +104,22 @@ fn lacks_outcomes(facts: &Facts) -> bool {
     facts.kubernetes.kubelet_conf && !facts.supports(Capability::OUTCOMES)
 }
 
+/// Returns the steps whose findings are `wanted`. The others are dropped as each node answers.
 async fn check(
     fleet: &dyn Fleet,
     mut steps: BTreeMap<NodeName, Vec<Step>>,
     observed: &Observed,
+    wanted: fn(&Finding) -> bool,
     failed: &mut Vec<String>,
 ) -> Vec<(Step, Finding)> {
     steps.retain(|node, _| observed.facts(node).is_some());
     let calls = steps.into_iter().map(async |(node, steps)| {
         let goals: Vec<Goal> = steps.iter().map(|step| step.goal.clone()).collect();
         let why = match timeout(CHECKS, fleet.check(&node, &goals)).await {
-            Ok(Ok(findings)) => return Ok(steps.into_iter().zip(findings)),
+            Ok(Ok(findings)) => {
+                let checked = steps.into_iter().zip(findings);
+                return Ok(Vec::from_iter(checked.filter(|(_, finding)| wanted(finding))));
+            }
             Ok(Err(error)) => error.why(),
             Err(_elapsed) => format!("no answer within {} s", CHECKS.as_secs()),
         };
@@ -136,7 +137,12 @@ async fn check(
 
 /// Checks once more the steps whose components may only have answered late. The first check ran
 /// beside the collection of the evidence, whose load can make them miss their time limits.
-async fn confirm(fleet: &dyn Fleet, observed: &Observed, differences: &mut Vec<(Step, Finding)>) {
+async fn confirm(
+    fleet: &dyn Fleet,
+    spec: &ClusterSpec,
+    observed: &Observed,
+    differences: &mut Vec<(Step, Finding)>,
+) {
     let mut doubtful = BTreeMap::<NodeName, Vec<Step>>::new();
     for (step, finding) in &*differences {
         if let Finding::Drifted(drifts) = finding
@@ -146,9 +152,15 @@ async fn confirm(fleet: &dyn Fleet, observed: &Observed, differences: &mut Vec<(
             doubtful.entry(step.id.node.clone()).or_default().push(step.clone());
         }
     }
+    // Facts that show a server's fault confirm it, and one that hangs would cost its seconds again.
+    if doubtful.is_empty()
+        || Health::of(spec, observed, now_ms()).obstacle_to(Work::OnServers).is_some()
+    {
+        return;
+    }
     // Without a second result the first remains, so a failed call leaves nothing unexamined.
-    let second = check(fleet, doubtful, observed, &mut Vec::new()).await.into_iter();
-    let known = second.filter(|(_, finding)| !matches!(finding, Finding::Unknown { .. }));
+    let is_known = |finding: &Finding| !matches!(finding, Finding::Unknown { .. });
+    let known = check(fleet, doubtful, observed, is_known, &mut Vec::new()).await.into_iter();
     let mut known = BTreeMap::from_iter(known.map(|(step, finding)| (step.id, finding)));
     differences.retain_mut(|(step, finding)| {
         if let Some(second) = known.remove(&step.id).filter(|second| second != finding) {
