@@ -169,7 +169,12 @@ fn architecture(name: &str) -> Result<Architecture, PackageError> {
 }
 
 fn shipped() -> Option<PathBuf> {
-    let program = std::env::current_exe().ok()?;
+    shipped_with(std::env::current_exe().ok()?)
+}
+
+fn shipped_with(program: PathBuf) -> Option<PathBuf> {
+    // macOS names the link by which a program was started. A replaced program has no path left.
+    let program = program.canonicalize().unwrap_or(program);
     SHIPPED.iter().map(|folder| program.with_file_name(folder)).find(|folder| folder.is_dir())
 }
 
@@ -203,6 +208,19 @@ mod tests {
             std::fs::write(folder.path().join(name), content).unwrap();
         }
         AgentPackages::find(&[folder.path().to_owned()])
+    }
+
+    #[test]
+    fn packages_are_found_through_a_link() {
+        let home = tempfile::tempdir().unwrap();
+        let archive = home.path().canonicalize().unwrap().join("archive");
+        let (program, agents) = (archive.join("quorate"), archive.join("agents"));
+        std::fs::create_dir_all(&agents).unwrap();
+        std::fs::write(&program, "").unwrap();
+        let link = home.path().join("quorate");
+        std::os::unix::fs::symlink(&program, &link).unwrap();
+        assert_eq!(shipped_with(link).as_ref(), Some(&agents));
+        assert_eq!(shipped_with(archive.join("quorate (deleted)")), Some(agents));
     }
 
     #[test]
