@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use quorate_proto::Drift;
 
-use crate::host::{Host, Result};
+use crate::host::{Host, Process, Result};
 use crate::kubeadm::manifest;
 
 /// Returns the arguments of a component's process that differ from the wanted ones. If there are
@@ -16,13 +16,30 @@ pub(in crate::goal) async fn process_drifts(
     wanted: &BTreeMap<String, String>,
     ignored: &[&str],
 ) -> Result<Vec<Drift>> {
-    let processes = host.processes(component).await?;
-    let all = processes.iter().map(|process| manifest::comparable_args(process, wanted));
-    // An application on this machine may have its own etcd.
-    let own = all.filter(|args| component != "etcd" || args.get("name") == wanted.get("name"));
+    let processes = match component {
+        "etcd" => member_processes(host, wanted).await?,
+        _ => host.processes(component).await?,
+    };
+    let own = processes.iter().map(|process| manifest::comparable_args(process, wanted));
     let place = format!("of the running {component}");
     let drifts = own.map(|args| differing(&args, wanted, ignored, &place));
     Ok(drifts.min_by_key(Vec::len).unwrap_or_default())
+}
+
+/// Returns the processes of the etcd member whose manifest has these arguments. An application on
+/// this machine may have its own etcd.
+pub(in crate::goal) async fn member_processes(
+    host: &dyn Host,
+    wanted: &BTreeMap<String, String>,
+) -> Result<Vec<Process>> {
+    let mut found = host.processes("etcd").await?;
+    found.retain(|process| {
+        // A name that only the kubelet knows fits any etcd, so the data directory decides.
+        let args = manifest::comparable_args(process, wanted);
+        manifest::process_args(process).get("name") == wanted.get("name")
+            || ["name", "data-dir"].iter().all(|name| args.get(*name) == wanted.get(*name))
+    });
+    Ok(found)
 }
 
 /// Returns the arguments that differ. `place` follows their names in messages.
@@ -79,6 +96,18 @@ mod tests {
         for (name, expected) in [("$(NODE)", vec![outdated]), ("cp-2", vec![])] {
             let wanted = args(&[("name", name), ("log-level", "warn")]);
             assert_eq!(process_drifts(&host, "etcd", &wanted, &[]).await.unwrap(), expected);
+        }
+    }
+
+    #[tokio::test]
+    async fn etcd_of_an_application_does_not_stand_in_for_the_member() {
+        let host = FakeHost::bare();
+        let running = ["--name=shop-0", "--data-dir=/data"].map(str::to_owned);
+        host.state().in_pods.push(("etcd".to_owned(), running.into()));
+        for name in ["$(NODE)", "cp-1"] {
+            let wanted = args(&[("name", name), ("data-dir", "/var/lib/etcd")]);
+            assert_eq!(process_drifts(&host, "etcd", &wanted, &[]).await.unwrap(), []);
+            assert_eq!(member_processes(&host, &wanted).await.unwrap(), []);
         }
     }
 }
