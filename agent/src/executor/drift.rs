@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 use crate::executor::ledger::{Ledger, LedgerError};
 use crate::goal::{self, Work};
 use crate::host::progress::Progress;
-use crate::host::{Command, Host, Result, stored, within};
+use crate::host::{Host, Result, stored, systemd, within};
 use crate::node::drift::{RECORD, WATCHED, record, watched};
 
 /// Locked by the process that checks.
@@ -73,8 +73,7 @@ pub async fn start(host: &dyn Host) -> Result<()> {
     if host.read(WATCHED).await?.is_none() {
         return Ok(());
     }
-    let args = [
-        "--quiet",
+    let options = [
         "--collect",
         "--unit=quorate-drift",
         "--description=quorate: check for drift",
@@ -85,10 +84,8 @@ pub async fn start(host: &dyn Host) -> Result<()> {
         "--property=ProtectSystem=yes",
         "--property=NoNewPrivileges=yes",
         "--property=LimitCORE=0",
-        "quorate-agent",
-        "check-drift",
     ];
-    host.output_of(&Command::new("systemd-run", &args)).await.map(drop)
+    host.output_of(&systemd::transient(options, "quorate-agent", ["check-drift"])).await.map(drop)
 }
 
 /// Checks the goals one at a time. Returns `None` if there are none, or a run changes the node.
