@@ -10,7 +10,7 @@ use kube::core::Selector;
 use quorate_proto::diagnosis::Cause;
 use quorate_proto::{Finding, NodeName};
 
-use super::kubeadm::crashes;
+use super::kubeadm::{crashes, pods};
 use crate::host::{Command, Host, Result};
 use crate::kubeadm::{PKI, etcd_folder, journal, manifest, pki};
 use crate::kubernetes::workloads::Id;
@@ -101,7 +101,7 @@ impl<'a> Watch<'a> {
                 return Ok(Some(format!("{path} has expired: run `quorate certs renew`")));
             }
         }
-        if !host.processes(component).await?.is_empty() {
+        if !pods::processes(host, component, &pod.args).await?.is_empty() {
             return Ok(None);
         }
         let mut changed_ms = host.written_ms(&manifest::path(component)).await?;
@@ -233,6 +233,24 @@ mod tests {
     #[tokio::test]
     async fn known_crash_ends_the_wait_with_its_line() {
         let why = refusal(UNKNOWN_FLAG, 150, FIRST_LOOK_MS).await.unwrap();
+        assert!(why.ends_with("unknown flag: --x"), "{why}");
+    }
+
+    #[tokio::test]
+    async fn etcd_of_an_application_does_not_hide_the_crash_of_the_member() {
+        let pod = "spec: {containers: [{image: a.test/etcd:3, command: [etcd, --name=cp-1]}]}";
+        let log = "/var/log/pods/kube-system_etcd-cp-1_1a/etcd/3.log";
+        let host = FakeHost::bare();
+        {
+            let mut state = host.state();
+            state.put(&manifest::path("etcd"), pod);
+            state.put(log, UNKNOWN_FLAG);
+            state.started.insert("etcd".to_owned(), (pod.into(), u64::MAX));
+            state.written_ms.extend([(manifest::path("etcd"), 100_000), (log.to_owned(), 150_000)]);
+            state.in_pods.push(("etcd".to_owned(), vec!["--name=shop-0".to_owned()]));
+        }
+        let node = "cp-1".try_into().unwrap();
+        let why = Watch::begin(&host).of_static_pod(&node, "etcd").await.unwrap().unwrap();
         assert!(why.ends_with("unknown flag: --x"), "{why}");
     }
 

@@ -310,7 +310,7 @@ async fn running(
     }
     let wanted = manifest::read(host, "etcd").await?.unwrap_or_default().args;
     let mut drifts = pods::process_drifts(host, "etcd", &wanted, &[]).await?;
-    let processes = pods::member_processes(host, &wanted).await?;
+    let processes = pods::processes(host, "etcd", &wanted).await?;
     if processes.is_empty() {
         drifts.push(Drift::new("process etcd", "none", "running"));
     } else if REPLACEMENT.is_changed(host, MANIFEST).await? && before.are_former(&processes) {

@@ -16,28 +16,28 @@ pub(in crate::goal) async fn process_drifts(
     wanted: &BTreeMap<String, String>,
     ignored: &[&str],
 ) -> Result<Vec<Drift>> {
-    let processes = match component {
-        "etcd" => member_processes(host, wanted).await?,
-        _ => host.processes(component).await?,
-    };
+    let processes = processes(host, component, wanted).await?;
     let own = processes.iter().map(|process| manifest::comparable_args(process, wanted));
     let place = format!("of the running {component}");
     let drifts = own.map(|args| differing(&args, wanted, ignored, &place));
     Ok(drifts.min_by_key(Vec::len).unwrap_or_default())
 }
 
-/// Returns the processes of the etcd member whose manifest has these arguments. An application on
-/// this machine may have its own etcd.
-pub(in crate::goal) async fn member_processes(
+/// Returns the processes of the component whose manifest has these arguments, also outdated ones,
+/// but not the etcd of an application on this machine.
+pub(in crate::goal) async fn processes(
     host: &dyn Host,
+    component: &str,
     wanted: &BTreeMap<String, String>,
 ) -> Result<Vec<Process>> {
-    let mut found = host.processes("etcd").await?;
+    // A name that only the kubelet knows fits any etcd, so the others decide.
+    const IDENTITY: [&str; 3] = ["name", "data-dir", "initial-advertise-peer-urls"];
+    let mut found = host.processes(component).await?;
     found.retain(|process| {
-        // A name that only the kubelet knows fits any etcd, so the data directory decides.
         let args = manifest::comparable_args(process, wanted);
-        manifest::process_args(process).get("name") == wanted.get("name")
-            || ["name", "data-dir"].iter().all(|name| args.get(*name) == wanted.get(*name))
+        component != "etcd"
+            || manifest::process_args(process).get("name") == wanted.get("name")
+            || IDENTITY.iter().all(|name| args.get(*name) == wanted.get(*name))
     });
     Ok(found)
 }
@@ -102,12 +102,18 @@ mod tests {
     #[tokio::test]
     async fn etcd_of_an_application_does_not_stand_in_for_the_member() {
         let host = FakeHost::bare();
-        let running = ["--name=shop-0", "--data-dir=/data"].map(str::to_owned);
-        host.state().in_pods.push(("etcd".to_owned(), running.into()));
+        for running in [
+            "--name=shop-0 --data-dir=/data --initial-advertise-peer-urls=https://a:2380",
+            "--name=shop-1 --data-dir=/var/lib/etcd --initial-advertise-peer-urls=https://b:2380",
+        ] {
+            let running = running.split(' ').map(str::to_owned).collect();
+            host.state().in_pods.push(("etcd".to_owned(), running));
+        }
+        let peer = ("initial-advertise-peer-urls", "https://a:2380");
         for name in ["$(NODE)", "cp-1"] {
-            let wanted = args(&[("name", name), ("data-dir", "/var/lib/etcd")]);
+            let wanted = args(&[("name", name), ("data-dir", "/var/lib/etcd"), peer]);
             assert_eq!(process_drifts(&host, "etcd", &wanted, &[]).await.unwrap(), []);
-            assert_eq!(member_processes(&host, &wanted).await.unwrap(), []);
+            assert_eq!(processes(&host, "etcd", &wanted).await.unwrap(), []);
         }
     }
 }
