@@ -1,8 +1,10 @@
-//! The next action of a joining control plane, for each state of etcd.
+//! The next action of a control plane, for each state of etcd.
 
 use insta::assert_snapshot;
 
 use super::*;
+use crate::host::fake::FakeHost;
+use crate::kubeadm::sample;
 
 fn voter(name: &str) -> Member {
     let last = name.trim_start_matches("cp-");
@@ -141,4 +143,16 @@ fn join_never_risks_quorum() {
             assert_eq!(cp2(&joining, true, true) == Next::Join, allowed, "{others:?} and {name:?}");
         }
     }
+}
+
+#[tokio::test]
+async fn etcd_of_an_application_does_not_end_the_wait_for_the_member() {
+    let pod = "spec: {containers: [{image: a.test/etcd:3, command: [etcd, --name=cp-1]}]}";
+    let (host, node) = (FakeHost::bare(), sample::node(Entry::Init));
+    host.state().put(MANIFEST, pod);
+    host.state().started.insert("etcd".to_owned(), (pod.into(), u64::MAX));
+    host.state().in_pods.push(("etcd".to_owned(), vec!["--name=shop-0".to_owned()]));
+    let before = Starts::count(&host, &node.node, &["etcd"]).await.unwrap();
+    let missing = Finding::Drifted(vec![Drift::new("process etcd", "none", "running")]);
+    assert_eq!(running(&host, &node, &before, false).await.unwrap(), missing);
 }
