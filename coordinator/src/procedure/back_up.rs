@@ -139,12 +139,13 @@ pub(super) fn copy_spec(builder: &mut StepsBuilder, spec: &ClusterSpec, observed
 }
 
 /// Adds the steps that let nodes make backups, and wait for the first one. Other nodes make none
-/// any more.
+/// any more. After `filled`, etcd has kubeadm's objects.
 pub(super) fn schedule(
     builder: &mut StepsBuilder,
     spec: &ClusterSpec,
     observed: &Observed,
     members: &[StepId],
+    filled: &StepId,
 ) {
     // The first backup has it, as it is listed before.
     copy_spec(builder, spec, observed);
@@ -160,7 +161,10 @@ pub(super) fn schedule(
         // apt locks its database.
         let own =
             joined.chain(resumed).chain([Kind::Packages]).map(|kind| StepId::new(&node.name, kind));
-        let after: Vec<StepId> = members.iter().cloned().chain(own).collect();
+        // A new external etcd is empty. Later backups must not depend on an API server.
+        let is_first = observed.backups(&node.name).is_none_or(|it| it.backups.is_empty());
+        let filled = (is_first && !node.has_kubelet()).then_some(filled);
+        let after: Vec<StepId> = members.iter().chain(filled).cloned().chain(own).collect();
         let goal = Goal::Etcd(EtcdGoal::BackedUp(plan(spec, backups, node)));
         // One at a time creates a common repository.
         scheduled.push(builder.add_in_group(ConcurrencyGroup::EtcdDisks, &node.name, goal, &after));

@@ -141,6 +141,7 @@ impl Reader {
         let list: Value = serde_json::from_slice(&list.stdout).unwrap();
         let backups = list.get("backups").and_then(Value::as_array).unwrap();
         assert!(backups.iter().any(|it| !it["etcd"].is_null()), "{list}");
+        assert!(backups.iter().all(|it| it["etcd"]["keys"] != 0), "{list}");
         assert_eq!(list.get("unverified"), Some(&Value::Array(Vec::new())));
     }
 

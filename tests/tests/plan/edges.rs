@@ -2,8 +2,12 @@
 
 use quorate::plan::lint::{Defect, check_plan, check_steps};
 use quorate::procedure::Procedure;
+use quorate_tests::sim::{SimCluster, sample, with_external_etcd};
 
-use super::{applied, assert_order, id, in_use, missing, only, planned, running_cluster};
+use super::{
+    applied, assert_order, id, in_use, missing, observe_all, only, planned, running,
+    running_cluster,
+};
 
 #[test]
 fn edge_passes_through_satisfied_steps() {
@@ -46,6 +50,21 @@ fn returning_member_makes_no_cycle() {
         ["/etcd-member", "/api-server-ready", "/cluster-config"].map(|it| (it, missing()));
     let plan = applied(&world.spec, &observed, &differing).unwrap();
     assert_order(&plan, &["cp-1/etcd-member", "cp-2/etcd-member", "cp-3/etcd-member"]);
+}
+
+#[test]
+fn first_backup_of_external_etcd_has_the_cluster() {
+    let mut spec = with_external_etcd(sample(2, 0), 3);
+    let bare = observe_all(&mut SimCluster::new(spec.clone(), false));
+    let (_, interrupted) = running(spec.clone());
+    spec.backups = Some(crate::restore::daily());
+    let differing = ["/cluster-config", "/join-access", "/backed-up"].map(|it| (it, missing()));
+    for observed in [bare, interrupted] {
+        let plan = applied(&spec, &observed, &differing).unwrap();
+        for backup in ["etcd-1/backed-up", "etcd-2/backed-up"] {
+            assert_order(&plan, &["cp-1/cluster-config", "cp-1/join-access", backup]);
+        }
+    }
 }
 
 #[test]

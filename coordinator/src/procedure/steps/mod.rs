@@ -188,7 +188,8 @@ impl<'a> ClusterSteps<'a> {
         }
         let members = planes.members();
         restore::end(&mut self.builder, self.observed, &[&members[..], &[verified]].concat());
-        back_up::schedule(&mut self.builder, self.spec, self.observed, &members);
+        let filled = &planes.bootstrap.access;
+        back_up::schedule(&mut self.builder, self.spec, self.observed, &members, filled);
         self.synchronise_clocks();
         self.builder.finish()
     }
