@@ -11,6 +11,7 @@ use super::repository::Repository;
 use super::temporary_etcd::{self, Programs, SOCKET};
 use super::{
     KUBERNETES, RESTORED, SNAPSHOT, check_space, image, in_work_folder, parse, service, set_record,
+    suitability,
 };
 use crate::host::{Command, Host, HostError, Result};
 use crate::kubeadm::ADMIN_CONF;
@@ -65,6 +66,7 @@ pub(super) async fn serve_newest(host: &dyn Host, plan: &BackupPlan) -> Result<(
     let backups = repository.backups().await?;
     let newest = Backup::select(backups.iter(), None);
     let newest = newest.ok_or_else(|| repository.lacks("backup of etcd"))?;
+    suitability::check_not_empty(newest)?;
     repository.restore(&newest.id, RESTORED).await?;
     if newest.kubernetes.is_none() {
         repository.restore_control_plane(RESTORED).await?;

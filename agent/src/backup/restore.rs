@@ -154,6 +154,7 @@ async fn prepare(host: &dyn Host, plan: &RestorePlan) -> Result<()> {
                 let Contents { revision, keys } = temporary_etcd::served(host, &programs).await?;
                 backup.etcd = Some(SavedEtcd { version: programs.version, revision, keys });
             }
+            suitability::check_not_empty(&backup)?;
             let behind = highest.saturating_sub(backup.revision());
             restore(&programs, &snapshot, behind + SKIPPED_REVISIONS).await?;
             stored::write(host, &format!("{incomplete}/{SOURCE}"), &backup).await?;

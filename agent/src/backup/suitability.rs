@@ -48,6 +48,19 @@ pub(super) async fn check(
     }
 }
 
+/// Refuses a backup from before kubeadm filled an external etcd. An API server starts with it, so
+/// no later check would fail.
+pub(super) fn check_not_empty(backup: &Backup) -> Result<()> {
+    if backup.etcd.is_none_or(|saved| saved.keys > 0) {
+        return Ok(());
+    }
+    Err(HostError::Refused(format!(
+        "backup {} is of an empty etcd; `quorate backup list` shows the keys of each backup, and \
+         `quorate backup now` makes another one",
+        backup.id
+    )))
+}
+
 /// Returns why the node's keys are neither those of the backup nor their successors. A restore keeps
 /// them, so it brings no retired key back.
 async fn other_keys(host: &dyn Host) -> Result<Option<String>> {

@@ -269,6 +269,18 @@ async fn restored_data_have_room_and_no_alarm() {
 }
 
 #[tokio::test]
+async fn empty_backup_is_neither_restored_nor_drilled() {
+    let host = control_plane("/var/backups/quorate");
+    host.state().restic.keys = [0, 0];
+    run(&host).await.unwrap();
+    let restored = prepare(&host, RestoreSource::Backup(None)).await;
+    let drilled = drill::serve_newest(&host, &plan("/var/backups/quorate")).await.map(drop);
+    for result in [restored, drilled] {
+        assert!(result.is_err_and(|error| error.to_string().contains("is of an empty etcd")));
+    }
+}
+
+#[tokio::test]
 async fn backup_above_the_quota_is_refused() {
     let host = control_plane("/var/backups/quorate");
     run(&host).await.unwrap();
