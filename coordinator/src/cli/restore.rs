@@ -10,7 +10,7 @@ use crate::procedure::{Procedure, RestoreFrom};
 use crate::run::driver::{Assessment, now_ms};
 use crate::ui::plan_text::Detail;
 use crate::ui::{self, backup_text};
-use crate::workflow::RestoreRequest;
+use crate::workflow::{RestoreRequest, Session};
 
 /// Restore etcd from a backup, or from a surviving member
 ///
@@ -53,6 +53,7 @@ impl RestoreArgs {
             if self.abort {
                 self.consent.confirm(&self.cluster, name, "give etcd its former data again")?;
             } else if self.consent.is_needed(&self.cluster) {
+                self.name_backup(&session, &request).await;
                 let warning =
                     format!("This stops the API of cluster {name}, and replaces the data of etcd.");
                 self.consent.ask_for_name(&warning, name)?;
@@ -81,6 +82,15 @@ impl RestoreArgs {
             }
         }
         Ok(Exit::Success)
+    }
+
+    /// Prints which backup the restore will use, if the nodes know it.
+    async fn name_backup(&self, session: &Session, request: &RestoreRequest) {
+        let Procedure::Restore(restoration) = request.procedure() else { return };
+        let (spec, observed) = (&session.loaded.spec, session.observe().await);
+        if let Some(backup) = restoration.source(spec, &observed) {
+            self.cluster.output.print_error(&backup_text::selected(backup, now_ms()));
+        }
     }
 
     fn request(&self) -> RestoreRequest {

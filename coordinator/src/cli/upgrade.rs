@@ -1,6 +1,6 @@
 //! `quorate upgrade`: upgrades Kubernetes on a running cluster.
 
-use quorate_proto::{NodeName, Version};
+use quorate_proto::{Diagnose as _, NodeName, Version};
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -106,6 +106,9 @@ impl UpgradeArgs {
             return Box::pin(self.prepare(&session, &request)).await;
         }
         if !self.dry_run {
+            if self.consent.is_needed(&self.cluster) {
+                Box::pin(self.print_warnings(&session, &request)).await?;
+            }
             let spec = &session.loaded.spec;
             let drained = |observed: &Observed| Vec::from_iter(older_kubelets(spec, observed));
             let action = format!("upgrade to Kubernetes {}", spec.version);
@@ -120,6 +123,23 @@ impl UpgradeArgs {
             }
             None => Ok(Exit::Success),
         }
+    }
+
+    /// Prints the warnings of the first plan, since an upgrade has no way back. If there is no plan,
+    /// the run says why.
+    async fn print_warnings(
+        &self,
+        session: &Session,
+        request: &UpgradeRequest,
+    ) -> Result<(), CliError> {
+        if let Some((first, upgrade)) = judge(&self.cluster, session, request).await?.first()
+            && let Ok(assessed) = first.assess(&Procedure::Upgrade(upgrade.clone())).await
+        {
+            for warning in &assessed.plan.warnings {
+                self.cluster.output.print_warning(&warning.diagnostic());
+            }
+        }
+        Ok(())
     }
 
     /// Prepares the first pending version.

@@ -60,9 +60,19 @@ pub fn drill(status: &BackupStatus) -> String {
 
 /// Returns the line that says which changes a restore discards. `now_ms` is since 1970.
 pub fn loss(Backup { id, at_s, .. }: &Backup, now_ms: u64) -> String {
-    let at_ms = u64::try_from(*at_s).unwrap_or_default().saturating_mul(1000);
-    let age = duration(now_ms.saturating_sub(at_ms));
+    let age = age(*at_s, now_ms);
     format!("lost: all changes since {} UTC, the time of backup {id} ({age} ago)\n", utc_s(*at_s))
+}
+
+/// Returns the line that names the backup before a restore asks for consent.
+pub(crate) fn selected(Backup { id, at_s, kubernetes, .. }: &Backup, now_ms: u64) -> String {
+    let version = kubernetes.map(|it| format!(", with Kubernetes {it}")).unwrap_or_default();
+    format!("backup {id} was made at {} UTC ({} ago){version}\n", utc_s(*at_s), age(*at_s, now_ms))
+}
+
+fn age(at_s: i64, now_ms: u64) -> String {
+    let at_ms = u64::try_from(at_s).unwrap_or_default().saturating_mul(1000);
+    duration(now_ms.saturating_sub(at_ms))
 }
 
 /// Formats bytes as MiB, rounded up.

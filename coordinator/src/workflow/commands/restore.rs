@@ -26,6 +26,19 @@ pub enum RestoreRequest {
     Abort,
 }
 
+impl RestoreRequest {
+    /// Returns the procedure of the first run.
+    pub(crate) fn procedure(&self) -> Procedure {
+        match self.clone() {
+            Self::Abort => Procedure::AbortRestore(AbortRestore),
+            Self::Restore { from, replace, backup } => {
+                let id = Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string();
+                Procedure::Restore(Restoration { id, from, replace, backup })
+            }
+        }
+    }
+}
+
 #[async_trait]
 impl Workflow for RestoreRequest {
     const KIND: &str = "restore";
@@ -47,13 +60,7 @@ impl Workflow for RestoreRequest {
         (): &mut (),
         _: &dyn Observer,
     ) -> Result<Self::Course, WorkflowError> {
-        let procedure = match self.clone() {
-            Self::Abort => Procedure::AbortRestore(AbortRestore),
-            Self::Restore { from, replace, backup } => {
-                let id = Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string();
-                Procedure::Restore(Restoration { id, from, replace, backup })
-            }
-        };
+        let procedure = self.procedure();
         let assessment = session.assess(&procedure).await?;
         Ok((procedure, assessment))
     }
