@@ -7,6 +7,7 @@ use kube::api::{EvictParams, ListParams};
 use kube::{Api, ResourceExt as _};
 use quorate_proto::NodeName;
 
+use super::events::line;
 use super::{list, namespaced, unless_gone};
 use crate::host::{ApiServer, Host, Result};
 
@@ -64,6 +65,28 @@ pub(crate) fn is_serving(pod: &Pod) -> bool {
 pub(crate) fn unmet<'a>(pod: &'a Pod, kind: &str) -> Option<&'a PodCondition> {
     let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
     conditions.find(|condition| condition.type_ == kind && condition.status == "False")
+}
+
+/// Returns the scheduler's reason for a pod without a node.
+pub(crate) fn why_unscheduled(pod: &Pod) -> Option<String> {
+    unmet(pod, "PodScheduled").map(|condition| line([&condition.reason, &condition.message]))
+}
+
+/// Returns why a container of a pod does not run, unless it is starting or has completed.
+pub(crate) fn problem(pod: &Pod) -> Option<String> {
+    let states =
+        pod.status.iter().flat_map(|it| [&it.init_container_statuses, &it.container_statuses]);
+    states.flatten().flatten().find_map(|container| {
+        let state = container.state.as_ref()?;
+        let waiting = state.waiting.as_ref().map(|it| [&it.reason, &it.message]);
+        let texts =
+            waiting.or_else(|| state.terminated.as_ref().map(|it| [&it.reason, &it.message]))?;
+        let is_usual = matches!(
+            texts[0].as_deref(),
+            Some("ContainerCreating" | "PodInitializing" | "Completed")
+        );
+        (!is_usual).then(|| line(texts))
+    })
 }
 
 pub(crate) fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {

@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::ResourceExt as _;
 use kube::api::{DeleteParams, ListParams};
+use kube::core::Selector;
 use quorate_proto::goal::{AddonReadiness, ObjectId};
 use quorate_proto::{ActivityKind, Drift, Finding};
 use serde_json::Value;
@@ -20,6 +22,9 @@ use crate::host::{Host, Result};
 use crate::kubernetes::kinds::Kinds;
 use crate::kubernetes::workloads::{Id, Kind, Strategy, Workload};
 use crate::kubernetes::{full_name, list, namespaced, nodes, pods, unless_gone};
+
+/// Most pods of a workload among which a reason is sought.
+const EXAMINED_PODS: u32 = 50;
 
 pub(in crate::goal) async fn check(host: &dyn Host, goal: &AddonReadiness) -> Result<Finding> {
     readiness(host, &goal.name, None).await
@@ -63,14 +68,18 @@ async fn readiness(host: &dyn Host, name: &str, change: Option<&Work<'_>>) -> Re
     let missing = || Some("missing".to_owned());
     for id in record.objects.iter().chain(&record.operands) {
         let lack = if let Some(workload) = workload(id, &record.namespace) {
-            workload.get(host).await?.map_or_else(missing, |it| lack_of_workload(it, not_ready))
+            let found = workload.get(host).await?;
+            let selector = found.as_ref().map(|it| it.selector.clone());
+            let lack = found.map_or_else(missing, |it| lack_of_workload(it, not_ready));
+            Box::pin(explained(host, lack, &workload.namespace, selector)).await
         } else if let Some(namespace) = stateful_set(id, &record.namespace) {
             let found = namespaced::<StatefulSet>(host, namespace).await?.get_opt(&id.name).await?;
             let lack = found.as_ref().map_or_else(missing, |it| lack_of_set(it, not_ready));
             if let (Some(work), Some(set), Some(_)) = (change, &found, &lack) {
                 Box::pin(delete_stuck_pods(host, work, set)).await?;
             }
-            lack
+            let selector = found.and_then(|it| Some(it.spec?.selector));
+            Box::pin(explained(host, lack, namespace, selector)).await
         } else if id.kind == "Job"
             && let Some(at) = kinds.locate(id).await?
             && let Some(found) = at.api.get_opt(&id.name).await?
@@ -83,6 +92,29 @@ async fn readiness(host: &dyn Host, name: &str, change: Option<&Work<'_>>) -> Re
     }
     drifts.extend(Box::pin(calico::lacks(&mut kinds, &record, not_ready == 0)).await?);
     Ok(Finding::from_drifts(drifts))
+}
+
+/// Adds to the lack of a workload why one of its pods does not start.
+async fn explained(
+    host: &dyn Host,
+    lack: Option<String>,
+    namespace: &str,
+    selector: Option<LabelSelector>,
+) -> Option<String> {
+    let lack = lack?;
+    let obstacle = async {
+        let selector = Selector::try_from(selector?).ok().filter(|it| !it.selects_all())?;
+        let some = ListParams::default().labels_from(&selector).limit(EXAMINED_PODS);
+        // The lack stands without its reason.
+        let found = namespaced::<Pod>(host, namespace).await.ok()?.list(&some).await.ok()?;
+        let mut current =
+            found.iter().filter(|it| !pods::is_terminating(it) && !pods::has_ended(it));
+        current.find_map(|pod| {
+            let why = pods::why_unscheduled(pod).or_else(|| pods::problem(pod))?;
+            Some(format!(", and pod {} has {why}", pod.name_any()))
+        })
+    };
+    Some(lack + &obstacle.await.unwrap_or_default())
 }
 
 /// Returns the namespace of an object if it is a StatefulSet.

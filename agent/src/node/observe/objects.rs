@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
-use k8s_openapi::api::core::v1::{Container, ContainerStatus, Node, Pod};
+use k8s_openapi::api::core::v1::{Container, Node, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::ResourceExt as _;
@@ -113,11 +113,8 @@ pub(super) fn pod(pod: &Pod) -> Option<PodObject> {
         }
     }
     let running = spec.containers.iter().map(requests).fold(running, |sum, it| sum + it);
-    let states =
-        pod.status.iter().flat_map(|it| [&it.init_container_statuses, &it.container_statuses]);
     let is_dns = pod.metadata.namespace.as_deref() == Some(SYSTEM)
         && pod.labels().get("k8s-app").is_some_and(|app| app == "kube-dns");
-    let unscheduled = pods::unmet(pod, "PodScheduled").filter(|_| is_dns);
     let tolerations = pods::tolerations(pod).map(|it| it.key.clone().unwrap_or_default());
     Some(PodObject {
         is_dns,
@@ -129,23 +126,10 @@ pub(super) fn pod(pod: &Pod) -> Option<PodObject> {
         tolerations: tolerations.filter(|key| !OF_LOST_NODES.contains(&key.as_str())).collect(),
         is_ready: pods::is_serving(pod),
         address: pod.status.as_ref().and_then(|status| status.pod_ip.as_ref()?.parse().ok()),
-        problem: states
-            .flatten()
-            .flatten()
-            .find_map(problem)
-            .or_else(|| unscheduled.map(|condition| line([&condition.reason, &condition.message])))
+        problem: pods::problem(pod)
+            .or_else(|| pods::why_unscheduled(pod).filter(|_| is_dns))
             .filter(|_| !pods::is_terminating(pod)),
     })
-}
-
-fn problem(container: &ContainerStatus) -> Option<String> {
-    let state = container.state.as_ref()?;
-    let waiting = state.waiting.as_ref().map(|it| [&it.reason, &it.message]);
-    let texts =
-        waiting.or_else(|| state.terminated.as_ref().map(|it| [&it.reason, &it.message]))?;
-    let is_usual =
-        matches!(texts[0].as_deref(), Some("ContainerCreating" | "PodInitializing" | "Completed"));
-    (!is_usual).then(|| line(texts))
 }
 
 fn budget(budget: &PodDisruptionBudget) -> Budget {

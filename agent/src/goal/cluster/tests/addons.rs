@@ -184,6 +184,31 @@ async fn unready_workload_fails_the_installation() {
 }
 
 #[tokio::test]
+async fn wait_says_why_a_pod_does_not_start() {
+    let unscheduled = json!({"type": "PodScheduled", "status": "False", "reason": "Unschedulable"});
+    let waiting = json!({"state": {"waiting": {"reason": "ImagePullBackOff"}}});
+    for (status, why) in [
+        (json!({"conditions": [unscheduled]}), "pod web-1 has Unschedulable"),
+        (json!({"containerStatuses": [waiting]}), "pod web-1 has ImagePullBackOff"),
+    ] {
+        let host = cluster().await;
+        install(chart("1"), &host).await;
+        edit(&host, WEB, |it| {
+            it["spec"]["selector"] = json!({"matchLabels": {"app": "web"}});
+            it["status"] = json!({"updatedReplicas": 1});
+        });
+        for app in ["other", "web"] {
+            let metadata = json!({"name": format!("{app}-1"), "labels": {"app": app}});
+            edit(&host, &format!("/api/v1/namespaces/shop/pods/{app}-1"), |it| {
+                *it = json!({"metadata": metadata, "status": status});
+            });
+        }
+        let error = apply(&goals()[1], &host, &with_values("")).await.unwrap_err().to_string();
+        assert!(error.contains(why), "{error}");
+    }
+}
+
+#[tokio::test]
 async fn plan_names_changed_fields_and_deletions() {
     let host = cluster().await;
     let volume = ("PersistentVolume", "data", Value::Null);
