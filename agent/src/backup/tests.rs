@@ -107,6 +107,16 @@ async fn one_node_backs_up_to_a_common_repository() {
 }
 
 #[tokio::test]
+async fn backup_from_before_a_restore_spares_no_other() {
+    let host = control_plane("sftp:backup@10.0.0.9:/quorate");
+    run(&host).await.unwrap();
+    host.state().restic.snapshots[0].host = "cp-2".to_owned();
+    outdate(&host).await.unwrap();
+    run(&host).await.unwrap();
+    assert_eq!(host.state().restic.snapshots.len(), 2);
+}
+
+#[tokio::test]
 async fn next_cluster_keeps_the_backups_of_the_former() {
     let host = control_plane("sftp:backup@10.0.0.9:/quorate");
     for authority in ["former", "next"] {
