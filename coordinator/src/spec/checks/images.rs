@@ -37,6 +37,17 @@ pub(in crate::spec) fn archives(
     if file.archives.is_empty() && file.archives_file.is_none() {
         report.default("spec.images.archives", "none, images are pulled from their registries");
     }
+    // Running nodes have the images, so only a new machine or an upgrade would fail.
+    let may_have_kubernetes = |(_, Archive { names, .. }): &(_, Archive)| {
+        names.is_empty() || names.iter().any(|name| name.contains("/kube-apiserver"))
+    };
+    if !all.is_empty() && !all.iter().any(may_have_kubernetes) {
+        report.warn(
+            "spec.images",
+            "no archive has the images of Kubernetes, and with archives quorate pulls none",
+            "add archives with these images, or new nodes cannot join or be restored",
+        );
+    }
     let mut general = Vec::new();
     for (architecture, archive) in all {
         architecture.map_or(&mut general, |it| specific.own.entry(it).or_default()).push(archive);

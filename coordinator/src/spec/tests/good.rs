@@ -217,6 +217,23 @@ fn numeric_digest_stays_text() {
 }
 
 #[test]
+fn archives_without_kubernetes_are_a_warning() {
+    let warns = |names: &[&str]| {
+        let digest = "a".repeat(64);
+        let archives = names
+            .iter()
+            .map(|it| format!("{{url: 'http://x/a', sha256: {digest}, names: [{it}]}}"));
+        let text =
+            with(&format!("  images: {{archives: [{}]}}\n", Vec::from_iter(archives).join(", ")));
+        parsed(&text).unwrap().warnings.iter().any(|it| it.path == "spec.images")
+    };
+    let addon = "'quay.io/metallb/speaker:v0.15.2'";
+    assert!(warns(&[addon]));
+    assert!(!warns(&[addon, "'registry.k8s.io/kube-apiserver:v1.35.4'"]));
+    assert!(!warns(&[addon, ""]) && !warns(&[]));
+}
+
+#[test]
 fn scalars_keep_their_text() {
     let text = with("  kubeadm: {extraArgs: {etcd: {v: 4, profiling: no, x: 1.30}}}\n");
     let arguments = parsed(&text).unwrap().spec.kubeadm.extra_args.etcd;
