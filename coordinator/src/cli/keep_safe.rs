@@ -16,7 +16,7 @@ pub(super) fn cluster(cluster: &ClusterArgs, session: &Session) {
     let backups = match &session.loaded.spec.backups {
         None => "none: cluster.yaml lets quorate make no backups of etcd".to_owned(),
         Some(backups) if backups.is_shared() => format!(
-            "{}\n      the backups; also keep the credentials for it, /etc/quorate/backup.env of the nodes",
+            "{}\n      the backups; also keep the nodes' credentials for it: root's SSH key, or /etc/quorate/backup.env",
             backups.repository
         ),
         Some(_) => "the directory of a daily `quorate backup fetch DIR`\n      the backups; until \

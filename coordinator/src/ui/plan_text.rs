@@ -212,7 +212,8 @@ fn blocked_and_warnings(plan: &Plan) -> String {
              it from the specification and run `quorate node remove NAME`\n"
         )]);
     }
-    if text.is_empty() { text } else { format!("\nblocked steps and warnings:\n{text}") }
+    let heading = if plan.blocked.is_empty() { "warnings" } else { "blocked steps and warnings" };
+    if text.is_empty() { text } else { format!("\n{heading}:\n{text}") }
 }
 
 fn etcd(Tolerance { before, after }: &Tolerance) -> String {

@@ -101,8 +101,8 @@ impl Diagnose for Warning {
             Self::TroubledWorkloads { workloads } => Diagnostic::new(
                 "troubled-workloads",
                 format!(
-                    "workloads of others in kube-system are not ready, and quorate does not wait \
-                     for them: {}",
+                    "workloads in kube-system are not ready, and quorate waits only for those that \
+                     it installs: {}",
                     first_few(workloads, 5)
                 ),
             ),
