@@ -75,11 +75,19 @@ async fn set_record(host: &dyn Host, record: &BackupRecord) -> Result<()> {
     stored::write(host, RECORD, record).await
 }
 
-/// Records that the backups lack restored data or new keys, so that the next plan has another one.
+/// Records that the backups lack the data with which etcd will start.
 pub(crate) async fn outdate(host: &dyn Host) -> Result<()> {
     // One that cannot be read already counts as a failed backup, and must not stop a restore.
     let Ok(Some(record)) = record(host).await else { return Ok(()) };
     set_record(host, &BackupRecord { at_s: None, ..record }).await
+}
+
+/// Records that the backups lack the node's new keys, so that the next plan has another one.
+pub(crate) async fn require_another(host: &dyn Host) -> Result<()> {
+    if host.read(SETTINGS).await?.is_some() {
+        host.write(REQUESTED, b"", 0o600).await?;
+    }
+    outdate(host).await
 }
 
 /// Makes a backup, and records the result.
@@ -207,15 +215,14 @@ async fn back_up(host: &dyn Host, plan: &BackupPlan, repository: &Repository<'_>
         && host.read_secret(ETCD_CA_KEY).await?.is_some();
     let request = host.text(REQUESTED).await?;
     let before = Occasion::ALL.into_iter().find(|it| Some(it.to_string()) == request);
-    // The recent backup of another node may be from before the restore or the rotation.
-    let is_outdated = reported(host).await.is_some_and(|it| it.at_s.is_none());
-    let is_wanted = has_authority || request.is_some() || is_outdated;
+    let is_wanted = has_authority || request.is_some();
     let cluster = etcd_origin::read(host).await?;
     if plan.backups.is_shared() && !is_wanted {
+        let revision = host.etcd(&[]).await.map_or(0, |etcd| etcd.revision.unsigned_abs());
         let is_other = |backup: &Backup| {
             let age_s = now_s - backup.at_s;
             let is_alike = backup.etcd.is_some() == has_member && backup.cluster == cluster;
-            is_alike && (0..START_WINDOW_S).contains(&age_s)
+            is_alike && (0..START_WINDOW_S).contains(&age_s) && !restore::follows(backup, revision)
         };
         if repository.backups().await?.iter().any(is_other) {
             return Ok(());

@@ -118,6 +118,11 @@ pub(crate) async fn prepared_from(host: &dyn Host, restore: &Restore) -> Result<
     stored::read(host, &format!("{}/{SOURCE}", prepared(host, restore).await?)).await
 }
 
+/// Returns whether etcd, which is at this revision, has been restored since a recent backup.
+pub(super) fn follows(backup: &Backup, revision: u64) -> bool {
+    backup.etcd.is_some_and(|saved| revision.saturating_sub(saved.revision) > SKIPPED_REVISIONS / 2)
+}
+
 /// On a machine without certificates, also prepares those of the backup.
 async fn prepare(host: &dyn Host, plan: &RestorePlan) -> Result<()> {
     let etcd = &etcd_folder::path(host).await?;

@@ -108,12 +108,18 @@ async fn one_node_backs_up_to_a_common_repository() {
 
 #[tokio::test]
 async fn backup_from_before_a_restore_spares_no_other() {
-    let host = control_plane("sftp:backup@10.0.0.9:/quorate");
-    run(&host).await.unwrap();
-    host.state().restic.snapshots[0].host = "cp-2".to_owned();
-    outdate(&host).await.unwrap();
-    run(&host).await.unwrap();
-    assert_eq!(host.state().restic.snapshots.len(), 2);
+    for (skipped_revisions, backups) in [(5_000, 1), (1_000_000_000, 2)] {
+        let host = control_plane("sftp:backup@10.0.0.9:/quorate");
+        etcd_data::tests::join(&host);
+        host.state().machine.disk_free_mib = 1_000;
+        run(&host).await.unwrap();
+        host.state().restic.snapshots[0].host = "cp-2".to_owned();
+        // As on a new machine.
+        host.state().files.remove(RECORD);
+        host.state().cluster.shared().rewrites = skipped_revisions;
+        run(&host).await.unwrap();
+        assert_eq!(host.state().restic.snapshots.len(), backups);
+    }
 }
 
 #[tokio::test]

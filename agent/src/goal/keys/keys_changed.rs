@@ -55,7 +55,7 @@ pub(in crate::goal) async fn apply(
     let mut keyring = Keyring::read(host).await?;
     if goal.stage == KeyStage::Complete {
         transfer::end(host).await?;
-        backup::outdate(host).await?;
+        backup::require_another(host).await?;
         return Keyring { rotation: None, changed_s: host.clock_s().await, ..keyring }
             .write(host)
             .await;
@@ -75,7 +75,7 @@ pub(in crate::goal) async fn apply(
         host.pause(TOKEN_CACHE).await;
     }
     if goal.stage == KeyStage::Trusted {
-        backup::outdate(host).await?;
+        backup::require_another(host).await?;
     }
     advance(&mut keyring, goal.stage, true);
     keyring.write(host).await
