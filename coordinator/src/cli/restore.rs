@@ -1,6 +1,7 @@
 //! `quorate restore`: restores etcd.
 
 use quorate_proto::NodeName;
+use quorate_proto::goal::Backups;
 
 use super::args::BackupArgs;
 use super::confirm::Consent;
@@ -89,7 +90,10 @@ impl RestoreArgs {
         let Procedure::Restore(restoration) = request.procedure() else { return };
         let (spec, observed) = (&session.loaded.spec, session.observe().await);
         if let Some(backup) = restoration.source(spec, &observed) {
-            self.cluster.output.print_error(&backup_text::selected(backup, now_ms()));
+            // A lost node may have added one that no other node has recorded.
+            let is_open =
+                self.snapshot.is_none() && spec.backups.as_ref().is_some_and(Backups::is_shared);
+            self.cluster.output.print_error(&backup_text::selected(backup, is_open, now_ms()));
         }
     }
 

@@ -61,7 +61,8 @@ pub(super) struct UpgradeArgs {
     /// Upgrade to this version first, since Kubernetes skips no minor version
     ///
     /// Repeat the option for several versions. With `{minor}` in the URLs of spec.packages, each of
-    /// them is installed from its own repository.
+    /// them is installed from its own repository. Only the warnings for the first one precede the
+    /// question.
     #[arg(long, value_name = "VERSION", conflicts_with = "canary")]
     via: Vec<Version>,
     /// Upgrade even if clients use APIs that the new version does not have
@@ -107,12 +108,8 @@ impl UpgradeArgs {
         }
         if !self.dry_run {
             if self.consent.is_needed(&self.cluster) {
-                Box::pin(self.print_warnings(&session, &request)).await?;
+                Box::pin(self.confirm(&session, &request)).await?;
             }
-            let spec = &session.loaded.spec;
-            let drained = |observed: &Observed| Vec::from_iter(older_kubelets(spec, observed));
-            let action = format!("upgrade to Kubernetes {}", spec.version);
-            self.consent.confirm_drains(&self.cluster, &session, drained, &action).await?;
             return run(&self.cluster, &session, &request, self.timings).await;
         }
         // The plans for later versions depend on the result of the first.
@@ -125,21 +122,21 @@ impl UpgradeArgs {
         }
     }
 
-    /// Prints the warnings of the first plan, since an upgrade has no way back. If there is no plan,
-    /// the run says why.
-    async fn print_warnings(
-        &self,
-        session: &Session,
-        request: &UpgradeRequest,
-    ) -> Result<(), CliError> {
-        if let Some((first, upgrade)) = judge(&self.cluster, session, request).await?.first()
+    /// Asks after the warnings of the first plan, since an upgrade has no way back.
+    async fn confirm(&self, session: &Session, request: &UpgradeRequest) -> Result<(), CliError> {
+        let (cluster, spec) = (&self.cluster, &session.loaded.spec);
+        let action = format!("upgrade to Kubernetes {}", spec.version);
+        if let Some((first, upgrade)) = judge(cluster, session, request).await?.first()
             && let Ok(assessed) = first.assess(&Procedure::Upgrade(upgrade.clone())).await
         {
             for warning in &assessed.plan.warnings {
-                self.cluster.output.print_warning(&warning.diagnostic());
+                cluster.output.print_warning(&warning.diagnostic());
             }
+            return self.consent.confirm(cluster, &spec.name, &action);
         }
-        Ok(())
+        // The run says why there is no plan.
+        let drained = |observed: &Observed| Vec::from_iter(older_kubelets(spec, observed));
+        self.consent.confirm_drains(cluster, session, drained, &action).await
     }
 
     /// Prepares the first pending version.

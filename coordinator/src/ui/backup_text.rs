@@ -64,10 +64,20 @@ pub fn loss(Backup { id, at_s, .. }: &Backup, now_ms: u64) -> String {
     format!("lost: all changes since {} UTC, the time of backup {id} ({age} ago)\n", utc_s(*at_s))
 }
 
-/// Returns the line that names the backup before a restore asks for consent.
-pub(crate) fn selected(Backup { id, at_s, kubernetes, .. }: &Backup, now_ms: u64) -> String {
+/// Names the backup before a restore asks for consent. With `is_open`, a newer one may replace it.
+pub(crate) fn selected(backup: &Backup, is_open: bool, now_ms: u64) -> String {
+    let Backup { id, at_s, kubernetes, .. } = backup;
     let version = kubernetes.map(|it| format!(", with Kubernetes {it}")).unwrap_or_default();
-    format!("backup {id} was made at {} UTC ({} ago){version}\n", utc_s(*at_s), age(*at_s, now_ms))
+    let newer = is_open.then(|| {
+        format!(
+            "if the repository has a newer one, that is restored, unless you add --snapshot {id}\n"
+        )
+    });
+    let (time, age) = (utc_s(*at_s), age(*at_s, now_ms));
+    format!(
+        "backup {id} was made at {time} UTC ({age} ago){version}\n{}",
+        newer.unwrap_or_default()
+    )
 }
 
 fn age(at_s: i64, now_ms: u64) -> String {
