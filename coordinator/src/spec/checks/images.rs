@@ -37,24 +37,31 @@ pub(in crate::spec) fn archives(
     if file.archives.is_empty() && file.archives_file.is_none() {
         report.default("spec.images.archives", "none, images are pulled from their registries");
     }
-    // Running nodes have the images, so only a new machine or an upgrade would fail.
-    let may_have_kubernetes = |(_, Archive { names, .. }): &(_, Archive)| {
-        names.is_empty() || names.iter().any(|name| name.contains("/kube-apiserver"))
-    };
-    if !all.is_empty() && !all.iter().any(may_have_kubernetes) {
-        report.warn(
-            "spec.images",
-            "no archive has the images of Kubernetes, and with archives quorate pulls none",
-            "add archives with these images, or new nodes cannot join or be restored",
-        );
-    }
     let mut general = Vec::new();
     for (architecture, archive) in all {
         architecture.map_or(&mut general, |it| specific.own.entry(it).or_default()).push(archive);
     }
+    // Running nodes have the images, so only a new machine or an upgrade would fail.
+    if specific.own.values().chain([&general]).any(|list| lacks_kubernetes(list)) {
+        report.warn(
+            "spec.images",
+            "the archives for some nodes lack the images of Kubernetes, and with archives quorate pulls none",
+            "add archives with these images for each architecture, or new nodes cannot join or be restored",
+        );
+    }
     let stand_in = specific.own.values().next().filter(|_| general.is_empty()).cloned();
     specific.is_exhaustive = stand_in.is_some();
     stand_in.unwrap_or(general)
+}
+
+/// Returns whether the names of a node's archives show that none has the images of Kubernetes.
+fn lacks_kubernetes(archives: &[Archive]) -> bool {
+    // An architecture may have only workers.
+    let is_needed = |name: &String| {
+        ["/kube-apiserver", "/kube-proxy", "/pause"].iter().any(|it| name.contains(it))
+    };
+    !archives.is_empty()
+        && archives.iter().all(|it| !it.names.is_empty() && !it.names.iter().any(is_needed))
 }
 
 /// Returns the archives in a separate file, whose problems are shown there.

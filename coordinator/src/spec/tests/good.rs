@@ -218,19 +218,18 @@ fn numeric_digest_stays_text() {
 
 #[test]
 fn archives_without_kubernetes_are_a_warning() {
-    let warns = |names: &[&str]| {
+    let warns = |fields: &[&str]| {
         let digest = "a".repeat(64);
-        let archives = names
-            .iter()
-            .map(|it| format!("{{url: 'http://x/a', sha256: {digest}, names: [{it}]}}"));
-        let text =
-            with(&format!("  images: {{archives: [{}]}}\n", Vec::from_iter(archives).join(", ")));
+        let archives =
+            fields.iter().map(|it| format!("{{url: 'http://x/a', sha256: {digest}, {it}}}"));
+        let archives = Vec::from_iter(archives).join(", ");
+        let text = with(&format!("  images: {{archives: [{archives}]}}\n"));
         parsed(&text).unwrap().warnings.iter().any(|it| it.path == "spec.images")
     };
-    let addon = "'quay.io/metallb/speaker:v0.15.2'";
-    assert!(warns(&[addon]));
-    assert!(!warns(&[addon, "'registry.k8s.io/kube-apiserver:v1.35.4'"]));
-    assert!(!warns(&[addon, ""]) && !warns(&[]));
+    let addon = "names: ['quay.io/metallb/speaker:v0.15.2']";
+    let kubernetes = "names: ['registry.k8s.io/kube-apiserver:v1.35.4']";
+    assert!(warns(&[addon]) && warns(&[kubernetes, &format!("{addon}, architecture: amd64")]));
+    assert!(!warns(&[addon, kubernetes]) && !warns(&[addon, "names: []"]) && !warns(&[]));
 }
 
 #[test]
