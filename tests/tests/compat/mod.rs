@@ -17,7 +17,8 @@ const EARLY: Release = Release("1eb0058");
 const FIRST: Release = Release("30366e60");
 const SECOND: Release = Release("a067959a");
 const THIRD: Release = Release("f76fe1d0");
-const RELEASES: [Release; 4] = [EARLY, FIRST, SECOND, THIRD];
+const FOURTH: Release = Release("688a83c3");
+const RELEASES: [Release; 5] = [EARLY, FIRST, SECOND, THIRD, FOURTH];
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 struct Release(&'static str);
