@@ -4,7 +4,7 @@
 # everything again.
 CARGO_FLAGS := --locked --workspace
 FAST := $(CARGO_FLAGS) --profile fast
-BUILD := cargo build $(CARGO_FLAGS) --bin quorate --bin quorate-agent
+BUILD := cargo build $(CARGO_FLAGS) --target-dir target --bin quorate --bin quorate-agent
 LAB_COMMAND := tests/lab/lab
 PROMETHEUS := $(abspath tests/lab/prometheus)
 BIN := target/debug
@@ -17,7 +17,6 @@ RUN = tests/lab/run play $(SELECTED) $(if $(KEEP),--keep) $(if $(AGAIN),--again)
 	$(if $(ROUNDS),--rounds $(ROUNDS))
 # Without exec, a signal from make would end only the shell.
 PLAY = exec env $(LAB_ENV) $(RUN)
-DEMO_ENV = QUORATE_BIN=$(abspath $(BIN)) CONTAINERD_2="$(CONTAINERD_2)" UPGRADES="$(UPGRADES)"
 # Runs the script of tests/web that WEB_SCRIPT names, against a simulated cluster.
 IN_CHROMIUM := cargo test $(CARGO_FLAGS) --test all web::browser -- --ignored --nocapture
 # Removes the nodes also if the command fails. KEEP=1 leaves them.
@@ -41,6 +40,7 @@ YEARS = cluster_lasts_three_unattended_years
 # Many tests wait for programs or timeouts, so one for each core would leave the cores idle.
 test: export RUST_TEST_THREADS ?= $(shell expr 2 '*' "$$(getconf _NPROCESSORS_ONLN)")
 test: ## unit tests, the simulation, and the programs over mutual TLS; TEST=name for some (Rust and a C compiler)
+	@tests/check-tools
 	$(if $(TEST),tests/unit '$(TEST)',cargo test $(CARGO_FLAGS) $(if $(CI),,-- --skip $(YEARS)))
 
 check: fmt lint doc api units rules ansible runner ## formatting, clippy, shellcheck, Biome, Ruff, mypy, rustdoc, the public Rust API, systemd units and alerting rules
@@ -48,15 +48,11 @@ check: fmt lint doc api units rules ansible runner ## formatting, clippy, shellc
 web-test: ## the page in Chromium, which it installs; LAB=1 against real nodes (Debian)
 	$(if $(LAB),$(MAKE) lab STORY=web,WEB_SCRIPT=check $(IN_CHROMIUM))
 
-# A pipeline runs both simultaneously. Unlike a background job, it also ends on Ctrl-C.
-demo: ## six bare nodes become a cluster on this machine (root, Debian)
-	@$(LAB_COMMAND) why-not
-	@echo "compiling quorate while the lab is prepared"
-	@$(DEMO_ENV) bash -o pipefail -c '$(BUILD) --quiet >&2 | $(LAB_COMMAND) prepare </dev/null'
-	@$(DEMO_ENV) tests/lab/demo page
+demo: ## six bare nodes become a cluster on this machine; SMALL=1 for three (sudo, Debian or Ubuntu)
+	@tests/lab/start-demo
 
-demo-down: ## ends the demo's nodes and its page, and removes their state
-	tests/lab/demo down
+demo-down: ## removes the demo's nodes and their state, and restores this machine's settings
+	@tests/lab/start-demo down
 
 stories: ## the tests on real nodes, with their last results; SINCE=COMMIT those that have not passed since
 	@tests/lab/run list $(SELECTED) $(if $(SINCE),--since $(SINCE)) $(STORY)

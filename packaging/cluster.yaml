@@ -30,7 +30,7 @@ spec:
     kubeletConfiguration:
       # The kubelet refuses cgroup v1 unless told otherwise, and the lab's host may have it.
       failCgroupV1: false
-      # In a container systemd cannot make the pods' cgroups.
+      # On a host with cgroup v1, systemd in a container cannot make the pods' cgroups, so cgroupfs does.
       cgroupDriver: cgroupfs
       # The nodes share the disk of their host, which may be fuller than a kubelet likes.
       imageGCHighThresholdPercent: 100

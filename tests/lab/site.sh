@@ -74,6 +74,10 @@ SCRIPT
 # refers to.
 make_spec() {
     [[ -s $SPEC ]] || "$LAB_COMMAND" sample >"$SPEC"
+    if [[ -n $PUBLISHED ]]; then
+        install -m 644 "$("$LAB_COMMAND" cached "bundle-$KUBERNETES/bundle.json")" "$SITE"
+        return
+    fi
     install -m 644 "$("$LAB_COMMAND" key)" "$SITE/key.asc"
     install -m 644 "$("$LAB_COMMAND" images-list)" "$SITE/images.yaml"
 }

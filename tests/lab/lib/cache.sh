@@ -66,3 +66,15 @@ prune_cache() {
         [[ -n ${wanted[store/${entry##*/}]:-} ]] || rm -rf "$entry"
     done
 }
+
+# Keeps the caches and temporary files of Go and micromamba in the lab's cache, so that deleting it
+# removes all that the demo has downloaded and compiled.
+build_inside_cache() {
+    export HOME=$QUORATE_CACHE/home TMPDIR=$QUORATE_CACHE/tmp
+    unset GOPATH GOCACHE GOMODCACHE MAMBA_ROOT_PREFIX XDG_{CACHE,CONFIG,DATA}_HOME
+    rm -rf --one-file-system "$TMPDIR"
+    mkdir -p "$HOME"
+    install -d -m 1777 "$TMPDIR"
+    # Both save the compiler's time: the programs are stripped anyway, and memory is to spare.
+    export GOFLAGS="${GOFLAGS:-} -gcflags=all=-dwarf=false" GOGC=400
+}

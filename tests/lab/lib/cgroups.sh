@@ -1,8 +1,48 @@
 # shellcheck shell=bash
 # A cgroup for each node, so that it keeps running after the session that started it, and its
-# systemd has its own tree. Tested on cgroup v1; the code for cgroup v2 is untested.
+# systemd has its own tree.
+
+# The kubelet exits without one of these.
+CONTROLLERS=(cpu cpuset memory pids)
 
 cgroup_v2() { [[ -e /sys/fs/cgroup/cgroup.controllers ]]; }
+
+missing_controllers() {
+    local name
+    for name in "${CONTROLLERS[@]}"; do
+        if cgroup_v2; then
+            grep -qw "$name" /sys/fs/cgroup/cgroup.controllers || echo "$name"
+        elif [[ ! -e /sys/fs/cgroup/$name/cgroup.procs ]]; then
+            echo "$name"
+        fi
+    done
+}
+
+# In cgroup v2, a node has only the controllers that each of its ancestors passes on.
+delegate_controllers() {
+    local root=/sys/fs/cgroup name
+    cgroup_v2 || return 0
+    mkdir -p "$root/quorate-lab"
+    for name in "${CONTROLLERS[@]}" $(grep -ow io "$root/cgroup.controllers"); do
+        if ! grep -qw "$name" "$root/cgroup.subtree_control"; then
+            echo "$name" >>"$QUORATE_LAB/enabled-controllers"
+            echo "+$name" >"$root/cgroup.subtree_control" ||
+                fail "cannot enable the cgroup controller $name in $root/cgroup.subtree_control
+hint: real-time processes prevent that for cpu, and processes in the top cgroup of a container for all controllers"
+        fi
+        echo "+$name" >"$root/quorate-lab/cgroup.subtree_control"
+    done
+}
+
+withdraw_controllers() {
+    local root=/sys/fs/cgroup record=$QUORATE_LAB/enabled-controllers name
+    if [[ -d $root/quorate-lab ]]; then rmdir "$root/quorate-lab"; fi
+    [[ -e $record ]] || return 0
+    while read -r name; do
+        # The kernel refuses if another cgroup has started to pass the controller on.
+        { echo "-$name" >"$root/cgroup.subtree_control"; } 2>/dev/null || true
+    done <"$record"
+}
 
 # Prints the node's folder in each cgroup hierarchy.
 node_cgroups() {

@@ -69,19 +69,25 @@ go_build_in() {
     )
 }
 
-# go_coredns OUT VERSION: builds CoreDNS with the plugins that kubeadm configures. Others need the
-# libraries of several clouds, which take minutes to compile.
-go_coredns() {
-    local folder module=github.com/coredns/coredns plugin
+# go_network_programs OUT COREDNS FLANNEL MODULE@VERSION...: builds OUT/coredns and OUT/flanneld. In
+# one module and with the same options they share client-go, which takes most of the time.
+go_network_programs() {
+    local out=$1 folder coredns=github.com/coredns/coredns flannel=github.com/flannel-io/flannel plugin
     folder=$(mktemp -d)
+    # Only the plugins that kubeadm configures. Others need the libraries of several clouds.
     {
-        printf 'package main\n\nimport (\n\t"%s/coremain"\n' "$module"
+        printf 'package main\n\nimport (\n\t"%s/coremain"\n' "$coredns"
         for plugin in cache errors forward health kubernetes loadbalance loop metrics ready reload; do
-            printf '\t_ "%s/plugin/%s"\n' "$module" "$plugin"
+            printf '\t_ "%s/plugin/%s"\n' "$coredns" "$plugin"
         done
         printf ')\n\nfunc main() { coremain.Run() }\n'
     } >"$folder/main.go"
-    go_build_in "$folder" "$1" 0 '-s -w' . "$module@$2"
+    # flannel needs cgo. It is linked statically, because this machine's C library may be newer than
+    # that of its image.
+    GOFLAGS="$(go env GOFLAGS) -tags=netgo,osusergo" go_build_in "$folder" "$out/flanneld" 1 \
+        "-s -w -linkmode external -extldflags -static -X $flannel/pkg/version.Version=$3" "$flannel" \
+        "$coredns@$2" "$flannel@$3" "${@:4}"
+    CGO_ENABLED=1 nice -n 5 go build -C "$folder" -mod=mod -trimpath -tags=netgo,osusergo -ldflags '-s -w' -o "$out/coredns" .
     rm -rf "$folder"
 }
 

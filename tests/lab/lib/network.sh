@@ -1,86 +1,90 @@
 # shellcheck shell=bash
-# The lab's network: a bridge, a web server on it, and a virtual cable for each node.
+# The lab's network: a switch, and a virtual cable for each node.
+#
+# The switch is a bridge in a network namespace of its own, so the firewall of this machine never
+# sees the traffic between nodes. This machine has one cable to it, with the gateway's address.
 
-bridge_up() {
-    # Otherwise it has the lowest MAC address of its ports, which changes when a machine starts.
-    ip link show "$BRIDGE" >/dev/null 2>&1 || ip link add "$BRIDGE" address 02:77:00:00:00:01 type bridge
-    ip address replace "$GATEWAY/24" dev "$BRIDGE"
-    ip address replace "fd77::${GATEWAY##*.}/64" dev "$BRIDGE" nodad
-    ip link set "$BRIDGE" up
+switch_pid() { remembered_process "$QUORATE_LAB/switch.pid"; }
+
+in_switch() {
+    local pid
+    pid=$(switch_pid) || fail "the lab's network is down; 'lab up' starts it"
+    nsenter --target "$pid" --net -- "$@"
 }
 
-bridge_down() {
-    if ip link show "$BRIDGE" >/dev/null 2>&1; then ip link delete "$BRIDGE"; fi
+network_up() {
+    if ! switch_pid >/dev/null || ! ip link show "$UPLINK" >/dev/null 2>&1; then
+        network_down
+        switch_up
+        uplink_up
+    fi
+    [[ $(ip route get "$SWITCH") == *" dev $UPLINK "* ]] ||
+        fail "this machine routes the lab's addresses elsewhere: $(ip route get "$SWITCH" | head -n 1)
+hint: disconnect the VPN that has added this route, and run the same command again"
 }
 
-# start_server NAME COMMAND...: starts a server for the nodes in its own session and cgroup.
-start_server() {
-    local name=$1
-    shift
-    if remembered_process "$QUORATE_LAB/$name.pid" >/dev/null; then return; fi
-    (
-        enter_cgroups "$name" "$BASHPID"
-        exec setsid "$@"
-    ) </dev/null >"$QUORATE_LAB/$name.log" 2>&1 9>&- &
-    disown
-    remember_process "$!" "$QUORATE_LAB/$name.pid"
-}
-
-stop_server() {
-    end_process "$QUORATE_LAB/$1.pid" || fail "the lab's $1 server does not end; its pid is in $QUORATE_LAB/$1.pid"
-    clear_cgroups "$1"
-}
-
-# publish_cache FOLDER: links the repositories, images and archives of the cache into a folder.
-publish_cache() {
-    local www=$1 artefact name
-    mkdir -p "$www"/{apt,rpm}
-    ln -sfn "$(cached images)" "$www/images"
-    for artefact in "$QUORATE_CACHE"/*; do
-        name=${artefact##*/}
-        case $name in
-        apt-v1.*) publish_files "$artefact" "$www/$(repository_path "${name#*-}")/deb" ;;
-        dnf-v1.*) publish_files "$artefact" "$www/$(repository_path "${name#*-}")/rpm" ;;
-        apt-*) ln -sfn "$artefact" "$www/apt/${name#*-}" ;;
-        dnf-*) ln -sfn "$artefact" "$www/rpm/${name#*-}" ;;
-        etcd-v*.tar.gz | helm-v*.tar.gz | cilium) ln -sfn "$artefact" "$www/$name" ;;
-        esac
-    done
-}
-
-# Links each file, so that a test can replace the key of a repository.
-publish_files() {
-    mkdir -p "$2"
-    cp --recursive --symbolic-link --remove-destination "$1/." "$2"
-}
-
-# Serves the cache, to the nodes only.
-web_up() {
-    local www=$QUORATE_LAB/www
-    publish_cache "$www"
-    # Exists if `lab up` was given a package of the agent.
-    ln -sfn "$QUORATE_LAB/agent/repository" "$www/agent"
-    start_server web busybox httpd -f -p "$GATEWAY:$HTTP_PORT" -h "$www"
-    for _ in {1..50}; do
-        if curl -fsS -o /dev/null "http://$GATEWAY:$HTTP_PORT/images/SHA256SUMS" 2>/dev/null; then return; fi
+# A process keeps the namespace alive, because `ip netns` would leave a mount on this machine.
+switch_up() {
+    start_server switch unshare --net sleep infinity
+    for _ in {1..600}; do
+        if [[ $(cat "/proc/$(switch_pid)/comm" 2>/dev/null) == sleep ]]; then break; fi
         sleep 0.1
     done
-    fail "the lab's web server on $GATEWAY:$HTTP_PORT does not answer; see $QUORATE_LAB/web.log (is the port taken?)"
+    [[ $(in_switch readlink /proc/self/ns/net) != "$(readlink /proc/self/ns/net)" ]] ||
+        fail "the lab's switch has no network namespace; see $QUORATE_LAB/switch.log"
+    in_switch ip -batch - <<COMMANDS
+link set lo up
+link add $BRIDGE address $BRIDGE_MAC type bridge
+address add $SWITCH/24 dev $BRIDGE
+link set $BRIDGE up
+COMMANDS
+    divert_to_switch
 }
 
-# names_up [NAME...]: a DNS server that has the bridge's address for these names, and immediately
-# answers that any other does not exist. Without it every lookup in a node times out.
-names_up() {
-    local name records=()
-    for name; do records+=("--host-record=$name,$GATEWAY"); done
-    start_server names dnsmasq --keep-in-foreground --conf-file=/dev/null --pid-file= --log-facility=- --user=root \
-        --no-resolv --no-hosts --bind-interfaces --listen-address="$GATEWAY" --except-interface=lo --address=/#/ \
-        "${records[@]}"
+# Firewalls such as ufw and firewalld reject connections to this machine, and its port 53 or 8080
+# may be taken. So the switch itself answers on these ports of the gateway's address.
+divert_to_switch() {
+    local divert="meta pkttype set host ether daddr set $BRIDGE_MAC"
+    # ARP has to keep resolving that address to this machine.
+    in_switch sysctl --quiet net.ipv4.conf.all.arp_ignore=1 net.ipv4.conf.all.arp_announce=2
+    in_switch ip address add "$GATEWAY/32" dev lo
+    in_switch nft -f - <<RULES
+table bridge servers {
+    chain divert {
+        type filter hook prerouting priority 100;
+        ip daddr $GATEWAY tcp dport {53, $HTTP_PORT} $divert
+        ip daddr $GATEWAY udp dport 53 $divert
+    }
+}
+RULES
 }
 
-servers_down() {
+uplink_up() {
+    # With a fixed MAC address, udev does not replace it while nodes have it in their ARP caches.
+    ip link add "$UPLINK" address 02:77:00:00:00:01 type veth peer name uplink netns "$(switch_pid)"
+    in_switch ip link set uplink master "$BRIDGE" up
+    # Nodes have no route out, also if this machine forwards packets for Docker or libvirt.
+    sysctl --quiet "net.ipv4.conf.$UPLINK.forwarding=0"
+    ip address add "$GATEWAY/24" dev "$UPLINK"
+    if has_ipv6; then
+        sysctl --quiet "net.ipv6.conf.$UPLINK.disable_ipv6=0"
+        ip address add "fd77::${GATEWAY##*.}/64" dev "$UPLINK" nodad
+    fi
+    ip link set "$UPLINK" up
+}
+
+has_ipv6() { [[ -d /proc/sys/net/ipv6 ]]; }
+
+network_down() {
     local name
-    for name in web names outside-web proxy tokens registry internet internet-registry; do stop_server "$name"; done
+    if ip link show "$UPLINK" >/dev/null 2>&1; then ip link delete "$UPLINK"; fi
+    for name in switch-web names switch; do stop_server "$name"; done
+}
+
+# plug_tap NAME: connects the tap device of a virtual machine to the switch. qemu has to have opened
+# it already, because it leaves qemu's network namespace.
+plug_tap() {
+    ip link set "$1" netns "$(switch_pid)" && in_switch ip link set "$1" master "$BRIDGE" up
 }
 
 # Sets the addresses of the node's interface from outside, so that the new node needs no network
@@ -90,10 +94,11 @@ plug_in() {
     address=$(node_address "$name")
     in_network "$name" ip link set lo up
     in_network "$name" ip address replace "$address/24" dev host0
-    in_network "$name" ip address replace "fd77::${address##*.}/64" dev host0 nodad
     in_network "$name" ip link set host0 up
     # kubeadm and flannel use the interface of the default route. Packets to it are not forwarded.
     in_network "$name" ip route replace default via "$GATEWAY"
+    has_ipv6 || return 0
+    in_network "$name" ip address replace "fd77::${address##*.}/64" dev host0 nodad
     # Connections to Services need a route before kube-proxy's rules change their target.
     in_network "$name" ip -6 route replace default dev host0
 }
@@ -117,7 +122,9 @@ cut_node() {
 }
 
 mend_node() {
-    if nft list table bridge "$(cut_table "$1")" >/dev/null 2>&1; then nft delete table bridge "$(cut_table "$1")"; fi
+    if in_switch nft list table bridge "$(cut_table "$1")" >/dev/null 2>&1; then
+        in_switch nft delete table bridge "$(cut_table "$1")"
+    fi
     set_cable "$1" up
 }
 
@@ -126,7 +133,7 @@ cut_table() { printf 'quorate-lab-%s\n' "$1"; }
 drop_frames() {
     local name=$1 hook=$2 side=$3 table
     table=$(cut_table "$name")
-    nft -f - <<RULES
+    in_switch nft -f - <<RULES
 table bridge $table {
     chain cut { $hook $side "vb-$name" drop; }
 }
@@ -135,5 +142,5 @@ RULES
 
 set_cable() {
     node_address "$1" >/dev/null
-    ip link set "vb-$1" "$2" || fail "node $1 has no cable to set $2: it does not run; 'lab boot $1' starts it"
+    in_switch ip link set "vb-$1" "$2" || fail "node $1 has no cable to set $2: it does not run; 'lab boot $1' starts it"
 }

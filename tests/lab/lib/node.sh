@@ -30,6 +30,7 @@ node_prepare() {
         echo '127.0.0.1 localhost' >"$folder/upper/etc/hosts"
         node_sources "$name" "$folder/upper"
         ssh_prepare "$name" "$folder/upper"
+        hide_kernel_settings "$folder/upper"
     fi
     mountpoint -q "$folder/root" || mount -t overlay "quorate-lab-$name" \
         -o "lowerdir=$lower,upperdir=$folder/upper,workdir=$folder/work" "$folder/root"
@@ -51,9 +52,7 @@ node_agent() {
     local root packaging=$LAB/../../packaging
     root=$(node_folder "$1")/root
     [[ -e $QUORATE_LAB/quorate-agent ]] || return 0
-    # Replaced by rename, because the old one may be running.
-    cp "$QUORATE_LAB/quorate-agent" "$root/usr/bin/quorate-agent.new"
-    mv "$root/usr/bin/quorate-agent.new" "$root/usr/bin/quorate-agent"
+    install_program "$QUORATE_LAB/quorate-agent" "$root"
     install -D -m 644 -t "$root/usr/lib/systemd/system" "$packaging"/quorate-{agent,executor}.service \
         "$packaging"/quorate-{executor.socket,backup.service,backup.timer}
     install -D -m 644 "$packaging/quorate-agent.sysusers" "$root/usr/lib/sysusers.d/quorate-agent.conf"
@@ -74,7 +73,8 @@ node_launch() {
         enter_cgroups "$name" "$BASHPID"
         # Allows keyrings, BPF programs and mounts, because nodes run containers themselves.
         # Since version 256 systemd boots on cgroup v1 only with the last argument.
-        SYSTEMD_NSPAWN_API_VFS_WRITABLE=1 exec setsid systemd-nspawn --quiet --register=no --keep-unit \
+        SYSTEMD_NSPAWN_API_VFS_WRITABLE=network exec setsid nsenter --target "$(switch_pid)" --net -- \
+            systemd-nspawn --quiet --register=no --keep-unit \
             --directory="$folder/root" --machine="$name" --hostname="$name" --network-bridge="$BRIDGE" \
             --capability=all --system-call-filter='@keyring bpf perf_event_open @mount @module' \
             --bind=/dev/kmsg --bind="$folder/containerd:/var/lib/containerd" --bind="$folder/etcd:/var/lib/etcd" \

@@ -27,7 +27,7 @@ start_outside() {
     programs=$(cached outside)/usr/bin
     mkdir -p "$folder"
     cd "$folder" || return
-    ip address replace "$OUTSIDE/32" dev "$BRIDGE"
+    ip address replace "$OUTSIDE/32" dev "$UPLINK"
     start_server outside-web busybox httpd -f -p "$OUTSIDE:$HTTP_PORT" -h "$QUORATE_LAB/www"
     printf 'Port %s\nListen %s\nAllow %s/24\n' "$PROXY_PORT" "$GATEWAY" "${GATEWAY%.*}.0" >proxy.conf
     start_server proxy "$programs/tinyproxy" -d -c "$folder/proxy.conf"

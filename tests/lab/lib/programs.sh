@@ -11,17 +11,22 @@ conda_kubernetes() {
     rm -rf "$prefix"
 }
 
-# conda_program OUT FILE
-conda_program() { ln "$2" "$1"; }
+# linked_program OUT FILE
+linked_program() { ln "$2" "$1"; }
+
+# A version that was downloaded once remains in use on a PATH without micromamba.
+comes_from_conda() {
+    [[ " $CONDA_VERSIONS " == *" $1 "* ]] && { command -v micromamba >/dev/null || [[ -e $QUORATE_CACHE/kubernetes-$1 ]]; }
+}
 
 # make_kubernetes VERSION [PROGRAM...]
 make_kubernetes() {
     local version=$1 program
     shift
     (($# > 0)) || set -- "${KUBE_PROGRAMS[@]}"
-    if [[ " $CONDA_VERSIONS " == *" $version "* ]] && command -v micromamba >/dev/null; then
+    if comes_from_conda "$version"; then
         artefact "kubernetes-$version" conda_kubernetes "$version"
-        for program; do artefact "$program-$version" conda_program "$(cached "kubernetes-$version")/$program"; done
+        for program; do artefact "$program-$version" linked_program "$(cached "kubernetes-$version")/$program"; done
     else
         if [[ " $CONDA_VERSIONS " == *" $version "* && ! -e $QUORATE_CACHE/kubeadm-$version ]]; then
             say "compiling Kubernetes $version, which takes six minutes on two cores
@@ -62,12 +67,11 @@ make_etcd_archive() {
         "$(cached "etcdctl-$version")" "$(cached "etcdutl-$version")"
 }
 
-make_coredns() { artefact "coredns-$COREDNS" go_coredns "$COREDNS"; }
-
-make_flanneld() {
-    artefact "flanneld-$FLANNEL" go_program 1 "-s -w -X github.com/flannel-io/flannel/pkg/version.Version=$FLANNEL" \
-        github.com/flannel-io/flannel "github.com/flannel-io/flannel@$FLANNEL" \
+make_network_programs() {
+    artefact coredns-and-flannel go_network_programs "$COREDNS" "$FLANNEL" \
         "github.com/tencentcloud/tencentcloud-sdk-go/tencentcloud/common@$TENCENT_COMMON"
+    artefact "coredns-$COREDNS" linked_program "$(cached coredns-and-flannel)/coredns"
+    artefact "flanneld-$FLANNEL" linked_program "$(cached coredns-and-flannel)/flanneld"
 }
 
 # cni_flannel OUT VERSION: builds the predecessor of flannel's CNI plugin, with the later tolerance of
@@ -111,9 +115,12 @@ make_own() { artefact "$1" own_program "$1" "$(cat "$LAB/$1"/* | sha256sum)"; }
 # then executed.
 prepare_all() {
     local version step steps=(make_keys "make_debian $DEBIAN")
-    for version in "${VERSIONS[@]}"; do steps+=("make_kubernetes $version"); done
-    [[ -z $CONTAINERD_2 ]] || steps+=("make_containerd $UBUNTU_CONTAINERD" "make_containerd $NEWEST_CONTAINERD")
-    steps+=(make_coredns make_flanneld make_flannel_cni make_pause 'make_own watcher' make_debs make_repositories make_images)
+    if [[ -z $PUBLISHED ]]; then
+        for version in "${VERSIONS[@]}"; do steps+=("make_kubernetes $version"); done
+        [[ -z $CONTAINERD_2 ]] || steps+=("make_containerd $UBUNTU_CONTAINERD" "make_containerd $NEWEST_CONTAINERD")
+        [[ -n $FOR_DEMO ]] || steps+=('make_own watcher')
+        steps+=(make_network_programs make_flannel_cni make_pause make_debs make_repositories make_images)
+    fi
     STEPS=${#steps[@]}
     for step in "${steps[@]}"; do
         STEP=$((STEP + 1))
@@ -123,3 +130,10 @@ prepare_all() {
     # shellcheck disable=SC2034  # the progress lines count by it
     STEPS=0
 }
+
+# Succeeds if `lab prepare` would build nothing. It changes nothing, so it needs no root.
+is_prepared() (
+    # shellcheck disable=SC2317  # the steps call it
+    artefact() { [[ $(readlink "$QUORATE_CACHE/$1") == "store/$1-$(artefact_key "${@:2}")" ]] || exit 1; }
+    prepare_all 2>/dev/null
+)

@@ -8,6 +8,20 @@ ROOT_PACKAGES=systemd,systemd-sysv,dbus,iproute2,kmod,procps,ca-certificates,cur
 NODE_PACKAGES=(containerd runc conntrack socat ethtool iptables nftables haproxy keepalived nginx restic libnginx-mod-stream jq
     containernetworking-plugins chrony ufw)
 
+# debian_tree MMDEBSTRAP-ARGUMENT...: runs mmdebstrap with Debian's keys, which Ubuntu lacks.
+debian_tree() {
+    local keys key status=0
+    keys=$(mktemp -d)
+    # mmdebstrap would use only the machine's own keyring, however old, if that has a further key.
+    for key in "$LAB"/debian-keys/*.asc /usr/share/keyrings/debian-archive-keyring.gpg; do
+        if [[ -e $key ]]; then install -m 644 -t "$keys" "$key"; fi
+    done
+    chmod 755 "$keys"
+    mmdebstrap --mode=root --keyring="$keys" "$@" || status=$?
+    rm -rf "$keys"
+    return "$status"
+}
+
 # root_debian OUT SUITE BASE-PACKAGES PACKAGE...: creates OUT/root, the root file system, and
 # OUT/debs, the packages with their dependencies. Both come from the same state of Debian's archive.
 # Without a mirror mmdebstrap uses Debian's own, with updates and security.
@@ -16,7 +30,7 @@ root_debian() {
     shift 3
     mkdir -p "$out/debs"
     # shellcheck disable=SC2016  # mmdebstrap's shell expands the last hook
-    mmdebstrap --mode=root --variant=minbase --include="$base" \
+    debian_tree --variant=minbase --include="$base" \
         --customize-hook="APT_CONFIG=\"\$MMDEBSTRAP_APT_CONFIG\" apt-get install --yes --no-install-recommends \
             --download-only -o Dir::Cache::Archives=$out/debs/ $*" \
         --customize-hook='rm -f "$1"/var/cache/apt/archives/*.deb' \

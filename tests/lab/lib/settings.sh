@@ -7,6 +7,14 @@ QUORATE_LAB=${QUORATE_LAB:-/var/lib/quorate-lab}
 # Saved clusters are beside the nodes, because they share files by hard links.
 SAVED=$QUORATE_LAB-saved
 
+# `make demo` sets these. With the first, the lab leaves out what only stories need. With the second,
+# the nodes get the published packages and images, instead of those that the lab builds.
+FOR_DEMO=${FOR_DEMO:-}
+PUBLISHED=${PUBLISHED:-}
+# If it is set, the sample has one control plane and one worker.
+SMALL=${SMALL:-}
+
+if [[ -n $PUBLISHED ]]; then KUBERNETES=${KUBERNETES:-v1.36.3}; fi
 KUBERNETES=${KUBERNETES:-v1.33.4}
 # The versions to which tests can upgrade: the next minor version, and a patch version of that.
 if [[ $KUBERNETES == v1.33.4 ]]; then UPGRADES=${UPGRADES-v1.34.0 v1.34.3}; fi
@@ -32,14 +40,22 @@ CRICTL=v1.34.0
 CNI_PACKAGE=1.8.0-1.1
 
 DEBIAN=bookworm
+DEBIAN_LIBC=2.36
 # Of the nodes whose names end in -13.
 DEBIAN_13=trixie
 # Has the dnf of the nodes that `lab up --dnf-5` names.
 DNF_5=forky
 KUBE_PROGRAMS=(kubeadm kubelet kubectl kube-apiserver kube-controller-manager kube-scheduler kube-proxy)
 
-BRIDGE=qlab0
+# Debian omits the directories of administrators' programs from a user's PATH.
+SYSTEM_PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
+
+# The bridge of the switch, and this machine's interface to it.
+BRIDGE=switch0
+BRIDGE_MAC=02:77:00:00:00:02
+UPLINK=qlab0
 GATEWAY=10.77.0.1
+SWITCH=10.77.0.2
 HTTP_PORT=8080
 ENDPOINT=10.77.0.10:6443
 POD_SUBNET=10.244.0.0/16
@@ -67,3 +83,4 @@ cp-13 10.77.0.52 spare
 worker-13 10.77.0.53 spare
 admin 10.77.0.61 spare
 jump 10.77.0.62 spare'
+if [[ -n $SMALL ]]; then NODE_TABLE=$(sed -E 's/^((cp-[23]|worker-2) [^ ]+) .*/\1 spare/' <<<"$NODE_TABLE"); fi

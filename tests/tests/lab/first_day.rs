@@ -28,8 +28,6 @@ fn cluster_goes_to_production() {
     let part = selected(PARTS);
     let edits = [
         ("[control-plane]", "[control-plane], taints: []"),
-        // The nodes share these parameters with this machine.
-        ("failCgroupV1: false", "failCgroupV1: false\n      protectKernelDefaults: false"),
         ("  nodes:\n", "  hardening: cis\n  nodes:\n"),
     ];
     part(&Cluster::continued(|| Cluster::of(&["lb-1", "cp-1"], &[], &edits)));

@@ -89,18 +89,6 @@ fn brought_up() -> Cluster {
     lab().lab(&["prepare"]);
     let addons = format!("  helm: {}{ADDONS}  nodes:\n", lab().lab(&["helm"]));
     let cluster = Cluster::bare(&[&["lb-1"], &CONTROL_PLANES[..], &WORKERS].concat(), &[]);
-    // Files of each node hide the parameters of this machine. The executor has its own /proc.
-    let hide = format!(
-        "set -e; unit=/run/systemd/system/quorate-executor.service.d; mkdir -p $unit; \
-         echo [Service] >$unit/lab.conf; for name in {}; do file=/run/kernel-${{name//\\//-}}; \
-         echo 0 >$file; mount --bind $file /proc/sys/$name; \
-         echo BindPaths=$file:/proc/sys/$name >>$unit/lab.conf; done; \
-         systemctl daemon-reload; systemctl try-restart quorate-executor",
-        SHARED.join(" ")
-    );
-    for node in [&CONTROL_PLANES[..], &WORKERS].concat() {
-        cluster.in_node(node, &hide);
-    }
     let site = &cluster.lab.site;
     fs::create_dir_all(site.join("patches")).unwrap();
     fs::write(site.join("patches/kube-apiserver0+strategic.yaml"), API_SERVER).unwrap();
@@ -116,9 +104,6 @@ fn brought_up() -> Cluster {
         ("10.77.0.21,", &format!("10.77.0.21{STORAGE},")),
         ("10.77.0.22,", "10.77.0.22, kubeletConfiguration: {maxPods: 41},"),
     ]);
-    // An executor that was running may still be starting.
-    let is_planned = || cluster.quorate(&["plan"]).status.success().then_some(());
-    until(Duration::from_secs(10), is_planned);
     let plan = cluster.must(&["plan", "--full"]);
     assert!(plan.contains("podPidsLimit"), "{plan}");
     apply(&cluster, "apply");

@@ -52,6 +52,8 @@ guest_boot() {
         -netdev tap,id=net,ifname=tap0,script=no,downscript=no -device virtio-net-pci,netdev=net \
         </dev/null >"$VM/qemu.log" 2>&1 &
     QEMU=$!
+    # Beside nodes of the lab, qemu creates the tap device itself.
+    if ip link show "$UPLINK" >/dev/null 2>&1; then eventually 60 'connected to the switch' plug_tap tap0; fi
 }
 
 # in_guest COMMAND: runs a command in root's shell on the machine.

@@ -60,11 +60,9 @@ lab_nodes_up() {
     sed -i -e '/name: "worker-/d' -e 's/cp-\[1-3\]/cp-1/' -e 's/\[11-13\]/11/' -e 's/^  etcd: stacked/&\n  timeSync: none/' "$SPEC"
 }
 
-# add_to_lab ROLE: adds the machine to the network and the specification of the lab.
+# add_to_lab ROLE: adds the machine to the specification of the lab.
 add_to_lab() {
     sed -i "/name: \"cp-1/a\\  - {name: $NODE, address: $ADDRESS, roles: [$1]}" "$SPEC"
-    ip tuntap add dev tap0 mode tap
-    ip link set tap0 master "$BRIDGE" up
 }
 
 # A cluster of the lab, whose specification then gets the machine as a worker.
