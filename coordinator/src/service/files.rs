@@ -1,25 +1,25 @@
 //! The files of the service in the state folder: its lock, and a ledger for each cluster.
 
-use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
 
 use quorate_proto::stored;
 
 use super::Ledger;
 use crate::site::{SiteError, folder};
+use crate::store::file_lock::{FileLock, Sharing};
 use crate::store::owner::open_lock;
 use crate::workflow::{Problem, WorkflowError};
 
 const FOLDER: &str = "service";
 
 /// Takes the lock that permits one service for a state folder.
-pub(super) fn lock(state: &Path) -> Result<File, WorkflowError> {
+pub(super) fn lock(state: &Path) -> Result<FileLock, WorkflowError> {
     let path = state.join("service.lock");
     let file = open_lock(&path).map_err(folder::failed("open", &path))?;
-    match file.try_lock() {
-        Ok(()) => Ok(file),
-        Err(TryLockError::Error(error)) => Err(folder::failed("lock", &path)(error).into()),
-        Err(TryLockError::WouldBlock) => {
+    match FileLock::try_take(file, Sharing::Exclusive) {
+        Ok(Some(lock)) => Ok(lock),
+        Err(error) => Err(folder::failed("lock", &path)(error).into()),
+        Ok(None) => {
             let message = format!("another `quorate serve --maintain` uses {}", state.display());
             Err(Problem::blocked(message).hint("see `systemctl status quorate-serve`, or `systemctl --user status 'quorate-serve@*'`").into())
         }

@@ -12,6 +12,7 @@ use quorate_proto::{Secret, stored};
 use serde::de::IgnoredAny;
 
 use super::SiteError;
+use crate::store::file_lock::{FileLock, Sharing};
 use crate::store::owner;
 
 /// Creates the folder, or checks that only its owner can access it.
@@ -45,11 +46,10 @@ pub(super) fn check_version(folder: &Path) -> Result<(), SiteError> {
 }
 
 /// Takes the lock for changes of trust, and returns it.
-pub(super) fn lock(folder: &Path) -> Result<File, SiteError> {
+pub(super) fn lock(folder: &Path) -> Result<FileLock, SiteError> {
     let path = folder.join("trust.lock");
     let file = owner::open_lock(&path).map_err(failed("open", &path))?;
-    file.lock().map_err(failed("lock", &path))?;
-    Ok(file)
+    FileLock::wait(file, Sharing::Exclusive).map_err(failed("lock", &path))
 }
 
 /// Replaces a file in the state folder.

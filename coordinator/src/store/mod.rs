@@ -6,6 +6,7 @@
 //! tables.
 
 mod audit;
+pub(crate) mod file_lock;
 mod migrations;
 mod nodes;
 mod operators;

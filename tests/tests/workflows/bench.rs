@@ -180,6 +180,7 @@ impl Observer for Process {
 }
 
 impl View for Process {
+    #[expect(clippy::disallowed_methods, reason = "`live` unlocks the file")]
     fn show(&mut self, _: &RunState, stamped: &Stamped) {
         let mut seen = self.seen.lock().unwrap();
         if let Some(path) = seen.lock.take() {

@@ -23,6 +23,7 @@ pub(super) async fn blocking<T: Send + 'static>(
 }
 
 /// Waits until no other process has locked a file, and locks it until the result is dropped.
+#[expect(clippy::disallowed_methods, reason = "its callers hold the lock until they exit")]
 pub fn lock(path: &str) -> io::Result<File> {
     let file = File::create(path)?;
     file.lock()?;

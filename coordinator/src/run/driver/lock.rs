@@ -1,6 +1,6 @@
 //! Allows one run at a time in a state folder. Runs of other folders are ordered by their terms.
 
-use std::fs::{File, TryLockError};
+use std::fs::File;
 use std::io::{self, Read as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
@@ -9,6 +9,7 @@ use std::time::Duration;
 use quorate_proto::RunId;
 use serde::{Deserialize, Serialize};
 
+use crate::store::file_lock::{FileLock, Sharing};
 use crate::store::owner::open_lock;
 
 /// Attempts to take the lock, and the pause after each.
@@ -18,7 +19,7 @@ const LOOK: Duration = Duration::from_millis(5);
 /// The lock, released when this is dropped or the process ends.
 #[derive(Debug)]
 pub struct RunLock {
-    file: File,
+    lock: FileLock,
     path: PathBuf,
 }
 
@@ -54,10 +55,10 @@ impl RunLock {
         let path = folder.join("apply.lock");
         let io = |source| LockError::Io { path: path.clone(), source };
         let mut file = open_lock(&path).map_err(io)?;
-        if !try_exclusive(&file).map_err(io)? {
+        let Some(lock) = try_exclusive(&file).map_err(io)? else {
             return Err(LockError::Held(named(&mut file).map_err(io)?));
-        }
-        let lock = Self { file, path };
+        };
+        let lock = Self { lock, path };
         lock.pass_to(holder)?;
         Ok(lock)
     }
@@ -66,9 +67,9 @@ impl RunLock {
     pub fn pass_to(&self, holder: &LockHolder) -> Result<(), LockError> {
         let text = serde_json::to_vec(holder).unwrap_or_default();
         // In this order a reader never finds the file empty.
-        let written = self.file.write_all_at(&text, 0);
-        let written =
-            written.and_then(|()| self.file.set_len(text.len().try_into().unwrap_or(u64::MAX)));
+        let written = self.lock.file().write_all_at(&text, 0);
+        let written = written
+            .and_then(|()| self.lock.file().set_len(text.len().try_into().unwrap_or(u64::MAX)));
         written.map_err(|source| LockError::Io { path: self.path.clone(), source })
     }
 
@@ -82,25 +83,25 @@ impl RunLock {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(io(error)),
         };
-        match file.try_lock_shared() {
-            // The content belongs to a former holder.
-            Ok(()) => Ok(None),
-            Err(TryLockError::WouldBlock) => named(&mut file).map_err(io),
-            Err(TryLockError::Error(source)) => Err(io(source)),
-        }
+        // Without a run, the content belongs to a former holder.
+        if has_run(&file).map_err(io)? { named(&mut file).map_err(io) } else { Ok(None) }
     }
 }
 
+/// Returns whether a run holds the lock. To find out, it takes a shared lock for a moment.
+fn has_run(file: &File) -> io::Result<bool> {
+    Ok(FileLock::try_take(file.try_clone()?, Sharing::Shared)?.is_none())
+}
+
 /// Takes the lock. `holder` takes it for some microseconds, which must not block a run.
-fn try_exclusive(file: &File) -> io::Result<bool> {
+fn try_exclusive(file: &File) -> io::Result<Option<FileLock>> {
     for _ in 0..LOOKS {
-        match file.try_lock() {
-            Ok(()) => return Ok(true),
-            Err(TryLockError::WouldBlock) => std::thread::sleep(LOOK),
-            Err(TryLockError::Error(source)) => return Err(source),
+        if let Some(lock) = FileLock::try_take(file.try_clone()?, Sharing::Exclusive)? {
+            return Ok(Some(lock));
         }
+        std::thread::sleep(LOOK);
     }
-    Ok(false)
+    Ok(None)
 }
 
 fn named(file: &mut File) -> io::Result<Option<LockHolder>> {
@@ -138,11 +139,21 @@ mod tests {
     }
 
     #[test]
+    fn child_process_keeps_no_released_lock() {
+        let folder = tempfile::tempdir().unwrap();
+        let lock = RunLock::take(folder.path(), &holder(11)).unwrap();
+        // A child has such a copy between fork and exec.
+        let _of_child = lock.lock.file().try_clone().unwrap();
+        drop(lock);
+        assert_eq!(RunLock::holder(folder.path()).unwrap(), None);
+    }
+
+    #[test]
     fn reading_holder_does_not_block_a_run() {
         let folder = tempfile::tempdir().unwrap();
         drop(RunLock::take(folder.path(), &holder(11)).unwrap());
         let reader = File::open(folder.path().join("apply.lock")).unwrap();
-        reader.lock_shared().unwrap();
+        let reader = FileLock::wait(reader, Sharing::Shared).unwrap();
         std::thread::scope(|scope| {
             let taken = scope.spawn(|| RunLock::take(folder.path(), &holder(22)));
             drop(reader);

@@ -3,13 +3,14 @@
 //! Both take the lock of the state folder. Two further locks say that the service holds it, and that
 //! a command waits for it. The kernel releases all of them with their process.
 
-use std::fs::{File, TryLockError};
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
 use crate::run::driver::{LockError, LockHolder, RunLock};
+use crate::store::file_lock::{FileLock, Sharing};
 use crate::store::owner::open_lock;
 use crate::workflow::{Caller, Notice};
 
@@ -22,7 +23,7 @@ const PATIENCE: Duration = Duration::from_mins(1);
 /// Marks the holder of the lock as the service. It has to outlive that lock.
 #[derive(Debug)]
 pub(crate) struct ServiceTurn {
-    _acting: File,
+    _acting: FileLock,
     state: PathBuf,
 }
 
@@ -30,8 +31,11 @@ impl ServiceTurn {
     /// Returns `None` while a command waits for the lock.
     pub(crate) fn take(state: &Path) -> Result<Option<Self>, LockError> {
         let acting = open(&state.join(ACTING))?;
-        let is_free = !is_locked(&state.join(WAITING)) && acting.try_lock().is_ok();
-        Ok(is_free.then(|| Self { _acting: acting, state: state.to_owned() }))
+        if is_locked(&state.join(WAITING)) {
+            return Ok(None);
+        }
+        let acting = FileLock::try_take(acting, Sharing::Exclusive).ok().flatten();
+        Ok(acting.map(|acting| Self { _acting: acting, state: state.to_owned() }))
     }
 
     /// Returns when a command waits for the lock.
@@ -60,9 +64,8 @@ pub(in crate::workflow) async fn take_lock(
         }
         if waiting.is_none() {
             let path = state.join(WAITING);
-            let file = open(&path)?;
-            file.lock_shared().map_err(|source| LockError::Io { path, source })?;
-            waiting = Some(file);
+            let lock = FileLock::wait(open(&path)?, Sharing::Shared);
+            waiting = Some(lock.map_err(|source| LockError::Io { path, source })?);
             caller.observer.notify(Notice::Note("waiting for the service to stop its run"));
         }
         if began.elapsed() > PATIENCE || caller.unless_interrupted(sleep(LOOK)).await.is_none() {
@@ -76,5 +79,6 @@ fn open(path: &Path) -> Result<File, LockError> {
 }
 
 fn is_locked(path: &Path) -> bool {
-    File::open(path).is_ok_and(|file| matches!(file.try_lock(), Err(TryLockError::WouldBlock)))
+    File::open(path)
+        .is_ok_and(|file| matches!(FileLock::try_take(file, Sharing::Exclusive), Ok(None)))
 }
