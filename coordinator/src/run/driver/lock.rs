@@ -12,8 +12,10 @@ use serde::{Deserialize, Serialize};
 use crate::store::file_lock::{FileLock, Sharing};
 use crate::store::owner::open_lock;
 
-/// Attempts to take the lock, and the pause after each.
+/// Attempts to take the lock while a run holds it, and while only readers do.
 const LOOKS: u32 = 20;
+const LOOKS_AT_READERS: u32 = 2_000;
+/// The pause after each attempt.
 const LOOK: Duration = Duration::from_millis(5);
 
 /// The lock, released when this is dropped or the process ends.
@@ -93,11 +95,15 @@ fn has_run(file: &File) -> io::Result<bool> {
     Ok(FileLock::try_take(file.try_clone()?, Sharing::Shared)?.is_none())
 }
 
-/// Takes the lock. `holder` takes it for some microseconds, which must not block a run.
+/// Takes the lock. A reader must not block a run: it needs the lock for some microseconds, but a
+/// busy machine may suspend it for much longer.
 fn try_exclusive(file: &File) -> io::Result<Option<FileLock>> {
-    for _ in 0..LOOKS {
+    for look in 1..=LOOKS_AT_READERS {
         if let Some(lock) = FileLock::try_take(file.try_clone()?, Sharing::Exclusive)? {
             return Ok(Some(lock));
+        }
+        if look >= LOOKS && has_run(file)? {
+            break;
         }
         std::thread::sleep(LOOK);
     }
@@ -156,6 +162,7 @@ mod tests {
         let reader = FileLock::wait(reader, Sharing::Shared).unwrap();
         std::thread::scope(|scope| {
             let taken = scope.spawn(|| RunLock::take(folder.path(), &holder(22)));
+            std::thread::sleep(3 * LOOKS * LOOK);
             drop(reader);
             assert!(taken.join().unwrap().is_ok());
         });
