@@ -62,12 +62,13 @@ fn joins_limit_only_new_kubelets() {
 }
 
 /// Returns the programs that an apply without pending steps starts on the first control plane and
-/// the last worker, and its requests to the API servers.
+/// the last worker, and its requests to the API servers without those that depend on its duration.
 async fn idle_apply(fleet: &Fleet) -> [usize; 3] {
     let counts = || {
         let started = |at: usize| fleet.machines[at].host.state().programs_started;
         let (first, last) = (started(0), started(fleet.machines.len() - 1));
-        [first, last, fleet.cluster.shared().requests]
+        let shared = fleet.cluster.shared();
+        [first, last, shared.requests - shared.team_requests]
     };
     let before = counts();
     fleet.quorate(0, "apply").await;
@@ -87,7 +88,7 @@ async fn new_workers_cost_the_other_nodes_nothing() {
     assert_eq!(many[..2], few[..2], "programs");
     // The fake machine caches no output between calls, so these are more than on a node.
     assert!(few[0] <= 22 && few[1] <= 12, "{:?} programs", &few[..2]);
-    assert!(many[2] <= few[2] + 6 * 2, "{} and {} requests", few[2], many[2]);
+    assert!(many[2] <= few[2] + 6, "{} and {} requests", few[2], many[2]);
 }
 
 /// Returns lines of cluster.yaml for workers whose agents refuse connections.

@@ -62,6 +62,9 @@ pub struct Shared {
     pub behind_dead_webhook: BTreeSet<&'static str>,
     /// Counts the requests to all API servers.
     pub requests: usize,
+    /// Counts those of them for the objects that operators share. Their number depends on time: a
+    /// command renews its Lease, and repeats a slow call at the next control plane.
+    pub team_requests: usize,
     /// So many further requests get the status 429.
     pub throttled: u32,
     /// The most items of a page, if it is to be more than a few.

@@ -12,6 +12,9 @@ use crate::host::fake::{FakeHost, State};
 use crate::host::{ApiAnswer, ApiMethod, ApiRequest, ApiServer, Result};
 use crate::kubeadm::pki::first_certificate;
 
+const TEAM_OBJECTS: [&str; 3] =
+    ["/leases/quorate", "/configmaps/quorate-runs", "/secrets/quorate-applied"];
+
 pub(in crate::host::fake) async fn serve(
     host: FakeHost,
     at: ApiServer,
@@ -51,6 +54,7 @@ pub(super) fn get(state: &State, path: &str) -> ApiAnswer {
     let (path, query) = path.split_once('?').unwrap_or((path, ""));
     let mut shared = state.cluster.shared();
     shared.requests += 1;
+    shared.team_requests += usize::from(TEAM_OBJECTS.iter().any(|object| path.ends_with(object)));
     if shared.throttled > 0 {
         shared.throttled -= 1;
         return status(429, "too many requests");
