@@ -60,10 +60,9 @@ async fn describe(operator: &OperatorCredentials, address: SocketAddr) -> Result
     fleet.describe(&cp_1(), None).await.map(drop)
 }
 
-/// Returns an address without a listener.
-async fn nowhere() -> SocketAddr {
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    listener.local_addr().unwrap()
+/// Returns an address at which no server can listen. Another test could take a port that was free.
+fn nowhere() -> SocketAddr {
+    ([127, 0, 0, 1], 0).into()
 }
 
 #[tokio::test]
@@ -124,7 +123,7 @@ async fn killed_rotation_is_completed() {
 #[tokio::test]
 async fn rotation_waits_for_all_nodes() {
     let cluster = Cluster::enrolled(1).await;
-    let (address, nowhere) = (cluster.start().await, nowhere().await);
+    let (address, nowhere) = (cluster.start().await, nowhere());
     for retire in [false, true] {
         let run = Run { retire, ..Run::at(nowhere) };
         let waits = run.go(&cluster).await;
@@ -158,7 +157,7 @@ async fn rotation_waits_for_all_nodes() {
 #[tokio::test]
 async fn skipped_node_is_rejected() {
     let cluster = Cluster::enrolled(1).await;
-    let (address, nowhere) = (cluster.start().await, nowhere().await);
+    let (address, nowhere) = (cluster.start().await, nowhere());
     let without = BTreeSet::from([cp_1()]);
     let run = Run { without, ..Run::retiring(nowhere) };
     // With `--retire` alone no rotation starts.
@@ -210,7 +209,7 @@ async fn enrolment_without_new_bundle_is_refused() {
     let cluster = Cluster::enrolled(1).await;
     let (address, now) = (cluster.start().await, SystemTime::now());
     let bundle = cluster.folder.path().join("state/trust.json");
-    let waits = Run::at(nowhere().await).go(&cluster).await;
+    let waits = Run::at(nowhere()).go(&cluster).await;
     assert!(matches!(waits, Rotated::Waiting(Phase::Announced, _)), "{waits:?}");
     let announced = std::fs::read(&bundle).unwrap();
     assert_eq!(Run::at(address).go(&cluster).await, Rotated::ReadyToRetire);

@@ -195,9 +195,8 @@ async fn unexpected_peer_is_named() {
 #[tokio::test]
 async fn closed_port_and_refused_call_differ() {
     let (roots, now) = (site(), SystemTime::now());
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
-    let address = listener.local_addr().unwrap();
-    drop(listener);
+    // No server can have this port.
+    let address = (Ipv4Addr::LOCALHOST, 0).into();
     let status = call(&roots, &operator(&roots, now), address).await.unwrap_err();
     assert!(matches!(explain(&status), Contact::Unreachable { .. }), "{status:?}");
     assert_eq!(explain(&Status::permission_denied("no")), Contact::Answered);

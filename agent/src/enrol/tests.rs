@@ -218,10 +218,8 @@ async fn late_approval_continues_with_same_key() {
 #[tokio::test]
 async fn coordinators_are_tried_in_order() {
     let (site, other, disk) = (Site::start(0).await, Site::start(0).await, FakeHost::bare());
-    // The port was just released, so connections to it are refused.
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
-    let unreachable = listener.local_addr().unwrap().to_string();
-    drop(listener);
+    // No server can have this port.
+    let unreachable = "127.0.0.1:0".to_owned();
     let (ours, foreign) = (site.address.to_string(), other.address.to_string());
     let tries = [foreign.clone(), unreachable.clone()];
     let error = enrol_at(&disk, &tries, &site.token, &|_| {}).await.unwrap_err();

@@ -229,10 +229,9 @@ fn roots() -> Roots {
     Roots::create(SiteId::random(), SystemTime::now()).unwrap()
 }
 
-/// Returns an address without a listener: a port that was free a moment ago.
-async fn closed_port() -> SocketAddr {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
-    listener.local_addr().unwrap()
+/// Returns an address at which no server can listen. Another test could take a port that was free.
+fn closed_port() -> SocketAddr {
+    (Ipv4Addr::LOCALHOST, 0).into()
 }
 
 fn order(goal: Goal) -> OperationRequest {
@@ -243,7 +242,7 @@ fn order(goal: Goal) -> OperationRequest {
 #[tokio::test]
 async fn calls_return_answers() {
     let roots = roots();
-    let fleet = fleet(&roots, [serve(&roots, "cp-1").await, closed_port().await]);
+    let fleet = fleet(&roots, [serve(&roots, "cp-1").await, closed_port()]);
     let cp_1 = node_name("cp-1");
     let findings = fleet.check(&cp_1, &[Goal::Host(HostGoal::SwapOff)]).await.unwrap();
     assert_eq!(findings, [Finding::Drifted(vec![Drift::new("swap-off", "no", "yes")])]);
@@ -267,7 +266,7 @@ async fn calls_return_answers() {
 #[tokio::test]
 async fn incomplete_answers_are_errors() {
     let roots = roots();
-    let fleet = fleet(&roots, [serve(&roots, "cp-1").await, closed_port().await]);
+    let fleet = fleet(&roots, [serve(&roots, "cp-1").await, closed_port()]);
     let cp_1 = node_name("cp-1");
     let three = [
         Goal::Host(HostGoal::SwapOff),
@@ -290,7 +289,7 @@ async fn incomplete_answers_are_errors() {
 #[tokio::test]
 async fn invalid_facts_are_refused() {
     let roots = roots();
-    let fleet = fleet(&roots, [serve(&roots, "cp-1").await, closed_port().await]);
+    let fleet = fleet(&roots, [serve(&roots, "cp-1").await, closed_port()]);
     let cp_1 = node_name("cp-1");
     let term = |run: &str| Term { number: 1, run: RunId(run.to_owned()) };
     assert_eq!(fleet.describe(&cp_1, Some(&term("cp-1"))).await, Ok(facts("cp-1")));
@@ -307,11 +306,11 @@ async fn unreachable_differs_from_wrong_peer() {
     let roots = roots();
     let other_site = Roots::create(SiteId::random(), SystemTime::now()).unwrap();
     let worker = node_name("worker-1");
-    let unreachable = fleet(&roots, [closed_port().await, closed_port().await]);
+    let unreachable = fleet(&roots, [closed_port(), closed_port()]);
     let error = unreachable.describe(&worker, None).await.unwrap_err();
     assert!(matches!(error, FleetError::Unreachable { .. }), "{error:?}");
     for address in [serve(&roots, "cp-1").await, serve(&other_site, "worker-1").await] {
-        let mistaken = fleet(&roots, [closed_port().await, address]);
+        let mistaken = fleet(&roots, [closed_port(), address]);
         let error = mistaken.describe(&worker, None).await.unwrap_err();
         assert!(matches!(error, FleetError::WrongPeer { .. }), "{error:?}");
     }

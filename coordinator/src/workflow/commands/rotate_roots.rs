@@ -122,7 +122,7 @@ async fn rotate(
 
 #[cfg(test)]
 mod tests {
-    use std::net::{Ipv4Addr, TcpListener};
+    use std::net::Ipv4Addr;
     use std::path::Path;
 
     use super::*;
@@ -146,9 +146,9 @@ mod tests {
         let state = folder.path().join("state");
         Site::create(&state, SystemTime::now()).unwrap();
         let mut loaded = spec::parse(SPEC, "cluster.yaml", Path::new("")).unwrap();
-        let nowhere = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap();
         let node = &mut loaded.spec.nodes[0];
-        (node.address, node.agent_port) = (nowhere.ip(), nowhere.port());
+        // No server can have this port.
+        (node.address, node.agent_port) = (Ipv4Addr::LOCALHOST.into(), 0);
         let cp_1 = node.name.clone();
         let (all, without) = (BTreeSet::new(), BTreeSet::from([cp_1.clone()]));
         let run = async |without| {
