@@ -3,7 +3,7 @@
 
 use std::fs::{self, Permissions};
 use std::io::{BufRead, BufReader, Read};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ use quorate_agent::socket::{self, Execute};
 use quorate_tests::lab::{edit, text};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::net::UnixListener;
+use tokio::net::{TcpSocket, UnixListener};
 use tokio::runtime::Runtime;
 
 const NOBODY: u32 = 65_534;
@@ -175,7 +175,12 @@ fn free_address() -> SocketAddr {
     static NEXT: AtomicU8 = AtomicU8::new(2);
     let [_, _, high, low] = std::process::id().to_be_bytes();
     let address = Ipv4Addr::new(127, high, low, NEXT.fetch_add(1, Ordering::Relaxed));
-    TcpListener::bind((address, 0)).unwrap().local_addr().unwrap()
+    // A child of another thread may keep this socket for a while. It does not listen, so a server
+    // can still bind the port.
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.set_reuseaddr(true).unwrap();
+    socket.bind((address, 0).into()).unwrap();
+    socket.local_addr().unwrap()
 }
 
 /// Reads the output of a program up to a text, and discards the rest.
