@@ -45,7 +45,10 @@ impl Machine {
             ("rpm", format!("exec /usr/bin/rpm {of_dpkg} --dbpath=/rpm \"$@\"")),
             ("rpmdb", format!("exec /usr/bin/rpmdb {of_dpkg} --dbpath=/rpm \"$@\"")),
         ] {
-            machine.write(&format!("../bin/{program}"), &format!("#!/bin/sh\n{script}\n"));
+            // A file that this process wrote could still be open in a child of another thread. It
+            // would not start, and the shell would run the machine's own program instead.
+            machine.write("../script", &format!("#!/bin/sh\n{script}\n"));
+            machine.sh(&format!("install -D ../script ../bin/{program}"));
         }
         machine.write("var/lib/dpkg/status", "");
         machine.sh("mkdir var/lib/dpkg/info var/lib/dpkg/updates");
