@@ -113,16 +113,24 @@ async fn deadline_kills_process_group() {
     let fifo = place.root.path().join("fifo");
     let made = place.host.run(&Command::new("mkfifo", &[fifo.to_str().unwrap()])).await.unwrap();
     assert_eq!(made.status, 0);
-    let reader = std::thread::spawn(move || fs::read_to_string(fifo).unwrap());
     // The pipe ends when the grandchild, its only writer, is killed.
     place.program("hang", "echo begun; (sleep 20; echo survived) > $ROOT/fifo & wait");
-    let command = Command::new("hang", &[]).within(Duration::from_secs(1));
-    let error = place.host.run(&command).await.unwrap_err();
+    let command = Command::new("hang", &[]).within(Duration::from_hours(1));
+    let expire = async {
+        // The deadline passes when the grandchild runs, however long a busy machine takes for that.
+        let pipe = tokio::task::spawn_blocking(|| fs::File::open(fifo)).await.unwrap();
+        // The runtime polls for the output of the command before this task continues.
+        tokio::task::yield_now().await;
+        time::pause();
+        pipe.unwrap()
+    };
+    let (ended, pipe) = tokio::join!(place.host.run(&command), expire);
+    let error = ended.unwrap_err();
     assert!(
         matches!(&error, HostError::CommandTimeout { output, .. } if output == &["begun"]),
         "{error:?}"
     );
-    assert_eq!(reader.join().unwrap(), "");
+    assert_eq!(io::read_to_string(pipe).unwrap(), "");
 }
 
 #[tokio::test]
