@@ -205,6 +205,26 @@ async fn segment(mut stream: TcpStream, most: u32) -> Option<Result<u32, u32>> {
     Some(Ok(SockRef::from(&stream).tcp_mss().ok()?.min(bytes)))
 }
 
+/// Runs the calling test in a process of its own, unless this is that process. Returns whether the
+/// test has passed there.
+///
+/// A test needs this to see a port close. If another test starts a program, the child keeps all
+/// sockets of the process open between fork and exec.
+#[cfg(test)]
+pub(crate) fn has_passed_in_own_process() -> bool {
+    const MARKER: &str = "QUORATE_TEST_IN_OWN_PROCESS";
+    if std::env::var_os(MARKER).is_some() {
+        return false;
+    }
+    let test = std::thread::current();
+    let mut command = std::process::Command::new(std::env::current_exe().unwrap());
+    command.args(["--exact", test.name().unwrap()]).env(MARKER, "1");
+    let output = command.output().unwrap();
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && printed.contains(" 1 passed"), "{printed}");
+    true
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -233,6 +253,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn ports_close_without_the_coordinator() {
+        if has_passed_in_own_process() {
+            return;
+        }
         let at = TcpListener::bind("127.0.53.1:0").await.unwrap().local_addr().unwrap();
         let listeners = Listeners::open(1, [Port { protocol: Protocol::Tcp, at }].into()).await;
         TcpListener::bind(at).await.unwrap_err();

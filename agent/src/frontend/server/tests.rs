@@ -17,6 +17,7 @@ use tonic::transport::{Channel, Endpoint, Server};
 
 use self::node::node_client::NodeClient;
 use super::*;
+use crate::clients::survey::has_passed_in_own_process;
 use crate::executor::dispatch::Dispatcher;
 use crate::executor::operators::fake;
 use crate::goal;
@@ -245,6 +246,9 @@ fn free_ports(address: &str) -> [Port; 2] {
 
 #[tokio::test]
 async fn survey_reports_what_has_arrived() {
+    if has_passed_in_own_process() {
+        return;
+    }
     let client = &mut Agent::new().await.client().await;
     let [tcp, udp] = free_ports("127.0.53.2");
     let other = std::net::TcpListener::bind("127.0.53.3:0").unwrap();
@@ -264,6 +268,9 @@ async fn survey_reports_what_has_arrived() {
 
 #[tokio::test]
 async fn operation_takes_the_ports_from_a_survey() {
+    if has_passed_in_own_process() {
+        return;
+    }
     let agent = Agent::new().await;
     let (client, ports) = (&mut agent.client().await, free_ports("127.0.53.4"));
     step(client, SurveyStep::Listen { id: 1, ports: ports.into() }).await.unwrap();
