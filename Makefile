@@ -37,11 +37,14 @@ build: ## quorate and quorate-agent, quick to build, in target/debug
 # It takes minutes without optimisation, so `make test` leaves it to CI and to `make sim`.
 YEARS = cluster_lasts_three_unattended_years
 
+# A shell that works with a cluster, such as that of the demo, has these. No test may see them.
+OF_A_CLUSTER = KUBECONFIG $(addprefix QUORATE_,CONTEXT CREDENTIALS LOG OUTPUT SSH_CONFIG STATE)
+
 # Many tests wait for programs or timeouts, so one for each core would leave the cores idle.
 test: export RUST_TEST_THREADS ?= $(shell expr 2 '*' "$$(getconf _NPROCESSORS_ONLN)")
 test: ## unit tests, the simulation, and the programs over mutual TLS; TEST=name for some (Rust and a C compiler)
 	@tests/check-tools
-	$(if $(TEST),tests/unit '$(TEST)',cargo test $(CARGO_FLAGS) $(if $(CI),,-- --skip $(YEARS)))
+	unset $(OF_A_CLUSTER); $(if $(TEST),tests/unit '$(TEST)',cargo test $(CARGO_FLAGS) $(if $(CI),,-- --skip $(YEARS)))
 
 check: fmt lint doc api units rules ansible runner ## formatting, clippy, shellcheck, Biome, Ruff, mypy, rustdoc, the public Rust API, systemd units and alerting rules
 
