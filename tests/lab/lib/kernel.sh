@@ -59,8 +59,8 @@ restore_inotify_limit() {
 # hide_kernel_settings ROOT: gives a node its own files in place of the kubelet's settings. nspawn
 # makes the rest of /proc/sys read-only, except for the settings of the node's network.
 hide_kernel_settings() {
-    local units=$1/etc/systemd/system
-    install -D -m 755 /dev/stdin "$1/usr/local/sbin/lab-kernel-settings" <<SCRIPT
+    local units=$1/usr/local/lib/systemd/system
+    write_file 755 "$1/usr/local/sbin/lab-kernel-settings" <<SCRIPT
 #!/bin/sh -e
 for name in ${KUBELET_SETTINGS[*]}; do
     echo 0 | install -D -m 644 /dev/stdin "/run/lab-kernel-settings/\$name"
@@ -69,7 +69,7 @@ done
 # Only the top directory, which is a tmpfs. Cilium creates a mount point in it.
 [ "\$(stat --file-system --format=%T /sys)" != tmpfs ] || mount -o remount,bind,rw /sys
 SCRIPT
-    install -D -m 644 /dev/stdin "$units/lab-kernel-settings.service" <<'UNIT'
+    write_file 644 "$units/lab-kernel-settings.service" <<'UNIT'
 [Unit]
 Description=Hide the kernel settings of the lab's host
 DefaultDependencies=no
@@ -83,5 +83,5 @@ UNIT
     mkdir -p "$units/sysinit.target.wants"
     ln -sf ../lab-kernel-settings.service "$units/sysinit.target.wants"
     # systemd mounts a new /proc for the executor, in which everything would be writable.
-    install -D -m 644 /dev/stdin "$units/quorate-executor.service.d/lab-kernel-settings.conf" <<<$'[Service]\nBindPaths=/proc/sys'
+    write_file 644 "$units/quorate-executor.service.d/lab-kernel-settings.conf" <<<$'[Service]\nBindPaths=/proc/sys'
 }

@@ -13,11 +13,18 @@ in_switch() {
 }
 
 network_up() {
+    local folder
     if ! switch_pid >/dev/null || ! ip link show "$UPLINK" >/dev/null 2>&1; then
+        # A running node cannot get a cable to a new switch.
+        for folder in "$QUORATE_LAB"/nodes/*/; do
+            if [[ -d $folder ]]; then node_kill "$(basename "$folder")"; fi
+        done
         network_down
         switch_up
-        uplink_up
+        # With a fixed MAC address, udev does not replace it while nodes have it in their ARP caches.
+        ip link add "$UPLINK" address 02:77:00:00:00:01 type veth peer name uplink netns "$(switch_pid)"
     fi
+    configure_uplink
     [[ $(ip route get "$SWITCH") == *" dev $UPLINK "* ]] ||
         fail "this machine routes the lab's addresses elsewhere: $(ip route get "$SWITCH" | head -n 1)
 hint: disconnect the VPN that has added this route, and run the same command again"
@@ -59,16 +66,14 @@ table bridge servers {
 RULES
 }
 
-uplink_up() {
-    # With a fixed MAC address, udev does not replace it while nodes have it in their ARP caches.
-    ip link add "$UPLINK" address 02:77:00:00:00:01 type veth peer name uplink netns "$(switch_pid)"
+configure_uplink() {
     in_switch ip link set uplink master "$BRIDGE" up
     # Nodes have no route out, also if this machine forwards packets for Docker or libvirt.
     sysctl --quiet "net.ipv4.conf.$UPLINK.forwarding=0"
-    ip address add "$GATEWAY/24" dev "$UPLINK"
+    ip address replace "$GATEWAY/24" dev "$UPLINK"
     if has_ipv6; then
         sysctl --quiet "net.ipv6.conf.$UPLINK.disable_ipv6=0"
-        ip address add "fd77::${GATEWAY##*.}/64" dev "$UPLINK" nodad
+        ip address replace "fd77::${GATEWAY##*.}/64" dev "$UPLINK" nodad
     fi
     ip link set "$UPLINK" up
 }

@@ -21,8 +21,10 @@ node_prepare() {
     local name=$1 folder lower
     folder=$(node_folder "$name")
     lower=$(cached "$(node_system "$name")")/root
-    if [[ ! -d $folder/upper ]]; then
-        mkdir -p "$folder"/{upper,work,root,containerd,etcd,kubelet}
+    if [[ ! -d $folder/root ]]; then
+        # An interrupted boot may have left a part of it.
+        rm -rf --one-file-system "$folder/upper"
+        mkdir -p "$folder"/{upper,work,containerd,etcd,kubelet}
         chmod 755 "$folder/upper"
         mkdir -p "$folder/upper/etc"
         tr -d - </proc/sys/kernel/random/uuid >"$folder/upper/etc/machine-id"
@@ -31,6 +33,10 @@ node_prepare() {
         node_sources "$name" "$folder/upper"
         ssh_prepare "$name" "$folder/upper"
         hide_kernel_settings "$folder/upper"
+        # The host's AppArmor applies by path, also in nodes. Ubuntu's profile for /usr/bin/curl would
+        # stop the agent's downloads. The agent searches /usr/sbin first.
+        if grep -qs '^curl ' /sys/kernel/security/apparmor/profiles; then install -D -t "$folder/upper/usr/sbin" "$lower/usr/bin/curl"; fi
+        mkdir "$folder/root"
     fi
     mountpoint -q "$folder/root" || mount -t overlay "quorate-lab-$name" \
         -o "lowerdir=$lower,upperdir=$folder/upper,workdir=$folder/work" "$folder/root"
@@ -68,7 +74,7 @@ node_agent() {
 node_launch() {
     local name=$1 folder
     folder=$(node_folder "$name")
-    clear_cgroups "$name"
+    node_clear "$name"
     (
         enter_cgroups "$name" "$BASHPID"
         # Allows keyrings, BPF programs and mounts, because nodes run containers themselves.
@@ -143,7 +149,17 @@ node_kill() {
         sleep 0.1
     done
     end_process "$folder/nspawn.pid" || fail "node $name: its systemd-nspawn does not die; see $folder/nspawn.pid"
-    clear_cgroups "$name"
+    node_clear "$name"
+}
+
+# Ends the remaining processes of a node. If nspawn is among them, its newer versions leave a mount,
+# because of which they refuse to boot the node again.
+node_clear() {
+    local mount
+    clear_cgroups "$1"
+    for mount in /run/systemd/nspawn/{unix-export/"$1","$1"/unix-export}; do
+        if mountpoint -q "$mount"; then umount "$mount" && rmdir "$mount"; fi
+    done
 }
 
 # Kills a node, and unmounts its root.

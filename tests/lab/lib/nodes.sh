@@ -28,3 +28,10 @@ node_system() {
     *) echo "debian-$DEBIAN" ;;
     esac
 }
+
+# Prints the settings of `make demo` that its nodes keep until they are removed.
+demo_settings() {
+    local source=local
+    if [[ -n $PUBLISHED ]]; then source=published; fi
+    echo "DEMO_SOURCE=$source KUBERNETES=$KUBERNETES${SMALL:+ SMALL=1}"
+}

@@ -14,6 +14,7 @@ obstacles_of_lab() {
     obstacles_of_platform | grep . && return
     obstacles_of_builds
     obstacle_of_subnet
+    obstacles_of_directories
     if ((EUID != 0)); then
         obstacle 'only root can start its containers' 'run this command as root; "make demo" calls sudo by itself'
     elif ! unshare --mount --net --pid --fork true 2>/dev/null; then
@@ -46,10 +47,26 @@ obstacle_of_subnet() {
     local subnet=${GATEWAY%.*}.0/24 route device
     command -v ip >/dev/null || return 0
     route=$({ ip -4 route show table all root "$subnet"; ip -4 route show match "$subnet" proto kernel; } |
-        grep -vw -m 1 "dev $UPLINK") || return 0
+        sed -n "/ dev $UPLINK /!p" | sed -n 1p)
+    [[ -n $route ]] || return 0
     device=$(sed -n 's/.* dev \([^ ]*\).*/\1/p' <<<"$route")
     obstacle "the lab's subnet $subnet is in use: $route" \
         "disconnect that network or VPN for the time of the lab${device:+, for example with: sudo ip link set $device down}"
+}
+
+obstacles_of_directories() {
+    local variable directory
+    for variable in QUORATE_CACHE QUORATE_LAB; do
+        is_of_lab "${!variable}" || obstacle "${!variable} has files that are not the lab's, and the lab deletes files in $variable" \
+            "export $variable=DIRECTORY, with a new directory"
+    done
+    directory=$(other_lab)
+    [[ -z $directory ]] || obstacle "another lab is running in $directory" "make demo-down QUORATE_LAB=$directory"
+    [[ -n $PUBLISHED ]] || return 0
+    directory=$(existing_directory "$QUORATE_CACHE")
+    while [[ $directory == /?* && $(stat --dereference --format=%A "$directory") == *[xt] ]]; do directory=$(dirname "$directory"); done
+    [[ $directory != /?* ]] || obstacle "the user nobody, who downloads into $QUORATE_CACHE, cannot enter $directory" \
+        'export QUORATE_CACHE=DIRECTORY, with a new directory outside of your home'
 }
 
 obstacles_of_kernel() {

@@ -33,10 +33,3 @@ end_process() {
     ! remembered_process "$1" >/dev/null || return 1
     rm -f "$1"
 }
-
-# Only one command of the lab can make changes at a time.
-lock() {
-    mkdir -p "$1"
-    exec 9>"$1/lock"
-    flock -w 600 9 || fail "another lab command has held $1/lock for ten minutes; end that one and try again"
-}

@@ -115,7 +115,9 @@ make_own() { artefact "$1" own_program "$1" "$(cat "$LAB/$1"/* | sha256sum)"; }
 # then executed.
 prepare_all() {
     local version step steps=(make_keys "make_debian $DEBIAN")
-    if [[ -z $PUBLISHED ]]; then
+    if [[ -n $PUBLISHED ]]; then
+        steps+=(make_closure)
+    else
         for version in "${VERSIONS[@]}"; do steps+=("make_kubernetes $version"); done
         [[ -z $CONTAINERD_2 ]] || steps+=("make_containerd $UBUNTU_CONTAINERD" "make_containerd $NEWEST_CONTAINERD")
         [[ -n $FOR_DEMO ]] || steps+=('make_own watcher')

@@ -25,6 +25,24 @@ published_sources() {
 SED
 }
 
+# closure_download OUT SUITE PACKAGE...: downloads Debian's packages with all their dependencies. A
+# bundle needs these, and the nodes' own repository omits those that a node has already.
+closure_download() {
+    local out=$1 suite=$2 tree
+    shift 2
+    tree=$(mktemp -d)
+    mkdir "$out"
+    # This variant installs nothing, so apt takes every dependency for missing.
+    debian_tree --variant=extract --include=base-files --extract-hook="APT_CONFIG=\"\$MMDEBSTRAP_APT_CONFIG\" apt-get install --yes \
+        --no-install-recommends --download-only -o Dir::Cache::Archives=$out/ $*" "$suite" "$tree"
+    rm -rf "$tree"
+}
+
+make_closure() {
+    artefact "closure-$DEBIAN" closure_download "$DEBIAN" "${NODE_PACKAGES[@]}" curl iproute2 mount tar util-linux
+    artefact "bundle-source-$DEBIAN" apt_repository "$(cached distribution-key)" "$(cached "closure-$DEBIAN")"/*.deb
+}
+
 # bundle_download OUT SPECIFICATION DEBIAN-REPOSITORY QUORATE-VERSION: creates the bundle, and unpacks
 # it. The nodes' other packages come from the lab's copy of Debian, whichever system this machine has.
 bundle_download() {
@@ -32,15 +50,17 @@ bundle_download() {
     rm -rf "$work"
     install -d -o nobody "$work"
     # shellcheck disable=SC2064  # the recipe has a subshell of its own
-    trap "rm -rf '$work'" EXIT
+    trap "rm -rf ${work@Q}" EXIT
     install "$QUORATE_BIN/quorate" "$work"
     echo "$2" >"$work/cluster.yaml"
     echo "deb [signed-by=$work/debian.asc] file:$3 /" >"$work/debian.list"
     install -m 644 "$3/Release.key" "$work/debian.asc"
+    # This machine's settings of apt, such as its default release and its pins, are for another system.
+    printf 'Dir::Etc::%s "/dev/null";\n' Main Parts Preferences PreferencesParts >"$work/apt.conf"
     echo >&8
     # quorate runs the downloaded kubeadm, and as root skopeo would leave a cache in /var/lib.
-    setpriv --reuid=nobody --regid=nogroup --clear-groups \
-        env --chdir="$work" HOME="$work" TMPDIR="$work" XDG_RUNTIME_DIR="$work" \
+    setpriv --reuid=nobody --regid=nogroup --clear-groups env --chdir="$work" APT_CONFIG="$work/apt.conf" \
+        {HOME,TMPDIR,XDG_{RUNTIME_DIR,{CACHE,CONFIG,DATA}_HOME}}="$work" \
         ./quorate bundle create --file cluster.yaml --deb-sources debian.list --output plain |
         sed --unbuffered --quiet --regexp-extended 's/^(fetching|pulling) /  &/p' >&8
     mkdir "$out"
@@ -54,6 +74,6 @@ lab_download() {
     lock "$QUORATE_CACHE"
     # The recipe reports each download there.
     exec 8>&2
-    artefact "bundle-$KUBERNETES" bundle_download "$(SMALL='' lab_sample)" "$(cached "apt-$DEBIAN")" \
+    artefact "bundle-$KUBERNETES" bundle_download "$(SMALL='' lab_sample)" "$(cached "bundle-source-$DEBIAN")" \
         "$("$QUORATE_BIN/quorate" --version)"
 }

@@ -64,7 +64,7 @@ lab_forget() { rm -rf --one-file-system "$SAVED"; }
 # copy_surroundings FROM TO: the key that the nodes accept, and what the demo has written for shells.
 copy_surroundings() {
     local name
-    for name in ssh dnf-5 bin env; do
+    for name in ssh dnf-5 bin env "$MARKER"; do
         if [[ -e $1/$name ]]; then cp --archive "$1/$name" "$2"; fi
     done
 }
