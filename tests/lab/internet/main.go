@@ -11,6 +11,7 @@ import (
 	"log"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 )
@@ -61,7 +62,8 @@ func tlsConfig(certificate tls.Certificate) *tls.Config {
 	bulk.MaxVersion = tls.VersionTLS12
 	bulk.CipherSuites = []uint16{tls.TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256}
 	config.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-		if strings.HasSuffix(hello.ServerName, ".test") {
+		// skopeo does not offer that cipher.
+		if strings.HasSuffix(hello.ServerName, ".test") && slices.Contains(hello.CipherSuites, bulk.CipherSuites[0]) {
 			return bulk, nil
 		}
 		return nil, nil

@@ -48,7 +48,7 @@ artefact_build() {
     set -e
     if ((status != 0)); then
         tail -n 15 "$log" >&2
-        fail "building $name failed (all of its output: $log); mend the cause and run 'lab prepare' again"
+        fail "building $name failed (all of its output: $log); correct the cause, and run the same command again"
     fi
     mv -T "$stored.new" "$stored"
 }

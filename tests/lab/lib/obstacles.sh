@@ -62,11 +62,6 @@ obstacles_of_directories() {
     done
     directory=$(other_lab)
     [[ -z $directory ]] || obstacle "another lab is running in $directory" "make demo-down QUORATE_LAB=$directory"
-    [[ -n $PUBLISHED ]] || return 0
-    directory=$(existing_directory "$QUORATE_CACHE")
-    while [[ $directory == /?* && $(stat --dereference --format=%A "$directory") == *[xt] ]]; do directory=$(dirname "$directory"); done
-    [[ $directory != /?* ]] || obstacle "the user nobody, who downloads into $QUORATE_CACHE, cannot enter $directory" \
-        'export QUORATE_CACHE=DIRECTORY, with a new directory outside of your home'
 }
 
 obstacles_of_kernel() {

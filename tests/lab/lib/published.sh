@@ -46,14 +46,16 @@ make_closure() {
 # bundle_download OUT SPECIFICATION DEBIAN-REPOSITORY QUORATE-VERSION: creates the bundle, and unpacks
 # it. The nodes' other packages come from the lab's copy of Debian, whichever system this machine has.
 bundle_download() {
-    local out=$1 work=$1.work
-    rm -rf "$work"
-    install -d -o nobody "$work"
+    local out=$1 work
+    # The user nobody may have no access to the cache, and gpg's socket needs a short path.
+    work=$(mktemp -d /var/tmp/quorate-XXXXXX)
+    chown nobody "$work"
     # shellcheck disable=SC2064  # the recipe has a subshell of its own
     trap "rm -rf ${work@Q}" EXIT
     install "$QUORATE_BIN/quorate" "$work"
     echo "$2" >"$work/cluster.yaml"
-    echo "deb [signed-by=$work/debian.asc] file:$3 /" >"$work/debian.list"
+    cp --recursive "$3" "$work/debian"
+    echo "deb [signed-by=$work/debian.asc] file:$work/debian /" >"$work/debian.list"
     install -m 644 "$3/Release.key" "$work/debian.asc"
     # This machine's settings of apt, such as its default release and its pins, are for another system.
     printf 'Dir::Etc::%s "/dev/null";\n' Main Parts Preferences PreferencesParts >"$work/apt.conf"
