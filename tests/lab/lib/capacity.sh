@@ -1,8 +1,8 @@
 # shellcheck shell=bash
 # Whether this machine has the memory and the disk space for the demo.
 
-# In MiB. The builds have ended when the nodes start, so only the larger need of memory counts.
-MEMORY_OF_BUILDS=3072
+# In MiB, as measured on two cores.
+MEMORY_OF_BUILDS=4608
 DISK_OF_COMPILATION=3072
 DISK_OF_CACHE=6144
 
@@ -17,7 +17,7 @@ in_gib() { awk -v mib="$1" 'BEGIN { printf "%.1f GiB", mib / 1024 }'; }
 obstacles_of_capacity() {
     local has_builds=''
     if [[ -z ${QUORATE_BIN:-} && ! -e $1/target/debug/quorate ]]; then has_builds=1; fi
-    obstacle_of_memory "$(need_of_nodes 128 832 384)" "$has_builds"
+    obstacles_of_memory "$(need_of_nodes 128 832 384)" "$has_builds"
     {
         if [[ -n $has_builds ]]; then echo "$DISK_OF_COMPILATION $1/target"; fi
         if [[ ! -e $QUORATE_CACHE/images && ! -e $QUORATE_CACHE/bundle-$KUBERNETES ]]; then echo "$DISK_OF_CACHE $QUORATE_CACHE"; fi
@@ -25,14 +25,17 @@ obstacles_of_capacity() {
     } | obstacles_of_disks
 }
 
-# obstacle_of_memory MIB-OF-NODES HAS-BUILDS
-obstacle_of_memory() {
-    local needed=$1 available remedy='end other programs, or give the machine more memory'
-    if [[ -n $2 ]] && ((needed < MEMORY_OF_BUILDS)); then needed=$MEMORY_OF_BUILDS; fi
+# obstacles_of_memory MIB-OF-NODES HAS-BUILDS: the builds have ended when the nodes start. Unlike etcd,
+# a compiler tolerates swapping.
+obstacles_of_memory() {
+    local available swap remedy='end other programs, or give the machine more memory'
     available=$(awk '$1 == "MemAvailable:" { print int($2 / 1024) }' /proc/meminfo)
+    swap=$(awk '$1 == "SwapFree:" { print int($2 / 1024) }' /proc/meminfo)
+    if [[ -n $2 ]] && ((available + swap < MEMORY_OF_BUILDS)); then
+        obstacle "the builds need $(in_gib "$MEMORY_OF_BUILDS") of memory or swap, and $(in_gib $((available + swap))) is available" "$remedy"
+    fi
     [[ -n $SMALL ]] || remedy="make demo SMALL=1, which starts three nodes; or $remedy"
-    ((available >= needed)) ||
-        obstacle "the demo needs $(in_gib "$needed") of memory, and $(in_gib "$available") is available" "$remedy"
+    ((available >= $1)) || obstacle "the nodes need $(in_gib "$1") of memory, and $(in_gib "$available") is available" "$remedy"
 }
 
 # Reads lines of MiB and a directory, and adds up those that share a file system.
