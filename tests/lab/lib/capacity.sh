@@ -41,6 +41,8 @@ obstacles_of_memory() {
 # Reads lines of MiB and a directory, and adds up those that share a file system.
 obstacles_of_disks() {
     local size directory mount available
+    local remedy='free some space, or move the repository and export QUORATE_CACHE=DIRECTORY/cache QUORATE_LAB=DIRECTORY/lab on another disk'
+    [[ -n $SMALL ]] || remedy="make demo SMALL=1, whose three nodes need less; or $remedy"
     local -A needed=() directories=()
     while read -r size directory; do
         mount=$(df --output=target "$(existing_directory "$directory")" | tail -n 1)
@@ -50,7 +52,6 @@ obstacles_of_disks() {
     for mount in "${!needed[@]}"; do
         available=$(df --block-size=1M --output=avail "$mount" | tail -n 1)
         ((available >= needed[$mount])) ||
-            obstacle "the demo needs $(in_gib "${needed[$mount]}") for ${directories[$mount]}, and $mount has $(in_gib "$available") free" \
-                'free some space, or use another disk: export QUORATE_CACHE=DIRECTORY/cache QUORATE_LAB=DIRECTORY/lab'
+            obstacle "the demo needs $(in_gib "${needed[$mount]}") for ${directories[$mount]}, and $mount has $(in_gib "$available") free" "$remedy"
     done
 }

@@ -42,16 +42,20 @@ obstacles_of_builds() {
     if [[ -n $found ]] && ! is_prepared; then echo "$found"; fi
 }
 
-# A wider route, such as a VPN's 10.0.0.0/8, is no obstacle: only the lab's addresses leave it.
+# A wider route is an obstacle only if it belongs to a connected network. With that of a VPN, such as
+# 10.0.0.0/8, only the lab's own addresses leave the VPN.
 obstacle_of_subnet() {
-    local subnet=${GATEWAY%.*}.0/24 route device
+    local subnet=${GATEWAY%.*}.0/24 route device remedy='use a virtual machine, which has another network'
     command -v ip >/dev/null || return 0
     route=$({ ip -4 route show table all root "$subnet"; ip -4 route show match "$subnet" proto kernel; } |
         sed -n "/ dev $UPLINK /!p" | sed -n 1p)
     [[ -n $route ]] || return 0
     device=$(sed -n 's/.* dev \([^ ]*\).*/\1/p' <<<"$route")
-    obstacle "the lab's subnet $subnet is in use: $route" \
-        "disconnect that network or VPN for the time of the lab${device:+, for example with: sudo ip link set $device down}"
+    # The user may be logged in through the device of the default route.
+    if [[ -n $device && -z $(ip -4 route show default dev "$device") ]]; then
+        remedy="disconnect that VPN or network; if nothing uses it: sudo ip address flush dev $device"
+    fi
+    obstacle "the lab's subnet $subnet is in use: $route" "$remedy"
 }
 
 obstacles_of_directories() {
@@ -67,9 +71,9 @@ obstacles_of_directories() {
 obstacles_of_kernel() {
     local release name remedy
     release=$(uname -r)
-    remedy="reboot if the kernel has been upgraded; otherwise run: sudo apt install $(modules_package)"
+    remedy=$(remedy_for_modules)
     is_at_least "$release" 5.13 ||
-        obstacle "the kernel $release is too old: kube-proxy needs 5.13 for nftables" 'sudo apt full-upgrade && sudo reboot'
+        obstacle "the kernel $release is too old: kube-proxy needs 5.13 for nftables" 'upgrade to Debian 12 or Ubuntu 22.04, or to a later release'
     # The lab installs modprobe and ip if they are missing, and repeats these checks before it boots nodes.
     if command -v modprobe >/dev/null; then
         load_modules
@@ -82,8 +86,11 @@ obstacles_of_kernel() {
     done
 }
 
-modules_package() {
-    if grep -qsi '^ID.*=.*ubuntu' /etc/os-release; then echo "linux-modules-extra-$(uname -r)"; else echo linux-image-amd64; fi
+remedy_for_modules() {
+    local package=linux-image-amd64
+    if [[ $(uname -r) == *microsoft* ]]; then echo 'run "wsl --update" in Windows, or use a virtual machine'; return; fi
+    if grep -qsi '^ID.*=.*ubuntu' /etc/os-release; then package=linux-modules-extra-$(uname -r); fi
+    echo "reboot if the kernel has been upgraded; otherwise: $APT_INSTALL $package && sudo reboot"
 }
 
 # Tries each feature in a new network namespace, so that nothing of it remains.
@@ -107,7 +114,7 @@ existing_directory() {
 }
 
 obstacles_of_file_systems() {
-    local variable directory
+    local variable directory elsewhere='export QUORATE_LAB=DIRECTORY, with a new directory on ext4 or XFS'
     for variable in QUORATE_CACHE QUORATE_LAB; do
         directory=$(existing_directory "${!variable}")
         if [[ ,$(findmnt --noheadings --output OPTIONS --target "$directory" | tail -n 1), == *,@(ro|nodev|noexec|nosuid),* ]]; then
@@ -117,8 +124,9 @@ obstacles_of_file_systems() {
     done
     directory=$(existing_directory "$QUORATE_LAB")
     if has_module overlay && ! can_hold_overlay "$directory"; then
-        obstacle "the file system of $directory cannot hold an overlay, which is the disk of a node" \
-            'export QUORATE_LAB=DIRECTORY, with a new directory on ext4, XFS or Btrfs'
+        obstacle "the file system of $directory cannot hold an overlay, which is the disk of a node" "$elsewhere"
+    elif [[ $(stat --file-system --format=%T "$directory") == btrfs ]]; then
+        obstacle "$directory is on Btrfs, where a kubelet needs the block device, which a node does not have" "$elsewhere"
     fi
 }
 

@@ -1,6 +1,9 @@
 # shellcheck shell=bash
 # Runs the lab as root for a user who has sudo.
 
+# Debian omits the directories of administrators' programs from a user's PATH.
+SYSTEM_PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
+
 # The lab's settings, and those with which its programs reach their package sources. They are passed
 # by name, because the address of a proxy may contain a password.
 PASSED_VARIABLES=QUORATE_CACHE,QUORATE_LAB,QUORATE_BIN,QUORATE_AGENT,KUBERNETES,UPGRADES,CONTAINERD_2

@@ -47,9 +47,6 @@ DEBIAN_13=trixie
 DNF_5=forky
 KUBE_PROGRAMS=(kubeadm kubelet kubectl kube-apiserver kube-controller-manager kube-scheduler kube-proxy)
 
-# Debian omits the directories of administrators' programs from a user's PATH.
-SYSTEM_PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
-
 # The bridge of the switch, and this machine's interface to it.
 BRIDGE=switch0
 BRIDGE_MAC=02:77:00:00:00:02

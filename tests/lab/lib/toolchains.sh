@@ -2,6 +2,8 @@
 # Checks of the compilers. Each prints an obstacle, or nothing.
 
 GO_VERSION=1.26
+# A new machine has no package lists yet.
+APT_INSTALL='sudo apt update && sudo apt install'
 
 # obstacle PROBLEM REMEDY
 obstacle() { printf '  %s\n    hint: %s\n' "$1" "$2"; }
@@ -30,7 +32,7 @@ obstacle_of_rust() {
 obstacle_of_c() {
     # Without the headers of the C library, a compiler exists but builds nothing.
     echo '#include <stdio.h>' | cc -fsyntax-only -x c - 2>/dev/null ||
-        obstacle 'there is no C compiler with the headers of the C library' 'sudo apt install build-essential'
+        obstacle 'there is no C compiler with the headers of the C library' "$APT_INSTALL build-essential"
 }
 
 obstacle_of_go() {
