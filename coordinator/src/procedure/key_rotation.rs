@@ -42,6 +42,11 @@ impl KeyRotation {
         }
     }
 
+    /// Returns whether it has no pause.
+    pub(super) fn is_whole(&self) -> bool {
+        self.until == KeyStage::Complete
+    }
+
     /// Returns whether the previous keys are still trusted.
     pub(crate) fn is_pending(&self, observed: &Observed) -> bool {
         self.generation > generation(observed) || trusts_both(observed)

@@ -1,6 +1,7 @@
 //! Procedures: the steps of a run, one file each. Pure: values in, values out.
 //!
-//! A procedure consists of its file here, a variant of [`Procedure`], and its command in `cli`.
+//! A procedure consists of its file here, a variant of [`Procedure`], a row in `table`, and its
+//! command in `cli`.
 
 mod agent_upgrade;
 mod back_up;
@@ -35,6 +36,7 @@ mod restore_recovery;
 mod restore_source;
 mod restore_start;
 mod steps;
+mod table;
 mod title;
 mod update;
 mod upgrade;
@@ -56,7 +58,7 @@ pub use join::Join;
 pub use key_rotation::KeyRotation;
 pub use maintain::Maintenance;
 pub use password_rotation::PasswordRotation;
-use quorate_proto::goal::{ClusterGoal, Drain, KeyStage, Kind, Reset, Scheduling};
+use quorate_proto::goal::{ClusterGoal, Drain, Kind, Reset, Scheduling};
 use quorate_proto::{Goal, NodeName};
 use quorate_trust::Role;
 pub use rehearse::Rehearse;
@@ -67,6 +69,7 @@ pub(crate) use restore::unfinished_restore;
 pub use restore::{AbortRestore, Restoration};
 pub use restore_recovery::Recovery;
 pub use restore_source::From as RestoreFrom;
+pub(crate) use table::{Advice, Password, Record};
 pub use title::Title;
 pub use update::Update;
 pub use upgrade::{Upgrade, UpgradedNodes};
@@ -76,6 +79,7 @@ use self::bring_up::BringUp;
 use self::destroy::Destruction;
 use self::endpoint_change::EndpointChange;
 use self::steps::prepare;
+use self::table::{Addons, DuringRestore, Etcd, Gates, OnWrongData};
 use crate::plan::wrong_data::WrongData;
 use crate::plan::{
     Blocked, ClusterState, Confinement, DesiredSteps, Observed, StepsBuilder, gates, skew,
@@ -224,84 +228,33 @@ impl Procedure {
 
     /// Returns whether all nodes match the specification after a complete run.
     pub fn applies_specification(&self) -> bool {
-        if let Self::Upgrade(Upgrade { nodes, skipped, .. }) = self.plain() {
-            return *nodes == UpgradedNodes::All && skipped.iter().flatten().next().is_none();
-        }
-        matches!(
-            self.plain(),
-            Self::BringUp
-                | Self::ChangeEndpoint
-                | Self::Recover(Recovery::Specification)
-                | Self::Replace(_)
-                | Self::RotateAuthority(_)
-                | Self::RotateKeys(KeyRotation { until: KeyStage::Complete, .. })
-        )
+        matches!(self.traits().record, Record::Whole(_))
     }
 
-    /// Returns which problems leave its other steps to run. A new endpoint or authority would lock
-    /// a withheld node out, and other procedures have a single subject.
+    /// Returns which problems leave its other steps to run.
     pub(crate) fn confinement(&self) -> Confinement {
-        let plain = self.plain();
-        if matches!(plain, Self::BringUp | Self::Replace(_)) {
-            Confinement::Steps
-        } else if matches!(plain, Self::Upgrade(_) | Self::PrepareUpgrade(_) | Self::Renew(_)) {
-            Confinement::Nodes
-        } else {
-            Confinement::None
-        }
+        self.traits().confinement
     }
 
-    /// Returns whether it could spread wrong data, act on them, or needs all members.
     fn is_stopped_by(&self, wrong: &WrongData) -> bool {
-        // Backups and resets compare the data themselves, on their node.
-        let is_safe = matches!(
-            self,
-            Self::Restore(_)
-                | Self::AbortRestore(_)
-                | Self::BackUp(_)
-                | Self::Reset(_)
-                | Self::UpgradeAgents(_)
-                | Self::Destroy
-        );
-        let is_remedy = matches!(self.plain(), Self::Repair(repair) if repair.ends(wrong));
-        !is_safe && !is_remedy && (!wrong.is_contained || self.applies_specification())
-    }
-
-    /// Gates hold up no repair, and no procedure that interrupts nothing.
-    fn waits_for_gates(&self) -> bool {
-        let repairs = matches!(
-            self.plain(),
-            Self::Repair(_) | Self::Restore(_) | Self::AbortRestore(_) | Self::Recover(_)
-        );
-        let is_beside = matches!(
-            self.plain(),
-            Self::BackUp(_)
-                | Self::BackupDrill(_)
-                | Self::Cordon(_)
-                | Self::Destroy
-                | Self::Forget(_)
-                | Self::Join(_)
-                | Self::PrepareUpgrade(_)
-                | Self::Rehearse(_)
-                | Self::Reset(_)
-                | Self::RotatePassword(_)
-                | Self::UpgradeAgents(_)
-        );
-        !repairs && !is_beside
+        match self.traits().wrong_data {
+            OnWrongData::Stops => true,
+            OnWrongData::Spreads => !wrong.is_contained,
+            OnWrongData::Ended(repair) => !wrong.is_contained && !repair.ends(wrong),
+            OnWrongData::Safe => false,
+        }
     }
 
     /// Removes the steps by which an add-on could hold up a procedure that does not change it. The
     /// installation of one waits for its workloads itself, and the network plugin always counts.
     fn without_addons(&self, desired: DesiredSteps, spec: &ClusterSpec) -> DesiredSteps {
-        let plain = self.plain();
-        if *plain == Self::BringUp || spec.addons.is_empty() {
+        let addons = self.traits().addons;
+        if addons == Addons::Installed || spec.addons.is_empty() {
             return desired;
         }
-        // A new version of Kubernetes may need new versions of add-ons, and a backup may lack some.
-        let changes_addons = matches!(plain, Self::Upgrade(_) | Self::Recover(_));
         restore_recovery::without(desired, |step| {
             step.goal.kind() == Kind::AddonReady
-                || (!changes_addons && step.optional_addon().is_some())
+                || (addons == Addons::Left && step.optional_addon().is_some())
         })
     }
 
@@ -347,33 +300,22 @@ impl Procedure {
         observed: &Observed,
         steps: impl FnOnce() -> Result<DesiredSteps, Blocked>,
     ) -> Result<DesiredSteps, Blocked> {
-        if !matches!(
-            self,
-            Self::Restore(_) | Self::AbortRestore(_) | Self::UpgradeAgents(_) | Self::Destroy
-        ) {
+        let traits = self.traits();
+        if traits.restore == DuringRestore::Waits {
             restore::check_complete(observed)?;
         }
         if let Some(wrong) = WrongData::of(spec, observed).filter(|it| self.is_stopped_by(it)) {
             return Err(wrong.blocked());
         }
-        let needs_etcd = matches!(
-            self,
-            Self::BackUp(_)
-                | Self::BackupDrill(_)
-                | Self::Rehearse(_)
-                | Self::Restore(_)
-                | Self::Recover(_)
-                | Self::Defrag(_)
-        );
-        if needs_etcd && !spec.manages_etcd() {
+        if traits.etcd == Etcd::Managed && !spec.manages_etcd() {
             return Err(Blocked::UnmanagedEtcd);
         }
         let mut desired = self.without_addons(steps()?, spec);
-        if self.waits_for_gates() {
+        if traits.gates == Gates::Gated {
             desired.steps.extend(gates(spec, observed));
         }
         desired.warnings.extend(skew::check(spec, &desired.steps, observed)?);
-        if self.confinement() == Confinement::None {
+        if traits.confinement == Confinement::None {
             desired.require_all_nodes()?;
         }
         Ok(desired)

@@ -46,6 +46,11 @@ pub enum UpgradedNodes {
 }
 
 impl Upgrade {
+    /// Returns whether it leaves no node out.
+    pub(super) fn is_whole(&self) -> bool {
+        self.nodes == UpgradedNodes::All && self.skipped.iter().flatten().next().is_none()
+    }
+
     /// Returns the upgrade to the versions in a specification.
     pub fn of(spec: &ClusterSpec) -> Self {
         Self {

@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use crate::doctor::waiting;
 use crate::plan::Plan;
-use crate::procedure::{Procedure, Title};
+use crate::procedure::{Advice, Procedure, Title};
 use crate::run::driver::{
     LockError, LockHolder, Record, Request, RunLock, apply_titled, now_ms, watch_as_observed,
 };
@@ -322,10 +322,9 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
         self.announce(session, &title, reboots);
         let observer = self.caller.observer;
         let recording = Box::pin(Recording::begin(session, procedure, &first, observer)).await;
-        // A repair diagnoses again by itself.
-        let is_repair = matches!(procedure.plain(), Procedure::Repair(_));
+        let diagnoses_itself = procedure.traits().advice == Advice::Own;
         let verdict = Box::pin(async move {
-            if is_repair { None } else { session.verdict_after_failure().await }
+            if diagnoses_itself { None } else { session.verdict_after_failure().await }
         });
         let diagnose = || waiting::verdict(fleet, spec).boxed();
         let store = &mut session.paths.history()?;

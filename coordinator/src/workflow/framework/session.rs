@@ -12,7 +12,7 @@ use quorate_trust::{Credentials, Leaf, Right, Role, SiteId};
 use crate::doctor::verdict;
 use crate::fleet::{Channels, Fleet, FleetError, GrpcFleet, Pushed, Statuses, TrustCalls};
 use crate::plan::{Observed, Warning, backup_password, fitness_warnings};
-use crate::procedure::Procedure;
+use crate::procedure::{Advice, Password, Procedure};
 use crate::run::PastRun;
 use crate::run::driver::{Assessment, Survey, assess_as_data, now_ms, past_runs, survey};
 use crate::site::{
@@ -263,8 +263,8 @@ impl Session {
         if !against.is_empty() {
             return Err(WorkflowError::Blocked(against));
         }
-        let uses_file =
-            procedure.applies_specification() || matches!(procedure.plain(), Procedure::Upgrade(_));
+        let traits = procedure.traits();
+        let uses_file = procedure.applies_specification() || traits.advice == Advice::Fitness;
         let shared = async { if uses_file { self.shared(None).await } else { Shared::default() } };
         let (assessed, shared) =
             tokio::join!(assess_as_data(fleet, &loaded.spec, procedure, recent), Box::pin(shared));
@@ -273,7 +273,7 @@ impl Session {
         let of_record = Vec::from_iter(undone.chain(shared.warning.clone()));
         let mut found = match (assessed, observer) {
             (Err(blocked), Some(observer)) => {
-                let has_cause = *procedure == Procedure::BringUp && blocked.may_be_a_symptom();
+                let has_cause = traits.advice == Advice::Both && blocked.may_be_a_symptom();
                 let verdict =
                     if has_cause { Box::pin(self.verdict_after_failure()).await } else { None };
                 // An outdated file may be the reason.
@@ -294,18 +294,14 @@ impl Session {
             .extend(risks.into_iter().map(|it| Warning::Risk { reason: Box::new(it) }));
         let other =
             self.password_tag()?.and_then(|it| backup_password::warning(it, &found.observed));
-        found
-            .plan
-            .warnings
-            .extend(other.filter(|_| !matches!(procedure, Procedure::RotatePassword(_))));
+        found.plan.warnings.extend(other.filter(|_| traits.password != Password::Replaced));
         let of_record = of_record.into_iter().map(|it| Warning::Record { reason: Box::new(it) });
         found.plan.warnings.splice(..0, of_record);
         if !found.plan.steps.is_empty() {
             let secrets = Secrets::of(&loaded.spec);
             found.plan.steps.iter_mut().for_each(|it| secrets.hide_in_finding(&mut it.finding));
         }
-        // They would distract from a repair.
-        if matches!(procedure.plain(), Procedure::BringUp | Procedure::Upgrade(_)) {
+        if matches!(traits.advice, Advice::Fitness | Advice::Both) {
             found.plan.warnings.extend(fitness_warnings(&loaded.spec, &found.observed));
         }
         Ok(found)

@@ -25,7 +25,7 @@ pub(in crate::workflow) use source::note_folder;
 use self::history::History;
 use self::source::Source;
 use crate::plan::{Plan, Warning};
-use crate::procedure::{Procedure, Recovery};
+use crate::procedure::{Procedure, Record};
 use crate::site::{SiteError, folder};
 use crate::spec::Loaded;
 use crate::spec::secrets::is_of_addon;
@@ -145,13 +145,10 @@ fn path(state: &Path, cluster: &str) -> PathBuf {
 
 /// Returns whether the steps of a procedure bring the cluster to another specification.
 fn affects(procedure: &Procedure) -> bool {
-    procedure.applies_specification()
-        || matches!(
-            procedure.plain(),
-            Procedure::Upgrade(_)
-                | Procedure::PrepareUpgrade(_)
-                | Procedure::Recover(Recovery::ControlPlane)
-        )
+    match procedure.traits().record {
+        Record::Whole(_) | Record::Part => true,
+        Record::Kept | Record::Removed(_) | Record::Joined(_) | Record::Deleted => false,
+    }
 }
 
 /// The effect of a complete run on the applied specification.
@@ -175,21 +172,23 @@ impl Change {
         procedure: &Procedure,
         has_steps: bool,
     ) -> Result<Option<Self>, WorkflowError> {
-        let (cluster, plain) = (&loaded.spec.name, procedure.plain());
-        if let Procedure::Remove(removal) = plain {
-            return Ok(Some(Self(Effect::Removed(removal.node.clone()))));
-        }
-        if let Procedure::Join(join) = plain {
-            let joined = |source| Joined { workers: join.workers.clone(), source };
-            return Ok(Source::of(loaded)?.map(|source| Self(Effect::Joined(joined(source)))));
-        }
-        if *plain == Procedure::Destroy && path(state, cluster).exists() {
-            folder::remove(&path(state, cluster))?;
-        }
-        if !affects(procedure) {
-            return Ok(None);
-        }
-        let is_whole = procedure.applies_specification();
+        let cluster = &loaded.spec.name;
+        let (is_whole, replaced) = match procedure.traits().record {
+            Record::Whole(replaced) => (true, replaced),
+            Record::Part => (false, None),
+            Record::Kept => return Ok(None),
+            Record::Removed(node) => return Ok(Some(Self(Effect::Removed(node.clone())))),
+            Record::Joined(workers) => {
+                let joined = |source| Joined { workers: workers.clone(), source };
+                return Ok(Source::of(loaded)?.map(|source| Self(Effect::Joined(joined(source)))));
+            }
+            Record::Deleted => {
+                if path(state, cluster).exists() {
+                    folder::remove(&path(state, cluster))?;
+                }
+                return Ok(None);
+            }
+        };
         let source = Source::of(loaded);
         // The service reports a file that it cannot read, and a complete run replaces that.
         if let Ok(Some(former)) = Applied::read(state, cluster)
@@ -198,7 +197,6 @@ impl Change {
         {
             Applied { is_outdated: true, ..former }.write(state, cluster)?;
         }
-        let replaced = if let Procedure::Replace(it) = plain { Some(&it.old) } else { None };
         let replaced = replaced.filter(|old| loaded.spec.node(old).is_none()).cloned();
         Ok(source?.filter(|_| is_whole).map(|source| Self(Effect::Whole(source, replaced))))
     }
