@@ -3,12 +3,14 @@
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use quorate::driver::now_ms;
 use quorate_agent::enrol::identity::{FOLDER, NodeIdentity};
 use quorate_agent::enrol::trusted::Trusted;
 use quorate_agent::executor::dispatch::Dispatcher;
+use quorate_agent::executor::drift;
 use quorate_agent::executor::operators::Operators;
 use quorate_agent::executor::worker::Worker;
 use quorate_agent::frontend::serve::BOUNDS;
@@ -28,6 +30,8 @@ use tonic::service::Routes;
 use super::NEXT_MINOR;
 
 const EXECUTOR: &str = "/var/lib/quorate-executor";
+/// A rotation of keys waits so long until pods have read their tokens.
+const TOKEN_CACHE: Duration = Duration::from_secs(65);
 
 /// A machine whose agent ends when this is dropped.
 pub struct Machine {
@@ -35,6 +39,7 @@ pub struct Machine {
     pub host: Arc<FakeHost>,
     pub(super) listens_at: SocketAddr,
     is_silent: Arc<AtomicBool>,
+    is_off: Arc<AtomicBool>,
     _agent: JoinSet<()>,
 }
 
@@ -60,8 +65,12 @@ impl Machine {
 
         let (is_silent, mut unanswered) = (Arc::new(AtomicBool::new(false)), Vec::new());
         let silence = Arc::clone(&is_silent);
+        let is_off = Arc::new(AtomicBool::new(false));
+        let off = Arc::clone(&is_off);
         let connections = incoming(listener, trust.config()).filter_map(move |connection| {
-            std::future::ready(if silence.load(Ordering::Relaxed) {
+            std::future::ready(if off.load(Ordering::Relaxed) {
+                None
+            } else if silence.load(Ordering::Relaxed) {
                 unanswered.push(connection);
                 None
             } else {
@@ -75,7 +84,18 @@ impl Machine {
         let server = BOUNDS.server().add_routes(routes.add_service(trust::service(trust)));
         let mut agent = JoinSet::new();
         agent.spawn(async { server.serve_with_incoming(connections).await.expect("it serves") });
-        Self { name, host: fake, listens_at, is_silent, _agent: agent }
+        Self { name, host: fake, listens_at, is_silent, is_off, _agent: agent }
+    }
+
+    /// Lets the agent close each new connection, which costs no timeout, or answer again.
+    pub fn set_off(&self, is_off: bool) {
+        self.is_off.store(is_off, Ordering::Relaxed);
+    }
+
+    /// Runs the node's periodic check, and returns what has drifted.
+    pub async fn drift(&self) -> Vec<String> {
+        let record = drift::check(&*self.host, EXECUTOR).await.expect("a ledger");
+        record.map(|record| record.drifted).unwrap_or_default()
     }
 
     /// Lets the agent accept connections and answer none, or answer again.
@@ -87,6 +107,7 @@ impl Machine {
 fn bare(name: &NodeName, address: IpAddr, cluster: &Cluster) -> FakeHost {
     let host = FakeHost::bare();
     host.follow(now_ms);
+    host.skip_pauses_of(TOKEN_CACHE);
     let mut state = host.state();
     state.cluster = cluster.clone();
     state.put("/etc/hosts", "127.0.0.1 localhost\n");
@@ -97,6 +118,10 @@ fn bare(name: &NodeName, address: IpAddr, cluster: &Cluster) -> FakeHost {
     let tools = ["conntrack", "ethtool", "iptables", "socat"].map(|package| (package, "1"));
     for (package, version) in offers.into_iter().chain(tools) {
         state.apt.offered.entry(package.to_owned()).or_default().push(version.to_owned());
+    }
+    // They come with the package of the agent.
+    for unit in ["quorate-backup", "quorate-backup.timer"] {
+        state.systemd.services.entry(unit.to_owned()).or_default();
     }
     let machine = &mut state.machine;
     (machine.machine_id, machine.addresses) = (name.to_string(), vec![address]);

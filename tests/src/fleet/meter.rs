@@ -5,7 +5,9 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use nix::sys::resource::{UsageWho, getrusage};
+use nix::sys::signal::{Signal, kill};
 use nix::sys::time::TimeValLike as _;
+use nix::unistd::Pid;
 use tokio::process::Command;
 
 use crate::process::peak_mib;
@@ -28,6 +30,20 @@ fn of_children() -> Duration {
 }
 
 pub(super) async fn run(program: &Path, folder: &Path, words: &str, code: i32) -> Cost {
+    let (found, cost) = run_until(program, folder, words, || false).await;
+    let lines = cost.output.lines();
+    let end = Vec::from_iter(lines.clone().skip(lines.count().saturating_sub(60)));
+    assert_eq!(found, Some(code), "quorate {words:.60}:\n{}", end.join("\n"));
+    cost
+}
+
+/// Presses Ctrl-C once as soon as `is_due`. The exit code is `None` if that signal has ended it.
+pub(super) async fn run_until(
+    program: &Path,
+    folder: &Path,
+    words: &str,
+    is_due: impl Fn() -> bool,
+) -> (Option<i32>, Cost) {
     let (path, mut command) = (folder.join("output"), Command::new("sh"));
     let output = File::create(&path).expect("a file");
     command
@@ -39,17 +55,20 @@ pub(super) async fn run(program: &Path, folder: &Path, words: &str, code: i32) -
     let (began, before, mut peak) = (Instant::now(), of_children(), 0.0_f64);
     let mut child = command.stdin(std::process::Stdio::null()).spawn().expect("a shell");
     let pid = child.id().expect("it runs");
+    let mut is_interrupted = false;
     let status = loop {
         tokio::select! {
             status = child.wait() => break status.expect("a status"),
             () = tokio::time::sleep(Duration::from_millis(10)) => {
                 peak = peak.max(peak_mib(pid).unwrap_or_default());
+                if !is_interrupted && is_due() {
+                    kill(Pid::from_raw(pid.cast_signed()), Signal::SIGINT).expect("it is a child");
+                    is_interrupted = true;
+                }
             }
         }
     };
     let (took, processor) = (began.elapsed(), of_children() - before);
     let output = fs::read_to_string(path).expect("text");
-    let end = Vec::from_iter(output.lines().skip(output.lines().count().saturating_sub(60)));
-    assert_eq!(status.code(), Some(code), "quorate {words:.60}:\n{}", end.join("\n"));
-    Cost { took, processor, peak_mib: peak, output }
+    (status.code(), Cost { took, processor, peak_mib: peak, output })
 }

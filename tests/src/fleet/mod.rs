@@ -136,6 +136,20 @@ impl Fleet {
         meter::run(program, self.folder.path(), words, code).await
     }
 
+    /// Runs `quorate`, and returns its exit code and its output. It gets Ctrl-C once the machines
+    /// have made `interrupt_after` further writes.
+    pub async fn attempt(
+        &self,
+        words: &str,
+        interrupt_after: Option<usize>,
+    ) -> (Option<i32>, String) {
+        let writes = || self.machines.iter().map(|machine| machine.host.changes()).sum::<usize>();
+        let limit = interrupt_after.map(|further| writes() + further);
+        let is_due = || limit.is_some_and(|limit| writes() >= limit);
+        let (code, cost) = meter::run_until(&self.program, self.folder.path(), words, is_due).await;
+        (code, cost.output)
+    }
+
     /// Returns the number of all writes on each worker so far.
     pub fn writes_of_workers(&self) -> Vec<usize> {
         let workers = self.machines.iter().skip(CONTROL_PLANES.into());

@@ -91,6 +91,8 @@ pub struct State {
     pub uptime_ms: u64,
     /// With it, pauses take their time, and the clocks follow it.
     real_time: Option<RealTime>,
+    /// Pauses of this length take no real time.
+    skipped_pause: Option<Duration>,
     pub programs_started: usize,
     /// Of each kind of download, servers answer so many with the status 429 first.
     pub(crate) busy_answers: usize,
@@ -151,6 +153,12 @@ impl FakeHost {
     pub fn follow(&self, clock_ms: fn() -> u64) {
         let now_ms = clock_ms();
         self.state().real_time = Some(RealTime { clock_ms, first_ms: now_ms, booted_ms: now_ms });
+    }
+
+    /// Lets pauses of exactly this length end immediately, for a wait that no model needs. Others
+    /// cannot be shortened, because timeouts are pauses too.
+    pub fn skip_pauses_of(&self, time: Duration) {
+        self.state().skipped_pause = Some(time);
     }
 
     /// Returns the number of changes.
@@ -428,6 +436,9 @@ impl Units for FakeHost {
 #[async_trait]
 impl Clock for FakeHost {
     async fn pause(&self, time: Duration) {
+        if self.state().skipped_pause == Some(time) {
+            return;
+        }
         if self.state().real_time.is_some() {
             tokio::time::sleep(time).await;
         }

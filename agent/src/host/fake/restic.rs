@@ -1,7 +1,7 @@
 //! The fake restic with one repository, the programs of etcd that verify a backup, and
-//! quorate-backup.service.
+//! quorate-backup.service. That service and a move of backups also know the password of each location.
 
-use quorate_proto::goal::{BackupPlan, RestorePlan};
+use quorate_proto::goal::{BackupMove, BackupPlan, RestorePlan};
 use quorate_proto::{Backup, BackupRecord, Drill};
 use serde_json::{Value, json};
 
@@ -9,9 +9,13 @@ use super::etcd::Database;
 use super::{State, failed, printed};
 use crate::backup::relocation::NEXT_PASSWORD;
 use crate::backup::restore::prepared_in;
-use crate::backup::{PASSWORD, RECORD, SETTINGS, SNAPSHOT};
+use crate::backup::{PASSWORD, RECORD, SETTINGS, SNAPSHOT, settings};
 use crate::host::{Command, HostError, Output, Upkeep};
 use crate::kubeadm::CA_KEY;
+
+/// Followed by the location of a repository, this is the path of a file with its password.
+pub const PASSWORDS: &str = "/fake/restic/";
+const WRONG_PASSWORD: &str = "Fatal: wrong password or no key found\n";
 
 /// The repository.
 #[derive(Debug, Clone, Default)]
@@ -45,12 +49,48 @@ pub struct Snapshot {
     pub tags: Vec<String>,
 }
 
+/// Returns whether the password in a file opens a location. An unused location gets that password.
+fn opens(state: &mut State, location: &str, file: &str) -> bool {
+    let password = state.text(file).into_bytes();
+    *state.files.entry(format!("{PASSWORDS}{location}")).or_insert_with(|| password.clone())
+        == password
+}
+
+fn recorded(state: &State) -> BackupRecord {
+    serde_json::from_str(&state.text(RECORD)).unwrap_or_default()
+}
+
+/// Models `quorate-agent move-backups`.
+fn move_backups(state: &mut State, order: &str) -> Output {
+    let order = serde_json::from_str::<BackupMove>(order);
+    if let (Ok(order), Ok(mut plan)) =
+        (order, serde_json::from_str::<BackupPlan>(&state.text(SETTINGS)))
+    {
+        let repository = order.plan.backups.repository;
+        if !opens(state, &repository, NEXT_PASSWORD) {
+            return failed(1, WRONG_PASSWORD);
+        }
+        plan.backups.repository.clone_from(&repository);
+        state.put(SETTINGS, &settings(&plan));
+        state.put(RECORD, &json!(BackupRecord { repository, ..recorded(state) }).to_string());
+    }
+    state.put(PASSWORD, &state.text(NEXT_PASSWORD));
+    printed("")
+}
+
 /// Models quorate-backup.service, which records a backup.
 pub(super) fn service_ran(state: &mut State) {
     let at_s = i64::try_from(state.machine.clock_ms / 1000).unwrap_or_default();
     let Ok(BackupPlan { node, backups, .. }) = serde_json::from_str(&state.text(SETTINGS)) else {
         return;
     };
+    let previous = recorded(state);
+    if !opens(state, &backups.repository, PASSWORD) {
+        let failed = Some(WRONG_PASSWORD.trim().to_owned());
+        return state.put(RECORD, &json!(BackupRecord { failed, ..previous }).to_string());
+    }
+    // A real backup takes more than a second, and a request waits for another time.
+    let at_s = previous.at_s.map_or(at_s, |previous_s| at_s.max(previous_s + 1));
     let id = "1".to_owned();
     let backup = Backup {
         id,
@@ -94,7 +134,7 @@ pub(super) fn agent(state: &mut State, command: &Command) -> Result<Output, Host
             let record = json!({"id": order.get("id"), "problems": []});
             state.put("/var/lib/quorate-executor/rehearsal.json", &record.to_string());
         }
-        ("move-backups", _) => state.put(PASSWORD, &state.text(NEXT_PASSWORD)),
+        ("move-backups", _) => return Ok(move_backups(state, plan)),
         ("restore-authority", _) => state.put(CA_KEY, "key"),
         ("prepare-restore", Ok(plan)) => {
             state.put(
@@ -122,7 +162,7 @@ pub(super) fn run(state: &mut State, args: &[&str]) -> Result<Output, HostError>
                 return Ok(failed(1, why));
             }
             Some(password) if *password != state.text(PASSWORD) => {
-                return Ok(failed(1, "Fatal: wrong password or no key found\n"));
+                return Ok(failed(1, WRONG_PASSWORD));
             }
             Some(_) if state.restic.is_newer => {
                 let why = "Fatal: config cannot be loaded: unsupported repository version\n";
