@@ -14,7 +14,7 @@ use super::procedure::show_or_carry_out;
 use super::rotate_password::RotateKeyArgs;
 use super::{CliError, ClusterArgs, Exit};
 use crate::plan::Observed;
-use crate::procedure::{BackUp, BackupDrill, Procedure};
+use crate::procedure::{BackUp, BackupDrill, Procedure, Source};
 use crate::run::driver::{now_ms, survey};
 use crate::site::Site;
 use crate::status::BackupStatus;
@@ -128,7 +128,7 @@ async fn request(
     request: fn(&Observed) -> BackUp,
 ) -> Result<Exit, CliError> {
     let began = Instant::now();
-    let session = cluster.open_tolerantly()?;
+    let session = cluster.applied(&cluster.open_tolerantly()?, Source::Backups).await?;
     let observed = survey(&session.fleet, &session.loaded.spec, None).await.observed;
     let procedure = Procedure::BackUp(request(&observed));
     show_or_carry_out(cluster, session, procedure, Detail::Full, dry_run, began).await
@@ -145,7 +145,8 @@ impl ListArgs {
 impl DrillArgs {
     async fn run(&self) -> Result<Exit, CliError> {
         let began = Instant::now();
-        let session = self.cluster.open_tolerantly()?;
+        let session =
+            self.cluster.applied(&self.cluster.open_tolerantly()?, Source::Backups).await?;
         let spec = &session.loaded.spec;
         let observed = survey(&session.fleet, spec, None).await.observed;
         let drill = BackupDrill::of(spec, &observed).map_err(WorkflowError::from)?;

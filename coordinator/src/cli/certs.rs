@@ -10,7 +10,7 @@ use super::confirm::Consent;
 use super::procedure::show_or_carry_out;
 use super::rotate_keys::RotateKeysArgs;
 use super::{CliError, ClusterArgs, Exit};
-use crate::procedure::{AuthorityRotation, Procedure, Renewal};
+use crate::procedure::{AuthorityRotation, Procedure, Renewal, Source};
 use crate::run::driver::{now_ms, survey};
 use crate::status::CertificatesStatus;
 use crate::store::seconds;
@@ -121,7 +121,7 @@ impl RenewArgs {
         let began = Instant::now();
         let before_s = (!self.expiring).then(|| seconds(SystemTime::now()) + NEW_S);
         let procedure = Procedure::Renew(Renewal { before_s });
-        let session = self.cluster.open()?;
+        let session = self.cluster.applied(&self.cluster.open()?, Source::Certificates).await?;
         let Self { dry_run, cluster, .. } = self;
         if !dry_run {
             self.consent.confirm(
@@ -137,7 +137,7 @@ impl RenewArgs {
 impl RotateCaArgs {
     async fn run(&self) -> Result<Exit, CliError> {
         let began = Instant::now();
-        let session = self.cluster.open()?;
+        let session = self.cluster.applied(&self.cluster.open()?, Source::Everything).await?;
         let Self { dry_run, cluster, .. } = self;
         if !dry_run {
             self.consent.confirm(

@@ -16,6 +16,7 @@ use clap::{Arg, ArgMatches, Command, CommandFactory as _, ValueEnum as _, value_
 use super::{Cli, CliError, Exit, load};
 use crate::context::{Choices, Context, Contexts, DEFAULT_FILE, Selection};
 use crate::fleet::TrustCalls;
+use crate::procedure::Source;
 use crate::site::{Site, SiteError};
 use crate::spec::{self, ClusterSpec, Loaded};
 use crate::ui::hints::Hints;
@@ -79,6 +80,29 @@ impl<const CREDENTIALS: bool> Target<CREDENTIALS> {
         let loaded = super::load_as(&self.file, spec::Variant::Tolerant)?;
         self.check_cluster(&loaded.spec)?;
         self.open_with(loaded)
+    }
+
+    /// Returns the session of a command that carries out no edit, and prints which edits are waiting.
+    pub(super) async fn applied(
+        &self,
+        file: &Session,
+        source: Source,
+    ) -> Result<Session, CliError> {
+        let session = Box::pin(file.as_applied(source)).await?;
+        if let Some(edits) = session.pending_edits() {
+            let hint = "this command does not apply them; `quorate plan` shows what they change";
+            self.output.print_warning(&edits.hint(hint));
+        }
+        Ok(session)
+    }
+
+    /// Prints the pending edits, for a command that needs cluster.yaml. `hint` says what it does with
+    /// them. An unreadable record holds up no recovery.
+    pub(super) async fn show_edits(&self, file: &Session, hint: &str) {
+        let applied = Box::pin(file.as_applied(Source::NoSetting)).await;
+        if let Some(edits) = applied.ok().and_then(|session| session.pending_edits()) {
+            self.output.print_warning(&edits.hint(hint));
+        }
     }
 
     fn open_with(&self, loaded: Loaded) -> Result<Session, CliError> {

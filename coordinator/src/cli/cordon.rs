@@ -8,7 +8,7 @@ use super::args::EvictionArgs;
 use super::confirm::Consent;
 use super::procedure::show_or_carry_out;
 use super::{CliError, ClusterArgs, Exit};
-use crate::procedure::Procedure;
+use crate::procedure::{Procedure, Source};
 use crate::spec::first_few;
 use crate::ui;
 use crate::ui::plan_text::Detail;
@@ -33,7 +33,7 @@ impl DrainArgs {
     /// Plans and runs the drains.
     pub(super) async fn run(&self) -> Result<Exit, CliError> {
         let CordonArgs { names, dry_run, cluster } = &self.nodes;
-        let session = self.nodes.open()?;
+        let session = self.nodes.open().await?;
         if !dry_run {
             let action = format!("drain {}", listed(names));
             self.consent.confirm_drains(cluster, &session, |_| names.clone(), &action).await?;
@@ -71,12 +71,12 @@ pub(super) struct CordonArgs {
 impl CordonArgs {
     /// Plans and runs the changes.
     pub(super) async fn run(&self, unschedulable: bool) -> Result<Exit, CliError> {
-        self.each(&self.open()?, |node| scheduling(node, unschedulable)).await
+        self.each(&self.open().await?, |node| scheduling(node, unschedulable)).await
     }
 
     /// Opens the cluster, and rejects a wrong name before an earlier node is changed.
-    fn open(&self) -> Result<Session, CliError> {
-        let session = self.cluster.open()?;
+    async fn open(&self) -> Result<Session, CliError> {
+        let session = self.cluster.applied(&self.cluster.open()?, Source::NoSetting).await?;
         let mut later = self.names.iter().skip(1);
         match later.find(|name| session.loaded.spec.node(name).is_none()) {
             None => Ok(session),

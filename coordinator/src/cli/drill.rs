@@ -17,6 +17,7 @@ use super::procedure::judge;
 use super::terminal::caller;
 use super::{CliError, ClusterArgs, Exit, Terminal};
 use crate::drill::DrillReport;
+use crate::procedure::Source;
 use crate::run::{RunState, Stamped, View};
 use crate::ui::{self, drill_text};
 use crate::workflow::{self, DrillCourse, DrillRequest, Notice, Observer, Workflow as _};
@@ -65,7 +66,7 @@ fn seconds(text: &str) -> Result<u16, String> {
 
 impl DrillArgs {
     pub(super) async fn run(&self) -> Result<Exit, CliError> {
-        let session = self.cluster.open()?;
+        let session = self.cluster.applied(&self.cluster.open()?, Source::NoSetting).await?;
         let cluster = &session.loaded.spec.name;
         let mut request = DrillRequest {
             faults: self.faults.clone(),

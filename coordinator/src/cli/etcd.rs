@@ -8,7 +8,7 @@ use super::procedure::{assess, carry_out, print_plan, show_or_carry_out};
 use super::{CliError, ClusterArgs, Exit};
 use crate::plan::Blocked;
 use crate::plan::wrong_data::agreement;
-use crate::procedure::{Defrag, Procedure, Repair, RepairWork};
+use crate::procedure::{Defrag, Procedure, Repair, RepairWork, Source};
 use crate::spec::ClusterSpec;
 use crate::status::DatabasesStatus;
 use crate::ui::plan_text::{self, Detail};
@@ -88,8 +88,9 @@ fn require_managed(spec: &ClusterSpec) -> Result<(), WorkflowError> {
 impl DefragArgs {
     async fn run(&self) -> Result<Exit, CliError> {
         let Self { dry_run, consent, cluster } = self;
-        let (began, session) = (Instant::now(), cluster.open_tolerantly()?);
-        require_managed(&session.loaded.spec)?;
+        let (began, file) = (Instant::now(), cluster.open_tolerantly()?);
+        require_managed(&file.loaded.spec)?;
+        let session = cluster.applied(&file, Source::NoSetting).await?;
         if !dry_run {
             consent.confirm(
                 cluster,

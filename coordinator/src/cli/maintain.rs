@@ -10,6 +10,7 @@ use super::cordon::listed;
 use super::procedure::{judge, run, show};
 use super::{CliError, ClusterArgs, Exit};
 use crate::plan::Observed;
+use crate::procedure::Source;
 use crate::spec::UpdateClass;
 use crate::ui::plan_text::Detail;
 use crate::workflow::{HandOverRequest, MaintainRequest, Selection, UpdateRequest};
@@ -72,7 +73,7 @@ impl MaintainArgs {
     /// Plans the reboots and carries them out.
     pub(super) async fn run(&self) -> Result<Exit, CliError> {
         let Self { cluster, .. } = self;
-        let session = cluster.open()?;
+        let session = cluster.applied(&cluster.open()?, Source::NoSetting).await?;
         if !self.dry_run {
             let action = match (self.until_uncordoned, self.update) {
                 (true, _) => "drain",

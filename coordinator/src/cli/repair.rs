@@ -180,6 +180,10 @@ impl RejoinArgs {
             install: self.login.request()?,
         };
         let course = judge(cluster, &session, &request).await?;
+        if let Some(edits) = course.baseline.session.pending_edits() {
+            let hint = "the nodes get their new addresses, and the other edits only if an apply is unfinished";
+            cluster.output.print_warning(&edits.hint(hint));
+        }
         if let Some(first) = course.first.filter(|_| self.dry_run) {
             return show(cluster, &course.baseline.session, &first, &[], Detail::Full).await;
         }

@@ -49,6 +49,9 @@ pub(super) struct RestoreArgs {
 impl RestoreArgs {
     pub(super) async fn run(&self) -> Result<Exit, CliError> {
         let (session, request) = (self.cluster.open_tolerantly()?, self.request());
+        let hint =
+            "the restore may apply them; `quorate spec get` prints the specification without them";
+        self.cluster.show_edits(&session, hint).await;
         if !self.dry_run {
             let name = &session.loaded.spec.name;
             if self.abort {

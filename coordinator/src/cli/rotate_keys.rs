@@ -7,7 +7,7 @@ use super::certs::rotates_before_s;
 use super::confirm::Consent;
 use super::procedure::show_or_carry_out;
 use super::{CliError, ClusterArgs, Exit};
-use crate::procedure::{KeyRotation, Procedure};
+use crate::procedure::{KeyRotation, Procedure, Source};
 use crate::ui::plan_text::Detail;
 use crate::workflow::key_risks;
 
@@ -53,8 +53,9 @@ impl RotateKeysArgs {
         };
         // A rotation with a pause has not ended.
         let before_s = rotates_before_s(self.again || self.until.is_some());
-        let session = cluster.open()?;
-        session.require_role(quorate_proto::Role::Admin)?;
+        let file = cluster.open()?;
+        file.require_role(quorate_proto::Role::Admin)?;
+        let session = cluster.applied(&file, Source::Everything).await?;
         let observed = session.observe().await;
         let rotation = KeyRotation::of(&observed, before_s, until);
         let risks = key_risks::of(&session, &observed, &rotation).await?;

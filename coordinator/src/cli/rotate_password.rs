@@ -1,6 +1,7 @@
 //! `quorate backup rotate-key`.
 
 use std::path::PathBuf;
+use std::time::SystemTime;
 
 use quorate_proto::PasswordTag;
 use tokio::time::Instant;
@@ -9,8 +10,9 @@ use super::backup::remind_of_root_keys;
 use super::confirm::Consent;
 use super::procedure::show_or_carry_out;
 use super::{CliError, ClusterArgs, Exit};
-use crate::procedure::{PasswordRotation, Procedure};
+use crate::procedure::{BegunRotation, PasswordRotation, Procedure, Source};
 use crate::site::Site;
+use crate::store::seconds;
 use crate::ui::plan_text::Detail;
 use crate::workflow::WorkflowError;
 
@@ -41,7 +43,7 @@ impl RotateKeyArgs {
         let began = Instant::now();
         let Self { dry_run, cluster, .. } = self;
         let site = cluster.site()?;
-        let session = cluster.open()?;
+        let session = cluster.applied(&cluster.open()?, Source::Repository).await?;
         let spec = &session.loaded.spec;
         let observed = session.observe().await;
         let mut password = site.backup_password()?;
@@ -51,18 +53,30 @@ impl RotateKeyArgs {
         Procedure::RotatePassword(rotation.clone())
             .desired_steps(spec, &observed)
             .map_err(WorkflowError::from)?;
-        if rotation.needs_password(spec, &observed).map_err(WorkflowError::from)? {
+        let now_s = seconds(SystemTime::now());
+        let is_new =
+            rotation.needs_password(spec, &observed, site.begun_rotation()?.as_ref(), now_s);
+        let mut begun = None;
+        if is_new.map_err(WorkflowError::from)? {
             let used = observed.all_facts().filter_map(|facts| facts.kubernetes.backup_password);
-            password = Site::new_backup_password(&Vec::from_iter(used))?;
+            let from = Vec::from_iter(used);
+            password = Site::new_backup_password(&[&from[..], &[rotation.tag]].concat())?;
             rotation.tag = PasswordTag::of(&password);
+            begun = Some(BegunRotation { from, to: rotation.tag, at_s: now_s });
         }
         if !dry_run {
             self.consent.confirm(cluster, &spec.name, "replace the backup password")?;
+            begun.iter().try_for_each(|begun| site.begin_rotation(begun))?;
             // No backup may have a password that is not saved.
             site.set_backup_password(&password, self.root_keys.as_deref())?;
             remind_of_root_keys(cluster, &site, self.root_keys.as_deref(), true);
         }
         let procedure = Procedure::RotatePassword(rotation);
-        show_or_carry_out(cluster, session, procedure, Detail::Full, *dry_run, began).await
+        let exit =
+            show_or_carry_out(cluster, session, procedure, Detail::Full, *dry_run, began).await?;
+        if exit == Exit::Success && !dry_run {
+            site.end_rotation()?;
+        }
+        Ok(exit)
     }
 }

@@ -1,14 +1,14 @@
 //! Rotates the service account key, the encryption keys, and the CAs of etcd and the front proxy.
 //!
 //! Each round of a run takes all control planes and etcd members one stage further, so the next
-//! stage follows from their facts alone. The first round and the last ones apply cluster.yaml, which
-//! then encrypts the Secrets again and makes a backup.
+//! stage follows from their facts alone. The first round and the last ones have the steps of
+//! `quorate apply`, which then encrypt the Secrets again and make a backup.
 
 use quorate_proto::goal::{
     CaStage, ClusterGoal, Entry, EtcdGoal, HostGoal, KeyChange, KeyFacts, KeyProgress, KeyStage,
     Kind, KubeNode, KubeadmGoal, NextKeys, Transfer,
 };
-use quorate_proto::{Capability, Goal, Role, Sha256, StepId};
+use quorate_proto::{Capability, Diagnostic, Goal, NodeFacts, Role, Sha256, StepId};
 
 use super::bring_up::BringUp;
 use super::ca_rotation::check_nodes;
@@ -111,6 +111,9 @@ impl Steps for KeyRotation {
         if stage > self.until {
             return Ok(round.builder.finish());
         }
+        if stage >= KeyStage::Renewed {
+            check_maintenance(spec, observed)?;
+        }
         if stage == KeyStage::Complete {
             let applied = BringUp::DEFAULT.steps(spec, observed)?;
             let rewritten = ids(
@@ -147,6 +150,25 @@ fn check_agents(spec: &ClusterSpec, observed: &Observed) -> Result<(), Blocked> 
         }
         None => Ok(()),
     }
+}
+
+/// Checks that no step would start a kubelet that a person has stopped.
+fn check_maintenance(spec: &ClusterSpec, observed: &Observed) -> Result<(), Blocked> {
+    // Without the API, the rotation may be what brings it back.
+    let Ok(objects) = observed.node_list() else { return Ok(()) };
+    let is_held = |NodeSpec { name, .. }: &&NodeSpec| {
+        let mut stopped =
+            observed.facts(name).into_iter().flat_map(|facts| &facts.kubernetes.stopped);
+        objects.get(name).is_some_and(NodeFacts::in_maintenance)
+            && stopped.any(|program| program == "kubelet")
+    };
+    let Some(NodeSpec { name, .. }) = spec.kubernetes_nodes().find(is_held) else { return Ok(()) };
+    let message = format!("{name} is in maintenance, and the rotation would start its kubelet");
+    let hint = format!(
+        "when the work on {name} is complete, start its kubelet, run `quorate node uncordon {name}`, \
+         and run the same command again"
+    );
+    Err(Blocked::Withheld(vec![Diagnostic::new("in-maintenance", message).on(name).hint(hint)]))
 }
 
 fn ids(desired: &DesiredSteps, kinds: &[Kind]) -> Vec<StepId> {

@@ -57,6 +57,7 @@ pub use hand_over::HandOver;
 pub use join::Join;
 pub use key_rotation::KeyRotation;
 pub use maintain::Maintenance;
+pub(crate) use password_rotation::BegunRotation;
 pub use password_rotation::PasswordRotation;
 use quorate_proto::goal::{ClusterGoal, Drain, Kind, Reset, Scheduling};
 use quorate_proto::{Goal, NodeName};
@@ -69,7 +70,7 @@ pub(crate) use restore::unfinished_restore;
 pub use restore::{AbortRestore, Restoration};
 pub use restore_recovery::Recovery;
 pub use restore_source::From as RestoreFrom;
-pub(crate) use table::{Advice, Password, Record};
+pub(crate) use table::{Advice, Password, Record, Source};
 pub use title::Title;
 pub use update::Update;
 pub use upgrade::{Upgrade, UpgradedNodes};
@@ -84,10 +85,22 @@ use crate::plan::wrong_data::WrongData;
 use crate::plan::{
     Blocked, ClusterState, Confinement, DesiredSteps, Observed, StepsBuilder, gates, skew,
 };
-use crate::spec::ClusterSpec;
+use crate::spec::{ClusterSpec, NodeSpec};
 
 /// The option of commands that back up the cluster first, as it is appended to them.
 const NO_BACKUP: &str = " --no-backup";
+
+/// The goals with inputs that the applied specification does not have, so that an edit of them
+/// cannot be told from what was applied.
+const UNRECORDED: [Kind; 7] = [
+    Kind::Files,
+    Kind::Registries,
+    Kind::Images,
+    Kind::AddonInstalled,
+    Kind::AddonRemoved,
+    Kind::AddonReady,
+    Kind::SpecCopied,
+];
 
 /// What a run changes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -311,6 +324,15 @@ impl Procedure {
             return Err(Blocked::UnmanagedEtcd);
         }
         let mut desired = self.without_addons(steps()?, spec);
+        if traits.source == Source::Everything {
+            // A node that was reset cannot join without them.
+            let joins = |node: &NodeName| {
+                !observed.has_joined(node) && spec.node(node).is_some_and(NodeSpec::has_kubelet)
+            };
+            desired = restore_recovery::without(desired, |step| {
+                UNRECORDED.contains(&step.goal.kind()) && !joins(&step.id.node)
+            });
+        }
         if traits.gates == Gates::Gated {
             desired.steps.extend(gates(spec, observed));
         }

@@ -2,12 +2,16 @@
 
 use quorate_proto::goal::{BackupMove, EtcdGoal};
 use quorate_proto::{Diagnostic, Goal, PasswordTag, Role};
+use serde::{Deserialize, Serialize};
 
 use super::restore::members;
 use super::steps::additions;
 use super::{Steps, Title, back_up};
 use crate::plan::{Blocked, ClusterState, ConcurrencyGroup, DesiredSteps, Observed, StepsBuilder};
 use crate::spec::ClusterSpec;
+
+/// For so long a rotation that no node shows still counts as begun, in seconds.
+const RECENT_S: i64 = 86_400;
 
 /// The change to the saved password.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,9 +22,20 @@ pub struct PasswordRotation {
     pub copies: bool,
 }
 
+/// A rotation for which a state directory has created a password. A saved password that the nodes
+/// do not have shows none: each copy of the directory from before a rotation has the retired one.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct BegunRotation {
+    /// The passwords that the nodes had then.
+    pub(crate) from: Vec<PasswordTag>,
+    pub(crate) to: PasswordTag,
+    /// Seconds since 1970.
+    pub(crate) at_s: i64,
+}
+
 impl PasswordRotation {
-    /// Returns whether the saved password opens a previous repository. Otherwise an interrupted
-    /// rotation or a person has saved a new one already.
+    /// Returns whether it needs a new password, or continues the rotation that has saved this one.
+    /// `now_s` is the time in seconds since 1970.
     ///
     /// # Errors
     /// If cluster.yaml has no new repository.
@@ -28,34 +43,59 @@ impl PasswordRotation {
         &self,
         spec: &ClusterSpec,
         observed: &Observed,
+        begun: Option<&BegunRotation>,
+        now_s: i64,
     ) -> Result<bool, Blocked> {
         let wanted = &spec.backups.as_ref().ok_or(Blocked::NoBackups)?.repository;
-        let mut is_under_way = false;
-        for held in observed.all_facts().map(|facts| &facts.kubernetes) {
-            let used = held.backup.as_ref().map_or("", |record| &record.repository);
+        let of_nodes = observed.all_facts().map(|facts| &facts.kubernetes).map(|held| {
+            (held.backup_password, held.backup.as_ref().map_or("", |record| &record.repository))
+        });
+        let of_nodes = Vec::from_iter(of_nodes);
+        let refused = |message: String, hint: &str| {
+            Err(Blocked::Withheld(vec![Diagnostic::new("same-repository", message).hint(hint)]))
+        };
+        for (_, used) in &of_nodes {
             let below = format!("{}/", used.trim_end_matches('/'));
             if !used.is_empty() && used != wanted && format!("{wanted}/").starts_with(&below) {
                 let message = format!("{wanted} is inside {used}, and would be deleted with it");
-                let why = Diagnostic::new("same-repository", message);
-                return Err(Blocked::Withheld(vec![
-                    why.hint("set spec.backup.repository to a location beside it"),
-                ]));
+                return refused(message, "set spec.backup.repository to a location beside it");
             }
-            if held.backup_password == Some(self.tag) && !used.is_empty() && used != wanted {
-                return Ok(true);
-            }
-            is_under_way |= held.backup_password.is_some_and(|own| own != self.tag);
         }
-        if is_under_way {
+        if begun
+            .is_some_and(|begun| begun.to == self.tag && begun.is_open(&of_nodes, wanted, now_s))
+        {
             return Ok(false);
         }
-        let message = format!(
-            "the present password has revealed the key of {wanted}, so a new one needs a new repository"
-        );
-        Err(Blocked::Withheld(vec![Diagnostic::new("same-repository", message).hint(
+        if of_nodes.iter().all(|(_, used)| used != wanted) {
+            return Ok(true);
+        }
+        refused(
+            format!(
+                "nodes already back up to {wanted}, and restic cannot change the key of a repository"
+            ),
             "set spec.backup.repository to an unused location, and run the same command again \
-             before any `quorate apply`; if an earlier repository has backups to keep, apply that one first",
-        )]))
+             before any `quorate apply`; if an earlier repository has backups to keep, apply that \
+             one first; after a rotation that has succeeded, nothing is left to do",
+        )
+    }
+}
+
+impl BegunRotation {
+    /// Returns whether it leads nodes with these passwords and repositories to the wanted one.
+    fn is_open(&self, of_nodes: &[(Option<PasswordTag>, &str)], wanted: &str, now_s: i64) -> bool {
+        let (mut has_moved, mut has_stayed) = (false, false);
+        for (password, used) in of_nodes {
+            let Some(password) = password else { continue };
+            if *password == self.to && (used.is_empty() || *used == wanted) {
+                has_moved = true;
+            } else if self.from.contains(password) {
+                has_stayed = true;
+            } else {
+                // A later rotation has retired its password, or that opens another repository.
+                return false;
+            }
+        }
+        (has_moved && has_stayed) || now_s - self.at_s < RECENT_S
     }
 }
 
@@ -67,6 +107,7 @@ impl Steps for PasswordRotation {
         } else {
             "only the previous repository has the earlier backups, and backup.key.previous-N its password"
         };
+        let check = if self.copies { "`quorate backup check`" } else { "`quorate backup now`" };
         Title {
             command: format!(
                 "quorate backup rotate-key{}",
@@ -75,7 +116,7 @@ impl Steps for PasswordRotation {
             purpose: Some("to rotate the backup password".to_owned()),
             idle: done.clone(),
             done,
-            next: Some(format!("run `quorate apply` and `quorate backup check`; {previous}")),
+            next: Some(format!("run {check}; {previous}")),
             ..Title::default()
         }
     }
@@ -108,5 +149,28 @@ impl Steps for PasswordRotation {
             }
         }
         Ok(builder.finish())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_proto::Secret;
+
+    use super::*;
+
+    #[test]
+    fn only_an_open_rotation_is_continued() {
+        let [first, second, third] =
+            ["1", "2", "3"].map(|text| PasswordTag::of(&Secret::new(text.to_owned())));
+        let begun = BegunRotation { from: vec![first], to: second, at_s: 0 };
+        let is_open = |nodes: [(PasswordTag, &str); 2], wanted| {
+            let nodes = nodes.map(|(password, used)| (Some(password), used));
+            [60, 2 * RECENT_S].map(|now_s| begun.is_open(&nodes, wanted, now_s))
+        };
+        assert_eq!(is_open([(first, "a"), (first, "a")], "b"), [true, false], "no node has moved");
+        assert_eq!(is_open([(second, "b"), (first, "a")], "b"), [true, true]);
+        assert_eq!(is_open([(second, "b"), (second, "b")], "b"), [true, false], "a late Ctrl-C");
+        assert_eq!(is_open([(second, "b"), (second, "b")], "c"), [false, false]);
+        assert_eq!(is_open([(third, "c"), (second, "b")], "b"), [false, false], "it is retired");
     }
 }

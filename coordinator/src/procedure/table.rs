@@ -10,6 +10,7 @@ use crate::plan::Confinement;
 
 /// One row of the table.
 pub(crate) struct Traits<'a> {
+    pub(crate) source: Source,
     pub(crate) record: Record<'a>,
     /// Which problems leave its other steps to run. A new endpoint or authority would lock a
     /// withheld node out, and other procedures have a single subject.
@@ -23,6 +24,22 @@ pub(crate) struct Traits<'a> {
     pub(crate) advice: Advice,
 }
 
+/// The specification from which a procedure works and, if that is the applied one, what it writes
+/// from there.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Source {
+    /// That of its caller: edits are its purpose, it needs cluster.yaml, or its workflow has chosen.
+    Given,
+    /// The applied one, from which it writes no setting.
+    NoSetting,
+    Backups,
+    Certificates,
+    /// The applied one, with the steps of `quorate apply`.
+    Everything,
+    /// The applied one, with the backup repository of cluster.yaml. It writes only that.
+    Repository,
+}
+
 /// The effect of a complete run on the applied specification.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Record<'a> {
@@ -33,6 +50,8 @@ pub(crate) enum Record<'a> {
     Part,
     Removed(&'a NodeName),
     Joined(&'a BTreeSet<NodeName>),
+    /// It gets the backup repository of cluster.yaml.
+    Moved,
     Deleted,
 }
 
@@ -85,8 +104,10 @@ pub(super) enum Etcd {
 /// What a procedure does with the saved backup password.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Password {
-    /// The nodes are expected to have it.
+    /// A node gets it only if the other nodes have not retired it.
     Shared,
+    /// A person may have saved a retired one, to open an older backup.
+    Tried,
     /// The nodes are expected to have another one.
     Replaced,
 }
@@ -115,44 +136,45 @@ impl Procedure {
         use Etcd::{Any, Managed};
         use Gates::{Free, Gated};
         use OnWrongData::{Ended, Safe, Spreads, Stops};
-        use Password::{Replaced, Shared};
-        use Record::{Deleted, Joined, Kept, Part, Removed, Whole};
+        use Password::{Replaced, Shared, Tried};
+        use Record::{Deleted, Joined, Kept, Moved, Part, Removed, Whole};
+        use Source::{Backups, Certificates, Everything, Given, NoSetting, Repository};
 
-        let (record, confinement, wrong_data, gates, addons, restore, etcd, password, advice) = match self {
+        let (source, record, confinement, wrong_data, gates, addons, restore, etcd, password, advice) = match self {
             Self::WithDrainedPods(_) => return self.plain().traits(),
-            //                                               record                  confinement wrong data     gates  add-ons    restore etcd     password  advice
-            Self::BringUp                                => (Whole(None),            C::Steps,   Stops,         Gated, Installed, Waits,  Any,     Shared,   Both),
-            Self::Upgrade(upgrade) if upgrade.is_whole() => (Whole(None),            C::Nodes,   Stops,         Gated, Changed,   Waits,  Any,     Shared,   Fitness),
-            Self::Upgrade(_)                             => (Part,                   C::Nodes,   Spreads,       Gated, Changed,   Waits,  Any,     Shared,   Fitness),
-            Self::PrepareUpgrade(_)                      => (Part,                   C::Nodes,   Spreads,       Free,  Left,      Waits,  Any,     Shared,   Usual),
-            Self::Rehearse(_)                            => (Kept,                   C::None,    Spreads,       Free,  Left,      Waits,  Managed, Shared,   Usual),
-            Self::ChangeEndpoint                         => (Whole(None),            C::None,    Stops,         Gated, Left,      Waits,  Any,     Shared,   Usual),
-            Self::Join(join)                             => (Joined(&join.workers),  C::None,    Spreads,       Free,  Left,      Waits,  Any,     Shared,   Usual),
-            Self::Replace(join)                          => (Whole(Some(&join.old)), C::Steps,   Stops,         Gated, Left,      Waits,  Any,     Shared,   Usual),
-            Self::Remove(removal)                        => (Removed(&removal.node), C::None,    Spreads,       Gated, Left,      Waits,  Any,     Shared,   Usual),
-            Self::Reset(_)                               => (Kept,                   C::None,    Safe,          Free,  Left,      Waits,  Any,     Shared,   Usual),
-            Self::Forget(_)                              => (Kept,                   C::None,    Spreads,       Free,  Left,      Waits,  Any,     Shared,   Usual),
-            Self::Destroy                                => (Deleted,                C::None,    Safe,          Free,  Left,      Runs,   Any,     Shared,   Usual),
-            Self::UpgradeAgents(_)                       => (Kept,                   C::None,    Safe,          Free,  Left,      Runs,   Any,     Shared,   Usual),
-            Self::Restore(_)                             => (Kept,                   C::None,    Safe,          Free,  Left,      Runs,   Managed, Shared,   Usual),
-            Self::AbortRestore(_)                        => (Kept,                   C::None,    Safe,          Free,  Left,      Runs,   Any,     Shared,   Usual),
-            Self::Recover(Recovery::Specification)       => (Whole(None),            C::None,    Stops,         Free,  Changed,   Waits,  Managed, Shared,   Usual),
-            Self::Recover(Recovery::ControlPlane)        => (Part,                   C::None,    Spreads,       Free,  Changed,   Waits,  Managed, Shared,   Usual),
-            Self::Recover(Recovery::Nodes)               => (Kept,                   C::None,    Spreads,       Free,  Changed,   Waits,  Managed, Shared,   Usual),
-            Self::Repair(repair)                         => (Kept,                   C::None,    Ended(repair), Free,  Left,      Waits,  Any,     Shared,   Own),
-            Self::Cordon(_)                              => (Kept,                   C::None,    Spreads,       Free,  Left,      Waits,  Any,     Shared,   Usual),
-            Self::Drain(_) | Self::HandOver(_)           => (Kept,                   C::None,    Spreads,       Gated, Left,      Waits,  Any,     Shared,   Usual),
-            Self::Maintain(_) | Self::Update(_)          => (Kept,                   C::None,    Spreads,       Gated, Left,      Waits,  Any,     Shared,   Usual),
-            Self::Fault(_)                               => (Kept,                   C::None,    Spreads,       Gated, Left,      Waits,  Any,     Shared,   Usual),
-            Self::Defrag(_)                              => (Kept,                   C::None,    Spreads,       Gated, Left,      Waits,  Managed, Shared,   Usual),
-            Self::BackupDrill(_)                         => (Kept,                   C::None,    Spreads,       Free,  Left,      Waits,  Managed, Shared,   Usual),
-            Self::BackUp(_)                              => (Kept,                   C::None,    Safe,          Free,  Left,      Waits,  Managed, Shared,   Usual),
-            Self::Renew(_)                               => (Kept,                   C::Nodes,   Spreads,       Gated, Left,      Waits,  Any,     Shared,   Usual),
-            Self::RotateAuthority(_)                     => (Whole(None),            C::None,    Stops,         Gated, Left,      Waits,  Any,     Shared,   Usual),
-            Self::RotateKeys(keys) if keys.is_whole()    => (Whole(None),            C::None,    Stops,         Gated, Left,      Waits,  Any,     Shared,   Usual),
-            Self::RotateKeys(_)                          => (Kept,                   C::None,    Spreads,       Gated, Left,      Waits,  Any,     Shared,   Usual),
-            Self::RotatePassword(_)                      => (Kept,                   C::None,    Spreads,       Free,  Left,      Waits,  Any,     Replaced, Usual),
+            //                                               source        record                  confinement wrong data     gates  add-ons    restore etcd     password  advice
+            Self::BringUp                                => (Given,        Whole(None),            C::Steps,   Stops,         Gated, Installed, Waits,  Any,     Shared,   Both),
+            Self::Upgrade(upgrade) if upgrade.is_whole() => (Given,        Whole(None),            C::Nodes,   Stops,         Gated, Changed,   Waits,  Any,     Shared,   Fitness),
+            Self::Upgrade(_)                             => (Given,        Part,                   C::Nodes,   Spreads,       Gated, Changed,   Waits,  Any,     Shared,   Fitness),
+            Self::PrepareUpgrade(_)                      => (Given,        Part,                   C::Nodes,   Spreads,       Free,  Left,      Waits,  Any,     Shared,   Usual),
+            Self::Rehearse(_)                            => (Given,        Kept,                   C::None,    Spreads,       Free,  Left,      Waits,  Managed, Shared,   Usual),
+            Self::ChangeEndpoint                         => (Given,        Whole(None),            C::None,    Stops,         Gated, Left,      Waits,  Any,     Shared,   Usual),
+            Self::Join(join)                             => (Given,        Joined(&join.workers),  C::None,    Spreads,       Free,  Left,      Waits,  Any,     Shared,   Usual),
+            Self::Replace(join)                          => (Given,        Whole(Some(&join.old)), C::Steps,   Stops,         Gated, Left,      Waits,  Any,     Shared,   Usual),
+            Self::Remove(removal)                        => (Given,        Removed(&removal.node), C::None,    Spreads,       Gated, Left,      Waits,  Any,     Shared,   Usual),
+            Self::Reset(_)                               => (Given,        Kept,                   C::None,    Safe,          Free,  Left,      Waits,  Any,     Shared,   Usual),
+            Self::Forget(_)                              => (Given,        Kept,                   C::None,    Spreads,       Free,  Left,      Waits,  Any,     Shared,   Usual),
+            Self::Destroy                                => (Given,        Deleted,                C::None,    Safe,          Free,  Left,      Runs,   Any,     Shared,   Usual),
+            Self::UpgradeAgents(_)                       => (Given,        Kept,                   C::None,    Safe,          Free,  Left,      Runs,   Any,     Shared,   Usual),
+            Self::Restore(_)                             => (Given,        Kept,                   C::None,    Safe,          Free,  Left,      Runs,   Managed, Tried,    Usual),
+            Self::AbortRestore(_)                        => (Given,        Kept,                   C::None,    Safe,          Free,  Left,      Runs,   Any,     Shared,   Usual),
+            Self::Recover(Recovery::Specification)       => (Given,        Whole(None),            C::None,    Stops,         Free,  Changed,   Waits,  Managed, Shared,   Usual),
+            Self::Recover(Recovery::ControlPlane)        => (Given,        Part,                   C::None,    Spreads,       Free,  Changed,   Waits,  Managed, Shared,   Usual),
+            Self::Recover(Recovery::Nodes)               => (Given,        Kept,                   C::None,    Spreads,       Free,  Changed,   Waits,  Managed, Shared,   Usual),
+            Self::Repair(repair)                         => (Given,        Kept,                   C::None,    Ended(repair), Free,  Left,      Waits,  Any,     Shared,   Own),
+            Self::Cordon(_)                              => (NoSetting,    Kept,                   C::None,    Spreads,       Free,  Left,      Waits,  Any,     Shared,   Usual),
+            Self::Drain(_) | Self::HandOver(_)           => (NoSetting,    Kept,                   C::None,    Spreads,       Gated, Left,      Waits,  Any,     Shared,   Usual),
+            Self::Maintain(_) | Self::Update(_)          => (NoSetting,    Kept,                   C::None,    Spreads,       Gated, Left,      Waits,  Any,     Shared,   Usual),
+            Self::Fault(_)                               => (NoSetting,    Kept,                   C::None,    Spreads,       Gated, Left,      Waits,  Any,     Shared,   Usual),
+            Self::Defrag(_)                              => (NoSetting,    Kept,                   C::None,    Spreads,       Gated, Left,      Waits,  Managed, Shared,   Usual),
+            Self::BackupDrill(_)                         => (Backups,      Kept,                   C::None,    Spreads,       Free,  Left,      Waits,  Managed, Shared,   Usual),
+            Self::BackUp(_)                              => (Backups,      Kept,                   C::None,    Safe,          Free,  Left,      Waits,  Managed, Shared,   Usual),
+            Self::Renew(_)                               => (Certificates, Kept,                   C::Nodes,   Spreads,       Gated, Left,      Waits,  Any,     Shared,   Usual),
+            Self::RotateAuthority(_)                     => (Everything,   Kept,                   C::None,    Stops,         Gated, Left,      Waits,  Any,     Shared,   Usual),
+            Self::RotateKeys(keys) if keys.is_whole()    => (Everything,   Kept,                   C::None,    Stops,         Gated, Left,      Waits,  Any,     Shared,   Usual),
+            Self::RotateKeys(_)                          => (Everything,   Kept,                   C::None,    Spreads,       Gated, Left,      Waits,  Any,     Shared,   Usual),
+            Self::RotatePassword(_)                      => (Repository,   Moved,                  C::None,    Spreads,       Free,  Left,      Waits,  Any,     Replaced, Usual),
         };
-        Traits { record, confinement, wrong_data, gates, addons, restore, etcd, password, advice }
+        Traits { source, record, confinement, wrong_data, gates, addons, restore, etcd, password, advice }
     }
 }

@@ -4,14 +4,16 @@
 use std::io::ErrorKind::{PermissionDenied, ReadOnlyFilesystem};
 use std::path::{Path, PathBuf};
 
-use quorate_proto::{PasswordTag, Secret};
+use quorate_proto::{PasswordTag, Secret, stored};
 
-use super::folder::{lock, read, write_private};
+use super::folder::{lock, read, remove, write_private};
 use super::keys::root_keys_folder;
 use super::{Site, SiteError};
+use crate::procedure::BegunRotation;
 use crate::random::letters;
 
 pub(super) const PASSWORD: &str = "backup.key";
+const ROTATION: &str = "backup-rotation.json";
 
 impl Site {
     /// Returns the password of the repositories with backups: 160 random bits, created with the
@@ -61,6 +63,23 @@ impl Site {
             store(&self.root_keys_folder(root_keys), password)?;
         }
         Ok(previous)
+    }
+
+    /// Returns the rotation of the password that this state directory has begun and not completed.
+    pub(crate) fn begun_rotation(&self) -> Result<Option<BegunRotation>, SiteError> {
+        let path = self.folder.join(ROTATION);
+        let Some(json) = read(&path)? else { return Ok(None) };
+        let begun = stored::read(&path.display().to_string(), json.expose().as_bytes());
+        begun.map(Some).map_err(SiteError::Format)
+    }
+
+    pub(crate) fn begin_rotation(&self, begun: &BegunRotation) -> Result<(), SiteError> {
+        write_private(&self.folder.join(ROTATION), &format!("{}\n", stored::document(begun)))
+    }
+
+    pub(crate) fn end_rotation(&self) -> Result<(), SiteError> {
+        let path = self.folder.join(ROTATION);
+        if path.exists() { remove(&path) } else { Ok(()) }
     }
 
     /// Gives the root keys the password of the state folder, which a person may have replaced.
@@ -134,6 +153,20 @@ mod tests {
         let password = site.backup_password().unwrap();
         assert_eq!(password.expose().len(), 39);
         assert_eq!(site.backup_password().unwrap(), password);
+    }
+
+    #[test]
+    fn begun_rotation_of_version_1_is_read() {
+        let folder = tempfile::tempdir().unwrap();
+        let site = Site::create(&folder.path().join("site"), SystemTime::now()).unwrap();
+        let stored = include_str!("../../../tests/compat/begun-1/backup-rotation.json");
+        write_private(&site.folder.join(ROTATION), stored).unwrap();
+        let begun = site.begun_rotation().unwrap().unwrap();
+        assert_eq!(begun.to, PasswordTag::of(&Secret::new("other".to_owned())));
+        site.end_rotation().unwrap();
+        assert_eq!(site.begun_rotation().unwrap(), None);
+        site.begin_rotation(&begun).unwrap();
+        assert_eq!(site.begun_rotation().unwrap(), Some(begun));
     }
 
     #[test]

@@ -22,6 +22,7 @@ pub use certificates::{AGENT, CertificateStatus, CertificatesStatus, ServedStatu
 pub use databases::{DatabaseStatus, DatabasesStatus};
 pub(crate) use etcd::repair as etcd_remedy;
 pub use etcd::{EtcdStatus, MemberState, MemberStatus};
+pub(crate) use next::Unsettled;
 pub use next::recovery;
 pub use node::{NodeStatus, OperationStatus, Stage, StartedBy};
 use quorate_proto::{Diagnostic, NodeName, RunId, Version};
@@ -84,15 +85,24 @@ pub struct RunningHere {
 impl Status {
     /// Derives the status. `now_ms` is the time in milliseconds since 1970 after the survey.
     pub fn of(spec: &ClusterSpec, survey: &Survey, runs: &Runs, now_ms: u64) -> Self {
-        Self::with_health(spec, survey, &Health::of(spec, &survey.observed, now_ms), runs, now_ms)
+        Self::with_health(
+            spec,
+            survey,
+            &Health::of(spec, &survey.observed, now_ms),
+            runs,
+            None,
+            now_ms,
+        )
     }
 
-    /// Does the same for a survey that is already judged.
+    /// Does the same for a survey that is already judged. `of_record` is what only the record of the
+    /// applied specification shows.
     pub(crate) fn with_health(
         spec: &ClusterSpec,
         survey: &Survey,
         health: &Health,
         runs: &Runs,
+        of_record: Option<Unsettled>,
         now_ms: u64,
     ) -> Self {
         let observed = &survey.observed;
@@ -119,6 +129,10 @@ impl Status {
         let has_expired = held
             .iter()
             .any(|held| held.days_left < 0 && !held.path.starts_with("/var/lib/kubelet/"));
+        let older = spec.kubernetes_nodes().find(|node| {
+            let object = objects.as_ref().and_then(|all| all.get(&node.name));
+            object.and_then(|object| object.kubelet_version).is_some_and(|own| own < spec.version)
+        });
         Self {
             cluster: spec.name.clone(),
             versions: versions(observed),
@@ -130,6 +144,7 @@ impl Status {
                 running.as_ref(),
                 has_expired && wrong.is_none(),
                 wrong.map(|it| it.remedy).or_else(|| etcd::repair(spec, observed)),
+                older.map(|node| Unsettled::Upgrade(node.name.clone())).or(of_record),
             ),
             blocked,
             running,

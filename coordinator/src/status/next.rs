@@ -10,6 +10,36 @@ use crate::plan::AbsenceCause;
 const IF_LOST: &str =
     "if a node is permanently lost, remove it from cluster.yaml and run `quorate node remove NODE`";
 
+/// A change that is not complete, although all nodes work.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Unsettled {
+    /// The kubelet of this node is older than specified.
+    Upgrade(NodeName),
+    Apply,
+    Password,
+    /// The data of etcd are older than the last apply.
+    Restore,
+}
+
+impl Unsettled {
+    fn next(&self) -> String {
+        match self {
+            Self::Upgrade(node) => {
+                format!("run `quorate upgrade`, because the kubelet of {node} has an older version")
+            }
+            Self::Apply => {
+                "run `quorate apply`, because the last change is not complete".to_owned()
+            }
+            Self::Password => "run `quorate backup rotate-key`, which is not complete".to_owned(),
+            Self::Restore => {
+                "run `quorate plan` and `quorate apply`, because the data of etcd are \
+                              older than the last apply or upgrade"
+                    .to_owned()
+            }
+        }
+    }
+}
+
 /// Returns the next command, in one line. `has_expired` says whether a certificate has expired that
 /// kubeadm renews, and `repair` is what etcd needs before any other command works.
 pub(super) fn of(
@@ -19,6 +49,7 @@ pub(super) fn of(
     running: Option<&RunningHere>,
     has_expired: bool,
     repair: Option<String>,
+    unsettled: Option<Unsettled>,
 ) -> String {
     let unreachable: Vec<&NodeName> =
         nodes.iter().filter(|node| node.unreachable.is_some()).map(|node| &node.node).collect();
@@ -63,6 +94,8 @@ pub(super) fn of(
         "run `quorate certs rotate-ca`, which was interrupted".to_owned()
     } else if health.faults.contains(&Fault::RotatingKeys) {
         "run `quorate certs rotate-keys`, which is not complete".to_owned()
+    } else if let Some(unsettled) = unsettled.filter(|_| health.failures().next().is_none()) {
+        unsettled.next()
     } else if nodes.iter().any(|node| node.drift().is_some()) {
         "run `quorate repair` to undo the drift".to_owned()
     } else if let Some(fault) = health.failures().next() {

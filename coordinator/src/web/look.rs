@@ -81,7 +81,7 @@ impl Look {
         let own = || history(state).ok()?.runs().ok();
         let other_runs = activity.ok().flatten().map(|it| it.others(&own().unwrap_or_default()));
         let health = Health::of(spec, &survey.observed, now_ms());
-        let status = Status::with_health(spec, &survey, &health, &runs, now_ms());
+        let status = Status::with_health(spec, &survey, &health, &runs, None, now_ms());
         let blocked = if status.blocked.is_empty() { Vec::new() } else { blocked(spec, &survey) };
         let objects = survey.observed.cluster_nodes().iter();
         let cordoned: HashSet<&str> =

@@ -45,11 +45,11 @@ use self::commands::{
 };
 pub(crate) use self::commands::{key_risks, repair, rollout, upgrade_check};
 use self::framework::{
-    error, flow, notice, own_run, precedence, preview, roles, selection, session,
+    baseline, error, flow, notice, own_run, precedence, preview, roles, selection, session,
 };
 pub(crate) use self::storage::team;
 use self::storage::{applied, journal, other_copy, saved_plan};
-use crate::procedure::Procedure;
+use crate::procedure::{Procedure, Source};
 use crate::run::Outcome;
 
 /// A request for several runs.
@@ -129,6 +129,8 @@ pub async fn run<W: Workflow>(
 }
 
 /// Carries out a single run. No request is stored: the nodes report all its progress.
+///
+/// A procedure whose purpose is not to carry out edits works from the applied specification.
 pub async fn run_procedure(
     procedure: Procedure,
     session: &Session,
@@ -139,7 +141,20 @@ pub async fn run_procedure(
     if !flow.take_lease().await {
         return Ok(flow.interrupted());
     }
-    let outcome = flow.run(procedure).await;
+    let outcome = async {
+        let source = procedure.traits().source;
+        if source == Source::Given {
+            return flow.run(procedure).await;
+        }
+        // Only now, because another operator may have applied an edit while this command waited.
+        let Some(applied) =
+            flow.caller.unless_interrupted(Box::pin(session.as_applied(source))).await
+        else {
+            return Ok(flow.interrupted());
+        };
+        flow.run_in(&applied?, procedure).await
+    };
+    let outcome = Box::pin(outcome).await;
     flow.release_lease().await;
     outcome
 }

@@ -128,15 +128,21 @@ fn failing_webhook_takes_nothing_down(cluster: &Cluster) {
         WORKERS.map(|node| cluster.in_node(node, &certificate))
     };
     let former = serving();
-    cluster.with_failing_webhook(|| {
-        for (command, edit) in [("apply", setting), ("certs rotate-ca", (setting.1, setting.0))] {
-            cluster.edit(&[edit]);
+    let fails_twice = |command: &str| {
+        cluster.with_failing_webhook(|| {
             for _ in 0..2 {
                 assert!(run(cluster, command, 1).contains("policy.example.org"));
                 assert_eq!(serving(), former);
             }
-        }
-    });
+        });
+    };
+    cluster.edit(&[setting]);
+    fails_twice("apply");
+    cluster.edit(&[(setting.1, setting.0)]);
+    // A rotation does not begin while an apply is unfinished.
+    run(cluster, "certs rotate-ca", 4);
+    run(cluster, "apply", 0);
+    fails_twice("certs rotate-ca");
     run(cluster, "certs rotate-ca", 0);
     assert_ne!(serving(), former);
 }

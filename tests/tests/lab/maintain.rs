@@ -35,6 +35,7 @@ fn cluster_serves_during_maintenance() {
 /// Reboots all nodes but the only load balancer, one control plane after the other.
 fn reboot_all(cluster: &Cluster) {
     cluster.edit(&[TWO_AT_A_TIME]);
+    cluster.must(&["apply"]);
     let nodes = [&CONTROL_PLANES[..], &WORKERS].concat();
     let boots = || nodes.iter().map(|node| booted(cluster, node)).collect::<Vec<_>>();
     let before = boots();

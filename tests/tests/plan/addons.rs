@@ -75,7 +75,7 @@ fn only_apply_waits_for_unchanged_addons() {
     };
     assert!(of_addons(Procedure::BringUp).contains(&"ready:first".to_owned()));
     let rotation = Procedure::RotateAuthority(AuthorityRotation { before_s: i64::MAX });
-    assert_eq!(of_addons(rotation), ["installed:cilium"]);
+    assert_eq!(of_addons(rotation), [""; 0], "its values may be a pending edit");
     assert_eq!(of_addons(Procedure::ChangeEndpoint), ["installed:cilium"]);
     let upgrade = of_addons(Procedure::Upgrade(Upgrade::of(&spec)));
     assert!(upgrade.len() == 5 && upgrade.iter().all(|it| !it.starts_with("ready")), "{upgrade:?}");

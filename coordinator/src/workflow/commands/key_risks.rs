@@ -18,7 +18,9 @@ pub(crate) async fn of(
     rotation: &KeyRotation,
 ) -> Result<Vec<Diagnostic>, WorkflowError> {
     let spec = &session.loaded.spec;
-    Procedure::RotateKeys(rotation.clone()).desired_steps(spec, observed)?;
+    let procedure = Procedure::RotateKeys(rotation.clone());
+    procedure.desired_steps(spec, observed)?;
+    session.require_basis(&procedure, observed).await?;
     if !rotation.is_pending(observed) {
         return Ok(Vec::new());
     }
@@ -28,7 +30,8 @@ pub(crate) async fn of(
         .filter(|_| observed.all_facts().all(|facts| facts.kubernetes.key_rotation().is_none()))
     {
         let why =
-            other.diagnostic().hint("after a leak, complete `quorate backup rotate-key` instead");
+            other.diagnostic().hint("after a leak, complete `quorate backup rotate-key` instead, unless another copy of the state \
+             directory has done so");
         return Err(Blocked::Withheld(vec![why]).into());
     }
     let primary = &ClusterState::of(spec, observed)?.primary(spec)?.name;

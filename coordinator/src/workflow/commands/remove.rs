@@ -10,11 +10,12 @@ use quorate_proto::{AGENT_PORT, Diagnostic, EtcdMember, Machine, NodeName, Role 
 use serde::{Deserialize, Serialize};
 
 use crate::plan::Blocked;
-use crate::procedure::{Forget, Procedure, Removal, Then};
+use crate::procedure::{BackUp, Forget, Procedure, Removal, Then};
 use crate::run::Outcome;
 use crate::run::driver::Assessment;
 use crate::spec::{ClusterSpec, NodeSpec, Role, first_few};
 use crate::store::{Store, StoreError};
+use crate::workflow::baseline::Baseline;
 use crate::workflow::{Flow, Notice, Observer, Problem, Session, Workflow, WorkflowError};
 
 /// A request to remove a node that is not in the specification.
@@ -78,8 +79,9 @@ impl Workflow for RemoveRequest {
     ) -> Result<Outcome, WorkflowError> {
         let Self { node, .. } = self;
         let addresses = removal.addresses.clone();
-        let outcome =
-            flow.run(Procedure::Remove(removal).with_drained_pods(self.pods.clone())).await?;
+        let session = Box::pin(self.with_applied_backups(flow.session)).await?;
+        let procedure = Procedure::Remove(removal).with_drained_pods(self.pods.clone());
+        let outcome = flow.run_in(&session, procedure).await?;
         if outcome != Outcome::Satisfied {
             return Ok(outcome);
         }
@@ -173,6 +175,25 @@ async fn has_keepalived(
 }
 
 impl RemoveRequest {
+    /// Returns the session whose backup before the removal carries out no edit, which the removal
+    /// would not record.
+    async fn with_applied_backups(&self, file: &Session) -> Result<Session, WorkflowError> {
+        let Baseline { session, is_applied, .. } = Baseline::of(file).await?;
+        if self.backup && !is_applied {
+            let observed = session.observe().await;
+            let backup = Procedure::BackUp(BackUp::now(&observed));
+            if session.require_basis(&backup, &observed).await.is_err() {
+                let message =
+                    "the backup before the removal would write settings that are not applied";
+                let hint = "complete the change that `quorate status` names, or add --no-backup";
+                return Err(Problem::blocked(message).unchanged().hint(hint).into());
+            }
+        }
+        let mut loaded = file.loaded.clone();
+        loaded.spec.backups = session.loaded.spec.backups;
+        Ok(file.with(loaded)?)
+    }
+
     pub(crate) async fn removal(&self, session: &Session) -> Result<Removal, WorkflowError> {
         let addresses = match self.address {
             Some(address) => vec![address],

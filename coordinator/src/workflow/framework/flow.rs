@@ -4,16 +4,17 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use quorate_proto::{NodeName, RunId, StepId};
+use quorate_proto::{NodeName, PasswordTag, RunId, StepId};
 use serde::Serialize;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tracing::{Instrument as _, info_span};
 use uuid::Uuid;
 
+use super::baseline::Baseline;
 use crate::doctor::waiting;
-use crate::plan::Plan;
-use crate::procedure::{Advice, Procedure, Title};
+use crate::plan::{Plan, backup_password};
+use crate::procedure::{Advice, Password, Procedure, Source, Title};
 use crate::run::driver::{
     LockError, LockHolder, Record, Request, RunLock, apply_titled, now_ms, watch_as_observed,
 };
@@ -274,17 +275,17 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
             backup_password: session.backup_password()?,
             interrupts: self.caller.interrupts.clone(),
         };
-        Box::pin(self.carry_out(session, &request, title, view)).instrument(span).await
+        Box::pin(self.carry_out(session, request, title, view)).instrument(span).await
     }
 
     async fn carry_out(
         &mut self,
         session: &Session,
-        request: &Request,
+        mut request: Request,
         title: Title,
         view: impl FnOnce() -> Box<dyn View> + Send,
     ) -> Result<Outcome, WorkflowError> {
-        let Request { fleet, spec, procedure, .. } = request;
+        let procedure = &request.procedure;
         let assessed = self.caller.unless_interrupted(async {
             // Together, so that silent nodes cost one timeout.
             let trust = session.update_trust(self.caller.observer);
@@ -303,6 +304,13 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
             }
             Some(first) => first?,
         };
+        if procedure.traits().password == Password::Shared {
+            let spec = &session.loaded.spec;
+            request.backup_password.take_if(|saved| {
+                backup_password::is_retired(PasswordTag::of(saved), spec, &first.observed)
+            });
+        }
+        let Request { fleet, spec, procedure, .. } = &request;
         // A cluster that does not exist yet has no Lease.
         let exists = spec.nodes.iter().any(|node| first.observed.has_joined(&node.name));
         if let Some(note) = self.lease.as_mut().and_then(Lease::take_absence).filter(|_| exists) {
@@ -329,7 +337,7 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
         let diagnose = || waiting::verdict(fleet, spec).boxed();
         let store = &mut session.paths.history()?;
         let (outcome, observed) =
-            apply_titled(request, title, first, store, view(), verdict, &diagnose).await?;
+            apply_titled(&request, title, first, store, view(), verdict, &diagnose).await?;
         let Some(observed) = observed else { return Ok(outcome) };
         // First, because the nodes take this for an apply without a record until they get one.
         if procedure.applies_specification() {
@@ -338,6 +346,11 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
         }
         if let Some(recording) = recording {
             Box::pin(recording.complete(session, &observed, observer)).await;
+        }
+        if matches!(procedure.traits().source, Source::Everything | Source::Repository)
+            && let Err(error) = Box::pin(Baseline::watch(session, &observed, observer)).await
+        {
+            self.notify(Notice::Error(&error));
         }
         Ok(outcome)
     }

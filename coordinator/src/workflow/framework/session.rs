@@ -9,6 +9,7 @@ use futures_util::future::join_all;
 use quorate_proto::{Diagnose as _, Diagnostic, NodeName, PasswordTag, Secret, ServedCertificate};
 use quorate_trust::{Credentials, Leaf, Right, Role, SiteId};
 
+use super::basis::Basis;
 use crate::doctor::verdict;
 use crate::fleet::{Channels, Fleet, FleetError, GrpcFleet, Pushed, Statuses, TrustCalls};
 use crate::plan::{Observed, Warning, backup_password, fitness_warnings};
@@ -46,6 +47,8 @@ pub struct Session {
     /// Whether its commands take the lease from another one, instead of waiting.
     pub(crate) takes_over: bool,
     skips_gates: bool,
+    /// `None` if the specification is the one that its caller has given.
+    pub(super) basis: Option<Arc<Basis>>,
 }
 
 impl Paths {
@@ -106,6 +109,7 @@ impl Session {
                 trust: calls,
                 takes_over: false,
                 skips_gates: false,
+                basis: None,
             },
             trust,
         ))
@@ -124,6 +128,7 @@ impl Session {
             trust: None,
             takes_over: false,
             skips_gates: false,
+            basis: None,
         })
     }
 
@@ -133,7 +138,8 @@ impl Session {
             Some(_) => Self::open(loaded, self.paths.clone()),
             None => Self::over(loaded, self.paths.clone(), Arc::clone(&self.fleet)),
         };
-        let mut session = Self { takes_over: self.takes_over, ..session? };
+        let mut session =
+            Self { takes_over: self.takes_over, basis: self.basis.clone(), ..session? };
         if self.skips_gates {
             session.skip_gates();
         }
@@ -283,6 +289,7 @@ impl Session {
             }
             (assessed, _) => assessed?,
         };
+        Box::pin(self.require_basis(procedure, &found.observed)).await?;
         Box::pin(crate::workflow::preview::complete(self, &mut found)).await;
         let drained = Vec::from_iter(
             found.plan.steps.iter().filter_map(|it| it.step.drained_node()).cloned(),

@@ -8,7 +8,6 @@ use quorate_proto::diagnosis::{Cause, Remedy, Severity};
 use quorate_proto::goal::Vacated;
 
 use super::RepairRequest;
-use super::baseline::{Baseline, is_upgrading};
 use super::choice::{Choice, Means, Situation, keys};
 use super::custody::{self, Custody};
 use super::patience::{LASTS, Patience, SETTLES, booting};
@@ -19,6 +18,7 @@ use crate::doctor::prescription::{Prescription, Referral, RepairReport, Trouble}
 use crate::doctor::{Case, Confidence, Report, gather_after, waiting};
 use crate::plan::{Blocked, Observed};
 use crate::run::driver::{Survey, now_ms, survey};
+use crate::workflow::baseline::{Baseline, is_upgrading};
 use crate::workflow::{Session, WorkflowError};
 
 /// How long the operations of another run are awaited.

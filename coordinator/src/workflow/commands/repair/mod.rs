@@ -1,7 +1,6 @@
 //! `quorate repair`: diagnoses the cluster, carries out the mildest remedy of its worst problem, and
 //! diagnoses again, until it verifies or only a person can help.
 
-mod baseline;
 mod choice;
 mod curable;
 mod custody;
@@ -23,7 +22,6 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
-use self::baseline::Baseline;
 use self::choice::Means;
 use self::examination::Examination;
 use self::patience::Patience;
@@ -34,6 +32,7 @@ use crate::plan::{Observed, Plan};
 use crate::procedure::{Procedure, RepairWork};
 use crate::run::Outcome;
 use crate::run::driver::{Survey, watch_as_observed};
+use crate::workflow::baseline::Baseline;
 use crate::workflow::install::InstallRequest;
 use crate::workflow::storage::unprobed;
 use crate::workflow::{Flow, Notice, Observer, Problem, Session, Workflow, WorkflowError};
@@ -111,9 +110,12 @@ impl Workflow for RepairRequest {
         &self,
         session: &Session,
         progress: &mut Progress,
-        _: &dyn Observer,
+        observer: &dyn Observer,
     ) -> Result<RepairCourse, WorkflowError> {
-        let baseline = Box::pin(Baseline::of(session).await?.with_applied_files(session)).await?;
+        let baseline = Box::pin(Baseline::of(session).await?.with_applied_files()).await?;
+        if let Some(edits) = baseline.session.pending_edits() {
+            observer.notify(Notice::Warning(&edits.hint("a repair does not apply them")));
+        }
         let spec = &baseline.session.loaded.spec;
         if let Some(unknown) = self.nodes.iter().find(|node| spec.node(node).is_none()) {
             let unknown = Problem::invalid(format!("cluster {} has no node {unknown}", spec.name));

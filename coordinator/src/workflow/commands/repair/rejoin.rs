@@ -11,12 +11,12 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
-use super::baseline::{Baseline, is_upgrading};
 use crate::plan::Observed;
 use crate::procedure::{Procedure, Repair, RepairWork};
 use crate::run::Outcome;
 use crate::spec::{ClusterSpec, Role};
 use crate::workflow::applied::Recording;
+use crate::workflow::baseline::{Baseline, is_upgrading};
 use crate::workflow::install::InstallRequest;
 use crate::workflow::{Flow, Notice, Observer, Session, Workflow, WorkflowError};
 

@@ -48,6 +48,12 @@ impl Settings {
         }
     }
 
+    /// Returns the paths that have another value, or only one.
+    pub(super) fn differences<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a String> {
+        let added = other.0.keys().filter(move |path| !self.0.contains_key(*path));
+        self.0.keys().chain(added).filter(move |path| self.get(path) != other.get(path))
+    }
+
     fn get(&self, path: &str) -> &str {
         self.0.get(path).map_or(ABSENT, String::as_str)
     }
@@ -71,8 +77,7 @@ pub(super) struct Edits(BTreeMap<String, Edit>);
 impl Edits {
     /// Adds the differences between two specifications, as changes like `edit`.
     pub(super) fn add(&mut self, old: &Settings, new: &Settings, edit: &Edit) {
-        let added = new.0.keys().filter(|path| !old.0.contains_key(*path));
-        for path in old.0.keys().chain(added).filter(|path| old.get(path) != new.get(path)) {
+        for path in old.differences(new) {
             let mut previous = self.0.remove(path).map(|it| it.previous).unwrap_or_default();
             previous.insert(0, old.get(path).to_owned());
             previous.truncate(VALUES);

@@ -61,6 +61,19 @@ pub(super) struct History {
     own_serial: u64,
     edits: Edits,
     departed: Vec<(NodeName, Departed)>,
+    /// The change that has outdated the specification. Releases before 0.5.0 have not stored it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) begun: Option<Begun>,
+}
+
+/// A change that a run has begun, and has not completed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Begun {
+    /// The change to the specification with this digest.
+    Source(Sha256),
+    /// The move of the backups to another repository.
+    Repository,
 }
 
 impl History {
@@ -142,7 +155,36 @@ impl Applied {
             let edit = history.edit(&by);
             history.edits.add(&previous.source.settings(), &new, &edit);
         }
-        History { author: by, ..history }
+        History { author: by, begun: None, ..history }
+    }
+
+    /// Takes the backup repository from a file, and nothing else.
+    pub(super) fn note_move(&mut self, file: &Source, by: &Author) {
+        let (moved, edit) = (self.source.with_repository_of(file), self.history.edit(by));
+        self.history.edits.add(&self.source.settings(), &moved.settings(), &edit);
+        self.source = moved;
+        if self.is_moving() {
+            (self.is_outdated, self.history.begun) = (false, None);
+        }
+    }
+
+    /// Returns the paths of the settings that a file has otherwise. `own` is this specification.
+    pub(in crate::workflow) fn edits_in(&self, file: &Loaded, own: &Loaded) -> Vec<String> {
+        let (applied, edited) = (self.source.settings(), Source::read(file).settings());
+        let mut paths = Vec::from_iter(applied.differences(&edited).cloned());
+        // The text does not show which nodes have joined or left since.
+        if self.joined.is_some() || !self.removed.is_empty() {
+            paths.retain(|path| !path.starts_with("spec.nodes"));
+            let (mut before, mut after) = (without_logins(own), without_logins(file));
+            before.retain(|name, node| {
+                let is_same = after.get(name) == Some(&*node);
+                after.remove(name);
+                !is_same
+            });
+            let names = before.keys().chain(after.keys());
+            paths.extend(names.map(|name| format!("spec.nodes[{name}]")));
+        }
+        paths
     }
 
     pub(super) fn note_removal(&mut self, node: &NodeName, by: &Author) {
@@ -204,6 +246,11 @@ impl History {
         self.edits.removed_nodes().filter(has).for_each(|node| settings.add_node(&node));
         settings
     }
+}
+
+fn without_logins(loaded: &Loaded) -> BTreeMap<NodeName, NodeSpec> {
+    let plain = |node: &NodeSpec| NodeSpec { ssh: Default::default(), ..node.clone() };
+    loaded.spec.nodes.iter().map(|node| (node.name.clone(), plain(node))).collect()
 }
 
 impl Source {

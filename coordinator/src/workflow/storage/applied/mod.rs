@@ -1,8 +1,8 @@
 //! The specification that was last applied to each cluster, in `applied/` of the state folder.
 //!
-//! The service and repairs work from it, so that they never see a pending edit. A removal or a join
-//! applies one part of an edited file, and is stored as that part alone. The cluster's record has the
-//! same document, and `team` keeps both equal.
+//! The service, repairs and rotations work from it, so that they never see a pending edit. A removal,
+//! a join or a move of the backups applies one part of an edited file, and is stored as that part
+//! alone. The cluster's record has the same document, and `team` keeps both equal.
 
 mod edits;
 mod history;
@@ -22,7 +22,7 @@ pub(in crate::workflow) use recording::Recording;
 use serde::{Deserialize, Serialize};
 pub(in crate::workflow) use source::note_folder;
 
-use self::history::History;
+use self::history::{Begun, History};
 use self::source::Source;
 use crate::plan::{Plan, Warning};
 use crate::procedure::{Procedure, Record};
@@ -107,6 +107,27 @@ impl Applied {
             && self.source.is_like(&Source::read(loaded))
     }
 
+    /// Returns whether a file has only settings that a person has already agreed to apply: these, or
+    /// those of the unfinished change.
+    pub(in crate::workflow) fn has_announced(&self, file: &Loaded) -> bool {
+        self.is_of(file) || self.history.begun == Some(Begun::Source(Source::read(file).digest()))
+    }
+
+    /// Returns whether it is outdated only by an unfinished `quorate backup rotate-key`.
+    pub(in crate::workflow) fn is_moving(&self) -> bool {
+        self.is_outdated && self.history.begun == Some(Begun::Repository)
+    }
+
+    /// Returns it with the backup repository of a file.
+    pub(in crate::workflow) fn with_repository_of(self, file: &Loaded) -> Self {
+        Self { source: self.source.with_repository_of(&Source::read(file)), ..self }
+    }
+
+    fn outdated_by(mut self, begun: Begun) -> Self {
+        (self.is_outdated, self.history.begun) = (true, Some(begun));
+        self
+    }
+
     /// Returns its text without secrets, and where those were.
     pub(crate) fn text(&self) -> (String, BTreeSet<String>) {
         let Source { text, omitted, .. } = self.source.shareable();
@@ -146,7 +167,7 @@ fn path(state: &Path, cluster: &str) -> PathBuf {
 /// Returns whether the steps of a procedure bring the cluster to another specification.
 fn affects(procedure: &Procedure) -> bool {
     match procedure.traits().record {
-        Record::Whole(_) | Record::Part => true,
+        Record::Whole(_) | Record::Part | Record::Moved => true,
         Record::Kept | Record::Removed(_) | Record::Joined(_) | Record::Deleted => false,
     }
 }
@@ -161,6 +182,8 @@ enum Effect {
     Whole(Source, Option<NodeName>),
     Removed(NodeName),
     Joined(Joined),
+    /// With the file that has the new repository.
+    Moved(Source),
 }
 
 impl Change {
@@ -182,6 +205,16 @@ impl Change {
                 let joined = |source| Joined { workers: workers.clone(), source };
                 return Ok(Source::of(loaded)?.map(|source| Self(Effect::Joined(joined(source)))));
             }
+            Record::Moved => {
+                // Until all nodes have moved, either repository is wrong for some of them.
+                if let Ok(Some(former)) = Applied::read(state, cluster)
+                    && has_steps
+                    && !former.is_outdated
+                {
+                    former.outdated_by(Begun::Repository).write(state, cluster)?;
+                }
+                return Ok(Some(Self(Effect::Moved(Source::read(loaded)))));
+            }
             Record::Deleted => {
                 if path(state, cluster).exists() {
                     folder::remove(&path(state, cluster))?;
@@ -195,7 +228,9 @@ impl Change {
             && has_steps
             && !matches!(&source, Ok(Some(source)) if source.is_like(&former.source))
         {
-            Applied { is_outdated: true, ..former }.write(state, cluster)?;
+            former
+                .outdated_by(Begun::Source(Source::read(loaded).digest()))
+                .write(state, cluster)?;
         }
         let replaced = replaced.filter(|old| loaded.spec.node(old).is_none()).cloned();
         Ok(source?.filter(|_| is_whole).map(|source| Self(Effect::Whole(source, replaced))))
@@ -218,6 +253,11 @@ impl Change {
                 }
                 applied.note_removal(&node, by);
                 applied.removed.insert(node);
+                applied
+            }
+            Effect::Moved(file) => {
+                let Some(mut applied) = Applied::read(state, cluster)? else { return Ok(()) };
+                applied.note_move(&file, by);
                 applied
             }
             Effect::Joined(mut joined) => {

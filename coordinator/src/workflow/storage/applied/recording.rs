@@ -4,7 +4,7 @@ use quorate_proto::{NodeName, in_one_line};
 
 use super::{Change, Effect, Joined, Source, affects};
 use crate::plan::Observed;
-use crate::procedure::Procedure;
+use crate::procedure::{Procedure, Record};
 use crate::run::driver::Assessment;
 use crate::spec::Loaded;
 use crate::workflow::{Applied, Notice, Observer, Session, WorkflowError};
@@ -26,12 +26,17 @@ impl Recording {
             let found = shared.insert(session.shared(Some(observed)).await);
             session.follow(found).map_err(|error| warn(&error, observer)).ok();
         }
-        let is_outdated =
-            || Applied::read(state, cluster).is_ok_and(|it| it.is_some_and(|it| it.is_outdated));
-        let was_outdated = is_outdated();
-        let begun = Change::begin(state, &session.loaded, procedure, has_steps);
+        let outdated = || {
+            let applied = Applied::read(state, cluster).ok().flatten();
+            applied.filter(|applied| applied.is_outdated).map(|applied| applied.history.begun)
+        };
+        let before = outdated();
+        // The session of a move has the applied specification, and only a part of the file.
+        let is_move = procedure.traits().record == Record::Moved;
+        let loaded = if is_move { session.file() } else { &session.loaded };
+        let begun = Change::begin(state, loaded, procedure, has_steps);
         // A run that starts the API cannot record anything yet.
-        let shared = shared.filter(|it| it.activity.is_some() && !was_outdated && is_outdated());
+        let shared = shared.filter(|it| it.activity.is_some() && outdated() != before);
         if let Some(shared) = shared {
             session.publish(&shared, false, observed, observer).await;
         }

@@ -22,6 +22,8 @@ use crate::workflow::Problem;
 
 /// Replaces the credentials of a registry. No action of the service needs them.
 const NO_CREDENTIALS: &str = "none:none";
+const CREDENTIALS: &str = "credentialsFile";
+const REPOSITORY: &str = "spec.backup.repository";
 
 /// The folder of each specification that this process has read, by its digest. A [`Loaded`] does
 /// not have it.
@@ -94,7 +96,7 @@ impl Source {
         let content = |(key, path): (&str, String)| {
             let content = match key {
                 "directory" if path.ends_with('/') => Vec::new(),
-                "credentialsFile" => NO_CREDENTIALS.into(),
+                CREDENTIALS => NO_CREDENTIALS.into(),
                 _ => fs::read(spec::locate(&folder, &path)).ok()?,
             };
             Some((path, BASE64_STANDARD.encode(content)))
@@ -147,6 +149,53 @@ impl Source {
         is_equal(self, other)
             || is_equal(&self.shareable(), other)
             || is_equal(self, &other.shareable())
+    }
+
+    /// Returns a digest that is the same for its shareable form.
+    pub(super) fn digest(&self) -> Sha256 {
+        let Self { text, files, .. } = self.shareable();
+        Sha256::of(&serde_json::to_vec(&(text, files)).unwrap_or_default())
+    }
+
+    /// Returns it with the backup repository of a file, and the credentials for that. Its text loses
+    /// the layout and the comments if the file has other edits too.
+    pub(super) fn with_repository_of(&self, file: &Self) -> Self {
+        // The text of a copy without secrets is not searched for them again.
+        let edited = if self.omitted.is_empty() { file.clone() } else { file.shareable() };
+        let (mut document, wanted) = (spec::document(&self.text), spec::document(&edited.text));
+        let (before, mut moved) = (document.clone(), self.clone());
+        let Some(fields) = document.get_mut("spec").and_then(Value::as_object_mut) else {
+            return moved;
+        };
+        let mut backup = match fields.remove("backup") {
+            Some(Value::Object(backup)) => backup,
+            None | Some(Value::Null) => serde_json::Map::new(),
+            // The cluster makes no backups.
+            Some(_) => return moved,
+        };
+        if let Some(Value::String(path)) = backup.get(CREDENTIALS) {
+            moved.files.remove(path);
+        }
+        for key in ["repository", CREDENTIALS] {
+            backup.remove(key);
+            let value = wanted.pointer(&format!("/spec/backup/{key}"));
+            backup.extend(value.map(|value| (key.to_owned(), value.clone())));
+        }
+        if let Some(Value::String(path)) = backup.get(CREDENTIALS) {
+            moved.files.insert(path.clone(), BASE64_STANDARD.encode(NO_CREDENTIALS));
+        }
+        if !backup.is_empty() {
+            fields.insert("backup".to_owned(), backup.into());
+        }
+        if document == wanted && moved.files == edited.files {
+            return file.clone();
+        }
+        if document != before {
+            moved.text = serde_saphyr::to_string(&document).unwrap_or_default();
+            moved.omitted.remove(REPOSITORY);
+            moved.omitted.extend(edited.omitted.get(REPOSITORY).cloned());
+        }
+        moved
     }
 
     pub(super) fn keep_folder_of(&mut self, local: &Self) {

@@ -136,3 +136,42 @@ fn record_has_no_planted_secret() {
     assert_eq!(shared.lacks(false), Some("spec.kubeadm.extraArgs.apiServer.oidc-issuer-url"));
     assert!(shared.is_of(&loaded) && shared.load().is_ok());
 }
+
+fn parsed(more: &str) -> Loaded {
+    crate::spec::parse(&format!("{SPEC}{more}"), "cluster.yaml", Path::new("")).unwrap()
+}
+
+#[test]
+fn move_records_only_the_repository() {
+    let moved = parsed("  backup: {repository: /b}\n");
+    let draft = parsed("  backup: {repository: /b, schedule: weekly}\n");
+    assert!(applied_of(&parsed("")).with_repository_of(&moved).is_of(&moved));
+
+    let mut applied = applied_of(&parsed("")).outdated_by(Begun::Repository);
+    applied.note_move(&Source::read(&draft), &Author::default());
+    let own = applied.load().unwrap();
+    assert_eq!((applied.is_outdated, &own.spec.backups), (false, &moved.spec.backups));
+    assert_eq!(applied.edits_in(&draft, &own), ["spec.backup.schedule"]);
+}
+
+#[test]
+fn move_completes_no_other_change() {
+    let begun = parsed("  backup: {schedule: weekly}\n");
+    let mut applied =
+        applied_of(&parsed("")).outdated_by(Begun::Source(Source::read(&begun).digest()));
+    let later = parsed("  backup: {repository: /b, schedule: weekly}\n");
+    assert_eq!(
+        [&parsed(""), &begun, &later].map(|file| applied.has_announced(file)),
+        [true, true, false]
+    );
+    applied.note_move(&Source::read(&later), &Author::default());
+    assert!(applied.is_outdated);
+}
+
+#[test]
+fn begun_changes_of_version_1_are_read() {
+    let stored = include_str!("../../../../../tests/compat/begun-1/histories.json");
+    let [moving, applying]: [History; 2] = serde_json::from_str(stored).unwrap();
+    assert_eq!(moving.begun, Some(Begun::Repository));
+    assert!(matches!(applying.begun, Some(Begun::Source(_))));
+}

@@ -14,6 +14,7 @@ use quorate_proto::{Diagnostic, in_one_line};
 
 use crate::plan::Observed;
 use crate::run::driver::now_ms;
+use crate::status::Unsettled;
 use crate::store::StoredRun;
 use crate::workflow::{Applied, Notice, Observer, Problem, Session, WorkflowError};
 
@@ -68,6 +69,16 @@ impl Shared {
         Some(unrecorded.is_none() && *digest == applied.digest())
     }
 
+    /// Returns the change that the record shows as incomplete.
+    pub(crate) fn unsettled(&self) -> Option<Unsettled> {
+        if self.warning.as_ref().is_some_and(|warning| warning.kind == WENT_BACK) {
+            return Some(Unsettled::Restore);
+        }
+        let is_known = self.is_current() != Some(false);
+        let applied = self.applied.as_ref().filter(|applied| is_known && applied.is_outdated)?;
+        Some(if applied.is_moving() { Unsettled::Password } else { Unsettled::Apply })
+    }
+
     /// Ignores the note of an unrecorded apply: it is that of the run that is about to record one.
     pub(in crate::workflow) fn expect_own_apply(&mut self) {
         self.receipt.iter_mut().for_each(|receipt| receipt.unrecorded = None);
@@ -119,7 +130,7 @@ impl Shared {
                  restore",
                 found.generation
             );
-            return Some(Diagnostic::new("record-went-back", message).hint(RECORD_AGAIN));
+            return Some(Diagnostic::new(WENT_BACK, message).hint(RECORD_AGAIN));
         }
         if let Some(record) = record.filter(|_| local != Some(&found)) {
             // The coordinator may have ended between the record and its receipts.
@@ -132,6 +143,7 @@ impl Shared {
     }
 }
 
+const WENT_BACK: &str = "record-went-back";
 const RECORD_AGAIN: &str = "check that cluster.yaml is the newest one, then run `quorate apply`";
 
 /// The record of a cluster, if it has one, or why that is not believed.

@@ -1,0 +1,234 @@
+//! The specification of a command whose purpose is not to carry out edits of cluster.yaml.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use quorate_proto::NodeName;
+use quorate_proto::goal::NodeFile;
+use quorate_proto::inquiry::{Inquiry, Item};
+
+use super::basis::{Basis, Standing};
+use crate::plan::{Observed, VERSIONS, check_immutable};
+use crate::procedure::Source;
+use crate::run::driver::watch_as_observed;
+use crate::spec::{ClusterSpec, Loaded, Plugin};
+use crate::workflow::team::Shared;
+use crate::workflow::{Applied, Notice, Observer, Problem, Session, WorkflowError};
+
+/// The settings from which the add-ons are made.
+const OF_ADDONS: [&str; 4] = ["spec.addons", "spec.network.plugin", "spec.helm", "spec.bundle"];
+
+/// The cluster as it was applied last, whatever cluster.yaml has now.
+pub(crate) struct Baseline {
+    pub(crate) session: Session,
+    /// False if no complete run is recorded, or a later one is unfinished. Nodes may then rightly
+    /// differ from the specification.
+    pub(in crate::workflow) is_applied: bool,
+    /// Whether the specification is that of cluster.yaml.
+    pub(in crate::workflow) is_file: bool,
+    /// Whether it has its add-ons and all its secrets, which the record lacks.
+    is_whole: bool,
+    pub(in crate::workflow) shared: Shared,
+}
+
+impl Session {
+    /// Opens the cluster with the specification from which a procedure with this source works.
+    pub(crate) async fn as_applied(&self, source: Source) -> Result<Self, WorkflowError> {
+        if source != Source::Repository {
+            return Ok(Baseline::of(self).await?.session);
+        }
+        let baseline = Baseline::after(self, |applied| applied.with_repository_of(self.file()));
+        baseline.await?.with_new_credentials().await
+    }
+}
+
+impl Baseline {
+    pub(in crate::workflow) async fn of(session: &Session) -> Result<Self, WorkflowError> {
+        Self::after(session, |applied| applied).await
+    }
+
+    /// `change` is what the command itself takes from cluster.yaml.
+    async fn after(
+        session: &Session,
+        change: impl FnOnce(Applied) -> Applied + Send,
+    ) -> Result<Self, WorkflowError> {
+        let (file, shared) = (session.file(), Box::pin(session.shared(None)).await);
+        // With the API down, the receipts still show whether this copy or the file is the newest.
+        let applied = match shared.is_current() {
+            Some(false) => Some(Applied::of(file)).filter(|it| shared.confirms(it) == Some(true)),
+            Some(true) | None => shared.applied.clone(),
+        };
+        let applied = applied.map(change);
+        let own = applied.as_ref().filter(|applied| !applied.is_of(file)).map(Applied::load);
+        // A record that this release cannot load must hold up no renewal and no removal.
+        let is_unreadable = matches!(own, Some(Err(_)));
+        let (applied, own) = (applied.filter(|_| !is_unreadable), own.and_then(Result::ok));
+        let edits = applied
+            .as_ref()
+            .map(|applied| own.as_ref().map(|own| applied.edits_in(file, own)).unwrap_or_default());
+        let is_edited = edits.as_ref().is_some_and(|edits| !edits.is_empty());
+        let standing = match &applied {
+            None if shared.is_current().is_none() && !is_unreadable => Standing::Unrecorded,
+            None => Standing::Unknown,
+            Some(applied) if applied.is_outdated && !applied.is_moving() => {
+                let is_announced = !is_edited || applied.has_announced(file);
+                if is_announced { Standing::Unfinished } else { Standing::Unknown }
+            }
+            Some(applied) if is_edited && applied.lacks(true).is_some() => Standing::Unknown,
+            Some(applied) if applied.is_moving() => Standing::Moving,
+            Some(_) => Standing::Applied,
+        };
+        let is_usable = matches!(standing, Standing::Applied | Standing::Moving)
+            && applied.as_ref().is_some_and(|applied| applied.lacks(true).is_none());
+        let has_secrets = || applied.as_ref().is_some_and(|applied| !applied.text().1.is_empty());
+        // After a removal or a join, only the file has the text for the present nodes. The paths of
+        // the edits would not show another secret in it.
+        let has_other_nodes =
+            |applied: &Applied| !applied.removed.is_empty() || !applied.joined().is_empty();
+        let is_same = !is_edited && applied.as_ref().is_some_and(has_other_nodes) && !has_secrets();
+        let own = own.filter(|_| is_usable && !is_same);
+        let has_addons = edits
+            .iter()
+            .flatten()
+            .all(|path| !OF_ADDONS.iter().any(|start| path.starts_with(start)));
+        let is_file = own.is_none();
+        let is_whole = is_file || (has_addons && !has_secrets());
+        let loaded = own.map_or_else(|| file.clone(), |own| completed(own, file, has_addons));
+        let mut session = session.with(loaded)?;
+        session.basis = Some(Arc::new(Basis { file: file.clone(), standing, edits }));
+        Ok(Self { session, is_applied: standing == Standing::Applied, is_file, is_whole, shared })
+    }
+
+    /// Takes the `files` of each node from that node, because the applied specification has none.
+    /// Their contents still come from this machine, by their digests.
+    pub(in crate::workflow) async fn with_applied_files(mut self) -> Result<Self, WorkflowError> {
+        let mut loaded = self.session.loaded.clone();
+        let Some(files) = &mut loaded.spec.custom.upkeep.files else { return Ok(self) };
+        if !self.is_applied || (self.is_file && files.contents.files.is_empty()) {
+            return Ok(self);
+        }
+        let observed = self.session.observe().await;
+        let nodes = Vec::from_iter(observed.all_facts().map(|facts| &facts.node));
+        // The files of a node that does not answer are left to `quorate apply`.
+        for (node, answer) in nodes.iter().zip(applied_files(&self.session, &nodes).await) {
+            files.applied.extend(answer.map(|applied| ((*node).clone(), applied)));
+        }
+        self.session = self.session.with(loaded)?;
+        Ok(self)
+    }
+
+    /// Returns the session in which the nodes with backups have their applied files, and the
+    /// credentials of cluster.yaml for the repository.
+    async fn with_new_credentials(self) -> Result<Session, WorkflowError> {
+        let mut loaded = self.session.loaded.clone();
+        let spec = &self.session.loaded.spec;
+        let Some(files) = &mut loaded.spec.custom.upkeep.files else { return Ok(self.session) };
+        let servers = spec.nodes.iter().filter(|node| !node.is_only_worker());
+        let nodes = Vec::from_iter(servers.map(|node| &node.name));
+        let is_credentials = |file: &NodeFile| file.path == NodeFile::BACKUP_CREDENTIALS;
+        for (node, answer) in nodes.iter().zip(applied_files(&self.session, &nodes).await) {
+            // The plan rejects a node that is unreachable or too old.
+            let Some(mut applied) = answer else { continue };
+            if let Some(new) = files.of(node, true).files.into_iter().find(is_credentials) {
+                applied.retain(|file| !is_credentials(file));
+                applied.push(new);
+            }
+            files.applied.insert((*node).clone(), applied);
+        }
+        Ok(self.session.with(loaded)?)
+    }
+
+    /// Gives the nodes their goals again after a rotation has changed some, so that they do not
+    /// report its work as drift.
+    pub(super) async fn watch(
+        session: &Session,
+        observed: &Observed,
+        observer: &dyn Observer,
+    ) -> Result<(), WorkflowError> {
+        let baseline = Self::of(session).await?;
+        if baseline.is_applied && baseline.is_whole {
+            let Self { session, shared, .. } = baseline.with_applied_files().await?;
+            let failed = watch_as_observed(&session.fleet, &session.loaded.spec, observed).await;
+            observer.notify(Notice::NotWatched(&failed));
+            session.confirm(&shared).await;
+        }
+        Ok(())
+    }
+
+    /// Takes the addresses and the login of a node from cluster.yaml. Returns whether it has moved.
+    pub(in crate::workflow) fn follow(
+        &mut self,
+        file: &Session,
+        name: &NodeName,
+    ) -> Result<bool, WorkflowError> {
+        let mut loaded = self.session.loaded.clone();
+        let applied = loaded.spec.nodes.iter_mut().find(|node| node.name == *name);
+        let Some((applied, specified)) = applied.zip(file.loaded.spec.node(name)) else {
+            let message = format!("{name} is not a node of both cluster.yaml and the cluster");
+            let hint = "`quorate status` lists the nodes, and `quorate apply` joins a new one";
+            return Err(Problem::invalid(message).unchanged().hint(hint).into());
+        };
+        let has_moved = !applied.addresses().eq(specified.addresses());
+        (applied.address, applied.second_address) = (specified.address, specified.second_address);
+        applied.agent_address.clone_from(&specified.agent_address);
+        applied.ssh.clone_from(&specified.ssh);
+        self.session = self.session.with(loaded)?;
+        Ok(has_moved)
+    }
+}
+
+/// Returns whether nodes run other versions than those of a specification, and differ in nothing else
+/// that blocks `quorate apply`.
+pub(in crate::workflow) fn is_upgrading(spec: &ClusterSpec, observed: &Observed) -> bool {
+    let differs = |except: &[&str]| check_immutable(spec, observed, except).is_err();
+    differs(&[]) && !differs(&VERSIONS)
+}
+
+/// Returns the files that each node has from its last apply; `None` if it does not answer.
+async fn applied_files(session: &Session, nodes: &[&NodeName]) -> Vec<Option<Vec<NodeFile>>> {
+    let mut calls = Vec::new();
+    for node in nodes {
+        calls.push(session.fleet.inquire(node, Inquiry::AppliedFiles));
+    }
+    let mut all = Vec::new();
+    for answer in join_all(calls).await {
+        let first = answer.into_iter().flatten().next();
+        all.push(if let Some(Item::AppliedFiles(applied)) = first { Some(applied) } else { None });
+    }
+    all
+}
+
+/// Adds to the applied specification what only this machine has. `has_addons` says that cluster.yaml
+/// still has the applied add-ons.
+fn completed(mut loaded: Loaded, file: &Loaded, has_addons: bool) -> Loaded {
+    let (spec, file) = (&mut loaded.spec, &file.spec);
+    spec.registries.credentials.clone_from(&file.registries.credentials);
+    for host in &mut spec.registries.hosts {
+        if let Some(own) = file.registries.hosts.iter().find(|own| own.name == host.name) {
+            host.credentials_of_s = host.credentials_of_s.and(own.credentials_of_s);
+        }
+    }
+    spec.custom.upkeep.files.clone_from(&file.custom.upkeep.files);
+    if has_addons && matches!(spec.plugin, Plugin::None) {
+        spec.plugin.clone_from(&file.plugin);
+    }
+    if has_addons {
+        spec.addons.clone_from(&file.addons);
+    }
+    // A gate changes nothing, so a new one protects immediately. A removed one stays until an apply.
+    let (gates, new) = (&mut spec.custom.upkeep.gates, &file.custom.upkeep.gates);
+    gates.retain(|gate| new.iter().all(|other| other.name != gate.name));
+    gates.extend(new.iter().cloned());
+    // How this machine reaches a node is no setting of the cluster.
+    let specified = BTreeMap::from_iter(file.nodes.iter().map(|node| (&node.name, node)));
+    for node in &mut spec.nodes {
+        let Some(own) = specified.get(&node.name) else { continue };
+        node.ssh.identity_file.clone_from(&own.ssh.identity_file);
+        if own.address == node.address {
+            node.agent_address = own.agent_address;
+            node.ssh.clone_from(&own.ssh);
+        }
+    }
+    loaded
+}
