@@ -21,7 +21,7 @@ const STALLED_S: i64 = 3 * 3_600;
 /// Like `quorate status`, it reads the facts of nodes. `quorate doctor` examines more.
 #[derive(Debug, clap::Args)]
 pub(super) struct StatusOfAllArgs {
-    /// Exit with 1 unless all clusters are healthy, and no service has failed or stopped
+    /// Exit with 1 unless all clusters are healthy, no backup fails, no rotation is unfinished, and no service has failed or stopped
     #[arg(long)]
     strict: bool,
     #[command(flatten)]
@@ -62,8 +62,10 @@ async fn complete(status: &mut ContextStatus, context: &Context) -> Result<(), C
     let session = Session::open(loaded, paths)?;
     let spec = &session.loaded.spec;
     let observed = last_survey(&session.fleet, spec).await.observed;
+    let health = Health::of(spec, &observed, now_ms());
     status.cluster = Some(ClusterLine {
-        health: Health::of(spec, &observed, now_ms()).summary(None),
+        health: health.summary(None),
+        unprotected: health.lost_protection().map(ToString::to_string).collect(),
         versions: observed
             .all_facts()
             .filter_map(|facts| facts.kubernetes.in_force.version)

@@ -20,6 +20,10 @@ pub(crate) enum Fault {
     Restoring,
     RotatingCa,
     RotatingKeys,
+    /// The nodes make their backups with different passwords.
+    RotatingPassword,
+    /// With the end of a sentence about the last backup of the node.
+    BackupFails(NodeName, String),
     Alarm(String),
     /// No agent reports a member. etcd may work nevertheless.
     EtcdUnreachable,
@@ -65,6 +69,8 @@ impl Fault {
         match self {
             Self::RotatingCa
             | Self::RotatingKeys
+            | Self::RotatingPassword
+            | Self::BackupFails(..)
             | Self::Node { fault: NodeFault::Drained | NodeFault::MemberDisputed, .. } => {
                 State::Healthy
             }
@@ -84,8 +90,19 @@ impl Fault {
         }
     }
 
+    /// Returns the command that completes it, if it is a rotation.
+    pub(crate) fn rotation(&self) -> Option<&'static str> {
+        let commands = [
+            (Self::RotatingCa, "certs rotate-ca"),
+            (Self::RotatingKeys, "certs rotate-keys"),
+            (Self::RotatingPassword, "backup rotate-key"),
+        ];
+        commands.into_iter().find_map(|(fault, command)| (fault == *self).then_some(command))
+    }
+
     pub(super) fn stops(&self, work: Work) -> bool {
         match self {
+            Self::RotatingPassword | Self::BackupFails(..) => false,
             // None of these may let the certificates of the cluster expire, or stay expired.
             Self::Node { role: Role::Worker, .. }
             | Self::Node {
@@ -119,6 +136,10 @@ impl fmt::Display for Fault {
             Self::Restoring => f.write_str("a restore is not complete"),
             Self::RotatingCa => f.write_str("`quorate certs rotate-ca` is not complete"),
             Self::RotatingKeys => f.write_str("`quorate certs rotate-keys` is not complete"),
+            Self::RotatingPassword => f.write_str(
+                "the nodes have different backup passwords, so `quorate backup rotate-key` is not complete",
+            ),
+            Self::BackupFails(node, why) => write!(f, "the last backup of {node} {why}"),
             Self::Alarm(alarm) => write!(f, "etcd has the alarm {alarm}"),
             Self::EtcdUnreachable => f.write_str("no etcd member answers"),
             Self::NoLeader => f.write_str("etcd has no leader"),

@@ -17,7 +17,7 @@ use quorate_proto::{EtcdFacts, Facts, NodeName};
 use serde::{Serialize, Serializer};
 
 use crate::plan::wrong_data::WrongData;
-use crate::plan::{NodeList, Observed};
+use crate::plan::{NodeList, Observed, backup_password};
 use crate::spec::{ClusterSpec, NodeSpec, Role};
 
 /// The static pods that each control plane has.
@@ -80,6 +80,7 @@ impl Health {
             }));
         }
         faults.extend(unfinished(observed));
+        faults.extend(of_backups(spec, observed, now_s));
         if spec.manages_etcd() {
             faults.extend(etcd::faults(spec, observed, etcd.as_ref().map(|(_, etcd)| etcd)));
         }
@@ -114,6 +115,14 @@ impl Health {
     /// Returns the faults that make the cluster less than healthy, worst first.
     pub(crate) fn failures(&self) -> impl Iterator<Item = &Fault> {
         self.faults.iter().filter(|fault| fault.state() > State::Healthy)
+    }
+
+    /// Returns the faults with which the cluster works, but is not protected: a rotation has left
+    /// previous keys in use, or backups fail.
+    pub(crate) fn lost_protection(&self) -> impl Iterator<Item = &Fault> {
+        let is_lost =
+            |fault: &&Fault| fault.rotation().is_some() || matches!(fault, Fault::BackupFails(..));
+        self.faults.iter().filter(is_lost)
     }
 
     /// Returns the worst fault that rules out some unattended work.
@@ -208,6 +217,20 @@ fn unfinished(observed: &Observed) -> impl Iterator<Item = Fault> {
     let rotation = held().any(|held| held.ca_rotation.next.is_some()).then_some(Fault::RotatingCa);
     let keys = held().any(|held| held.key_rotation().is_some()).then_some(Fault::RotatingKeys);
     restore.into_iter().chain(rotation).chain(keys)
+}
+
+fn of_backups(spec: &ClusterSpec, observed: &Observed, now_s: i64) -> Vec<Fault> {
+    if spec.backups.is_none() {
+        return Vec::new();
+    }
+    let mut passwords = backup_password::in_use(observed).map(|(password, _)| password);
+    let first = passwords.next();
+    let rotation = passwords.any(|other| Some(other) != first).then_some(Fault::RotatingPassword);
+    let failure = |facts: &Facts| {
+        let why = facts.kubernetes.backup.as_ref()?.problem(now_s)?;
+        Some(Fault::BackupFails(facts.node.clone(), why))
+    };
+    rotation.into_iter().chain(observed.all_facts().filter_map(failure)).collect()
 }
 
 fn of_virtual_ip(spec: &ClusterSpec, observed: &Observed) -> Option<Fault> {

@@ -94,6 +94,8 @@ pub(super) fn of(
         "run `quorate certs rotate-ca`, which was interrupted".to_owned()
     } else if health.faults.contains(&Fault::RotatingKeys) {
         "run `quorate certs rotate-keys`, which is not complete".to_owned()
+    } else if health.faults.contains(&Fault::RotatingPassword) {
+        Unsettled::Password.next()
     } else if let Some(unsettled) = unsettled.filter(|_| health.failures().next().is_none()) {
         unsettled.next()
     } else if nodes.iter().any(|node| node.drift().is_some()) {
@@ -104,6 +106,8 @@ pub(super) fn of(
             return format!("run `quorate verify`, then `quorate repair`, because {fault}");
         }
         format!("run `quorate repair`, because {fault}")
+    } else if health.faults.iter().any(|fault| matches!(fault, Fault::BackupFails(..))) {
+        "correct what `quorate backup list` reports, then run `quorate backup now`".to_owned()
     } else {
         "nothing to do; run `quorate verify` to check every setting, or `quorate repair` if \
          something does not work"

@@ -26,6 +26,8 @@ pub(crate) struct ContextStatus {
 #[derive(Debug, Serialize)]
 pub(crate) struct ClusterLine {
     pub(crate) health: Summary,
+    /// Failing backups and unfinished rotations, with which the cluster is still healthy.
+    pub(crate) unprotected: Vec<String>,
     /// Those of the API servers.
     pub(crate) versions: BTreeSet<Version>,
     pub(crate) nodes: usize,
@@ -46,6 +48,11 @@ impl ContextStatus {
 
     fn state(&self) -> State {
         self.cluster.as_ref().map_or(State::Unknown, |cluster| cluster.health.state)
+    }
+
+    fn needs_attention(&self) -> bool {
+        self.state() != State::Healthy
+            || self.cluster.as_ref().is_some_and(|cluster| !cluster.unprotected.is_empty())
     }
 
     fn row(&self, now_ms: u64) -> [String; 7] {
@@ -69,10 +76,12 @@ impl ContextStatus {
 
     fn remarks(&self) -> impl Iterator<Item = String> {
         let worst = self.cluster.iter().filter_map(|cluster| cluster.health.faults.first());
+        let unprotected = self.cluster.iter().flat_map(|cluster| &cluster.unprotected);
         let failures = self.service.iter().flat_map(|service| &service.failures);
         self.error
             .iter()
             .chain(worst)
+            .chain(unprotected)
             .chain(failures)
             .map(|text| format!("{}: {text}\n", self.name))
     }
@@ -88,7 +97,7 @@ pub(crate) fn status(all: &[ContextStatus], now_ms: u64) -> String {
     rows.extend(all.iter().map(|status| status.row(now_ms)));
     let mut text = table(&rows, 0..0);
     text.extend(all.iter().flat_map(ContextStatus::remarks));
-    let troubled = all.iter().find(|status| status.state() != State::Healthy);
+    let troubled = all.iter().find(|status| status.needs_attention());
     text.extend(
         troubled.map(|status| format!("next: run `quorate status --context {}`\n", status.name)),
     );

@@ -746,4 +746,9 @@ table! {
             "start the issuer and let the control planes reach it, or correct its URL and its CA in \
              cluster.yaml; the admin's kubeconfig works meanwhile")
             .manual("the identity provider is not quorate's to change");
+    RotationUnfinished "rotation-unfinished"
+        => row("`quorate {}` is not complete, so the previous keys still work",
+            "run `quorate {}`")
+            .severity(Warning)
+            .manual("a person may have paused it, to give others the new keys");
 }

@@ -7,6 +7,7 @@ mod machines;
 mod network;
 mod outcomes;
 mod pods;
+mod rotations;
 mod settings;
 mod survey;
 mod wrong_data;
@@ -29,6 +30,7 @@ pub(super) fn of(cluster: Cluster<'_>) -> Vec<Symptom> {
             topic(cluster, &mut symptoms);
         }
         outcomes::add(cluster, &mut symptoms);
+        rotations::add(cluster, &mut symptoms);
     }
     settings::add(cluster, &mut symptoms);
     survey::add(cluster, &mut symptoms);

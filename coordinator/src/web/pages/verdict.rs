@@ -92,6 +92,11 @@ impl Verdict {
             verdict(Tone::Warn, "Needs attention", &why, "run `quorate upgrade`")
         } else if !status.blocked.is_empty() {
             verdict(Tone::Warn, "Needs attention", "Changes are blocked.", &status.next)
+        } else if let Some((fault, command)) =
+            look.health.faults.iter().find_map(|fault| Some((fault, fault.rotation()?)))
+        {
+            let why = format!("The previous keys still work: {fault}.");
+            verdict(Tone::Warn, "Needs attention", &why, &format!("run `quorate {command}`"))
         } else if worst.is_some() {
             verdict(Tone::Warn, "Needs attention", &found, next)
         } else if let Some((why, next)) = cards.iter().find_map(|card| card.concern.as_ref()) {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use quorate_proto::diagnosis::Cause;
 use quorate_proto::drill::{Fault, Measurement, Sample};
 use quorate_proto::{EtcdMember, Role as OperatorRole};
 use serde::{Deserialize, Serialize};
@@ -10,7 +11,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
-use crate::doctor::{Gathered, Report, dns_query, gather};
+use crate::doctor::{Finding, Gathered, Report, dns_query, gather};
 use crate::drill::{DrillReport, FaultResult, Moments, Series, Stopwatch, leader_changes};
 use crate::procedure::{FaultDrill, Intolerable, Procedure};
 use crate::run::Outcome;
@@ -258,7 +259,7 @@ async fn healthy(session: &Session, observer: &dyn Observer) -> Result<Gathered,
             format!("an operation is running on {operation}"),
             "wait until `quorate status` shows none",
         )
-    } else if report.findings.iter().any(|finding| !finding.cause.is_of_others()) {
+    } else if report.findings.iter().any(is_failure) {
         observer.notify(Notice::Unhealthy(&report.findings));
         (
             "the cluster is not healthy".to_owned(),
@@ -272,6 +273,11 @@ async fn healthy(session: &Session, observer: &dyn Observer) -> Result<Gathered,
     Err(Problem::blocked("drill blocked, no changes were made").because(why).hint(hint))
 }
 
+/// A cluster has to tolerate faults also while a rotation is paused.
+fn is_failure(finding: &Finding) -> bool {
+    !finding.cause.is_of_others() && finding.cause != Cause::RotationUnfinished
+}
+
 /// Examines the cluster until it is healthy, and returns the problems that remain otherwise.
 async fn settled(session: &Session, caller: &Caller<'_>) -> (Gathered, Vec<String>) {
     let (spec, started) = (&session.loaded.spec, Instant::now());
@@ -279,11 +285,8 @@ async fn settled(session: &Session, caller: &Caller<'_>) -> (Gathered, Vec<Strin
     loop {
         let gathered = gather(&session.fleet, spec).await;
         let Report { findings, operations, .. } = Report::of(spec, &gathered, now_ms());
-        let problems = findings
-            .into_iter()
-            .filter(|finding| !finding.cause.is_of_others())
-            .map(|finding| finding.text)
-            .chain(operations);
+        let problems =
+            findings.into_iter().filter(is_failure).map(|finding| finding.text).chain(operations);
         let problems: Vec<String> = problems.chain(gathered.failed_calls.clone()).collect();
         if problems.is_empty() || started.elapsed() > SETTLING || caller.has_interrupted() {
             return (gathered, problems);

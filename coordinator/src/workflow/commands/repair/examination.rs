@@ -102,6 +102,10 @@ impl Examination {
         });
         let mut is_open = false;
         for case in Vec::from_iter(faults) {
+            if case.finding.cause == Cause::RotationUnfinished {
+                this.report.tolerated.push(Trouble::of(case));
+                continue;
+            }
             let concerns =
                 Box::pin(this.consider(case, request, &situation, baseline, patience)).await;
             is_open |= concerns && !case.finding.cause.is_of_others();
