@@ -260,14 +260,17 @@ impl Procedure {
 
     /// Removes the steps by which an add-on could hold up a procedure that does not change it. The
     /// installation of one waits for its workloads itself, and the network plugin always counts.
-    fn without_addons(&self, desired: DesiredSteps, spec: &ClusterSpec) -> DesiredSteps {
+    fn without_addons(&self, mut desired: DesiredSteps, spec: &ClusterSpec) -> DesiredSteps {
         let addons = self.traits().addons;
         if addons == Addons::Installed || spec.addons.is_empty() {
             return desired;
         }
+        if matches!(addons, Addons::Unpulled | Addons::Recovered) {
+            restore_recovery::leave_out_addon_images(&mut desired, spec);
+        }
+        let is_left = matches!(addons, Addons::Left | Addons::Unpulled);
         restore_recovery::without(desired, |step| {
-            step.goal.kind() == Kind::AddonReady
-                || (addons == Addons::Left && step.optional_addon().is_some())
+            step.goal.kind() == Kind::AddonReady || (is_left && step.optional_addon().is_some())
         })
     }
 

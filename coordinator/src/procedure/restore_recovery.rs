@@ -3,16 +3,18 @@
 
 use std::collections::HashMap;
 
-use quorate_proto::goal::Kind;
-use quorate_proto::{EtcdMember, Role as OperatorRole, StepId};
+use quorate_proto::goal::{Kind, RuntimeGoal};
+use quorate_proto::{EtcdMember, Goal, Role as OperatorRole, StepId};
 
 use super::bring_up::BringUp;
 use super::restore::{self, under_way};
 use super::restore_start::Start;
-use super::steps::ClusterSteps;
+use super::steps::{ClusterSteps, prepare};
 use super::{Steps, Title};
-use crate::plan::{Blocked, ClusterState, DesiredSteps, Observed, PendingStep, Plan, Step};
-use crate::spec::{ClusterSpec, Role, first_few};
+use crate::plan::{
+    Blocked, ClusterState, DesiredSteps, Observed, PendingStep, Plan, Step, StepsBuilder,
+};
+use crate::spec::{ClusterSpec, Role, first_few, needs};
 
 /// The goals that restart running components for other settings or versions.
 const RESTARTS: [Kind; 10] = [
@@ -40,6 +42,8 @@ pub enum Recovery {
     ControlPlane,
     /// Registers the nodes that are newer than the data, and ends the restore.
     Nodes,
+    /// Pulls the images of add-ons, which the other runs leave out. The restore does not need it.
+    Images,
 }
 
 impl Recovery {
@@ -113,6 +117,7 @@ impl Steps for Recovery {
             Self::Specification => return whole,
             Self::ControlPlane => ("to start a control plane", "serves its API"),
             Self::Nodes => ("to end the restore", "is restored"),
+            Self::Images => ("to pull the images of add-ons", "has the images of its add-ons"),
         };
         let done = format!("cluster {cluster} {done}");
         Title { purpose: Some(purpose.to_owned()), idle: done.clone(), done, ..whole }
@@ -128,6 +133,15 @@ impl Steps for Recovery {
                 !observed.node_list().is_ok_and(|nodes| nodes.unspecified().is_empty());
             let all = BringUp::DEFAULT.steps(spec, observed)?;
             return Ok(without(all, |step| may_be_lost && OF_PODS.contains(&step.goal.kind())));
+        }
+        if *self == Self::Images {
+            let mut builder = StepsBuilder::new(spec, &ClusterState::of_existing(spec, observed)?);
+            for node in spec.kubernetes_nodes().filter(|node| observed.has_joined(&node.name)) {
+                let archives = spec.sources(observed.facts(&node.name)).images;
+                let images = RuntimeGoal::Images(prepare::images(spec, node, archives));
+                builder.add(&node.name, Goal::Runtime(images), &[]);
+            }
+            return Ok(builder.finish());
         }
         let nodes = restore::members(spec).cloned().collect();
         let state = ClusterState::of(&ClusterSpec { nodes, ..spec.clone() }, observed)?;
@@ -164,6 +178,21 @@ fn register_nodes(steps: &mut ClusterSteps<'_>) -> Result<(), Blocked> {
     let registered = Vec::from_iter(missing.filter_map(|node| steps.register(node, &[])));
     restore::end(&mut steps.builder, observed, &registered);
     Ok(())
+}
+
+/// Takes the images that only add-ons need out of the steps that would pull them. Those in archives
+/// stay, because no kubelet could fetch them later.
+pub(super) fn leave_out_addon_images(desired: &mut DesiredSteps, spec: &ClusterSpec) {
+    let mut without_addons = spec.clone();
+    without_addons.addons.images.clear();
+    let needed = needs::further_images(&without_addons);
+    for step in &mut desired.steps {
+        if let Goal::Runtime(RuntimeGoal::Images(images)) = &mut step.goal
+            && images.archives.is_empty()
+        {
+            images.names.retain(|name| needed.contains(name));
+        }
+    }
 }
 
 /// Removes steps. Those that waited for one wait for its predecessors instead.

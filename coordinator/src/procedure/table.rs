@@ -85,6 +85,10 @@ pub(super) enum Addons {
     /// of add-ons, and a backup may lack some.
     Changed,
     Left,
+    /// Like `Left`, and it pulls none of their images: a registry may be lost with the cluster.
+    Unpulled,
+    /// Like `Changed`, and it pulls none either.
+    Recovered,
 }
 
 /// What a procedure does while a restore has stopped etcd.
@@ -129,7 +133,7 @@ impl Procedure {
     /// Returns its row.
     #[rustfmt::skip]
     pub(crate) fn traits(&self) -> Traits<'_> {
-        use Addons::{Changed, Installed, Left};
+        use Addons::{Changed, Installed, Left, Recovered, Unpulled};
         use Advice::{Both, Fitness, Own, Usual};
         use Confinement as C;
         use DuringRestore::{Runs, Waits};
@@ -156,11 +160,12 @@ impl Procedure {
             Self::Forget(_)                              => (Given,        Kept,                   C::None,    Spreads,       Free,  Left,      Waits,  Any,     Shared,   Usual),
             Self::Destroy                                => (Given,        Deleted,                C::None,    Safe,          Free,  Left,      Runs,   Any,     Shared,   Usual),
             Self::UpgradeAgents(_)                       => (Given,        Kept,                   C::None,    Safe,          Free,  Left,      Runs,   Any,     Shared,   Usual),
-            Self::Restore(_)                             => (Given,        Kept,                   C::None,    Safe,          Free,  Left,      Runs,   Managed, Tried,    Usual),
+            Self::Restore(_)                             => (Given,        Kept,                   C::None,    Safe,          Free,  Unpulled,  Runs,   Managed, Tried,    Usual),
             Self::AbortRestore(_)                        => (Given,        Kept,                   C::None,    Safe,          Free,  Left,      Runs,   Any,     Shared,   Usual),
-            Self::Recover(Recovery::Specification)       => (Given,        Whole(None),            C::None,    Stops,         Free,  Changed,   Waits,  Managed, Shared,   Usual),
-            Self::Recover(Recovery::ControlPlane)        => (Given,        Part,                   C::None,    Spreads,       Free,  Changed,   Waits,  Managed, Shared,   Usual),
-            Self::Recover(Recovery::Nodes)               => (Given,        Kept,                   C::None,    Spreads,       Free,  Changed,   Waits,  Managed, Shared,   Usual),
+            Self::Recover(Recovery::Specification)       => (Given,        Whole(None),            C::None,    Stops,         Free,  Recovered, Waits,  Managed, Shared,   Usual),
+            Self::Recover(Recovery::ControlPlane)        => (Given,        Part,                   C::None,    Spreads,       Free,  Recovered, Waits,  Managed, Shared,   Usual),
+            Self::Recover(Recovery::Nodes)               => (Given,        Kept,                   C::None,    Spreads,       Free,  Recovered, Waits,  Managed, Shared,   Usual),
+            Self::Recover(Recovery::Images)              => (Given,        Kept,                   C::None,    Spreads,       Free,  Left,      Waits,  Managed, Shared,   Usual),
             Self::Repair(repair)                         => (Given,        Kept,                   C::None,    Ended(repair), Free,  Left,      Waits,  Any,     Shared,   Own),
             Self::Cordon(_)                              => (NoSetting,    Kept,                   C::None,    Spreads,       Free,  Left,      Waits,  Any,     Shared,   Usual),
             Self::Drain(_) | Self::HandOver(_)           => (NoSetting,    Kept,                   C::None,    Spreads,       Gated, Left,      Waits,  Any,     Shared,   Usual),

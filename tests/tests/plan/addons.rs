@@ -3,10 +3,11 @@
 use std::fs;
 
 use quorate::plan::Warning;
-use quorate::procedure::{AuthorityRotation, Procedure, Upgrade};
+use quorate::procedure::{AuthorityRotation, Procedure, Recovery, Upgrade};
 use quorate::run::machine::Planner as _;
 use quorate::spec::{ClusterSpec, parse};
-use quorate_proto::Finding;
+use quorate_proto::goal::RuntimeGoal;
+use quorate_proto::{Finding, Goal};
 
 use super::{applied, assert_order, in_use, missing, only, running_cluster};
 
@@ -27,10 +28,14 @@ spec:
 ";
 
 fn with_addons(spec: &ClusterSpec) -> ClusterSpec {
+    with_addons_of(ADDONS, spec)
+}
+
+fn with_addons_of(text: &str, spec: &ClusterSpec) -> ClusterSpec {
     let folder = tempfile::tempdir().unwrap();
     fs::create_dir(folder.path().join("chart")).unwrap();
     fs::write(folder.path().join("chart/Chart.yaml"), "name: chart\n").unwrap();
-    let ClusterSpec { addons, plugin, .. } = parse(ADDONS, "", folder.path()).unwrap().spec;
+    let ClusterSpec { addons, plugin, .. } = parse(text, "", folder.path()).unwrap().spec;
     ClusterSpec { addons, plugin, ..spec.clone() }
 }
 
@@ -98,4 +103,21 @@ fn upgrade_skips_an_addon_that_it_cannot_change() {
         assert!(planned("/addon-installed:first").unwrap().warnings.contains(&skipped));
         planned("/addon-installed:cilium").unwrap_err();
     }
+}
+
+#[test]
+fn restore_pulls_images_of_addons_only_last() {
+    const IMAGE: &str = "registry.example/shop:1";
+    let (world, observed) = running_cluster(3, 2);
+    let text = ADDONS.replace("name: first,", &format!("name: first, images: ['{IMAGE}'],"));
+    let spec = with_addons_of(&text, &world.spec);
+    let pulling = |procedure: Procedure| {
+        let steps = procedure.desired_steps(&spec, &observed).unwrap().steps;
+        let pulls = |goal: &Goal| matches!(goal, Goal::Runtime(RuntimeGoal::Images(images)) if images.names.contains(IMAGE));
+        steps.iter().filter(|step| pulls(&step.goal)).count()
+    };
+    assert_eq!(pulling(Procedure::BringUp), 5);
+    assert_eq!(pulling(Procedure::Recover(Recovery::Specification)), 0);
+    assert_eq!(pulling(Procedure::Recover(Recovery::ControlPlane)), 0);
+    assert_eq!(pulling(Procedure::Recover(Recovery::Images)), 5);
 }

@@ -106,9 +106,36 @@ impl Workflow for RestoreRequest {
             return outcome;
         }
         flow.complete()?;
+        if let Some(ended) = Box::pin(pull_addon_images(flow)).await {
+            return Ok(ended);
+        }
         // Other data concern every node.
         flow.probe(session, &spec.nodes.iter().map(|node| node.name.clone()).collect(), None).await
     }
+}
+
+/// Pulls the images that the restore has left out. A failure is only a warning, so it returns an
+/// outcome only if the command has to end.
+async fn pull_addon_images(flow: &mut Flow<'_, ()>) -> Option<Outcome> {
+    let procedure = Procedure::Recover(Recovery::Images);
+    if flow.session.loaded.spec.addons.images.is_empty()
+        || flow.session.assess(&procedure).await.is_ok_and(|found| found.plan.is_complete())
+    {
+        return None;
+    }
+    match flow.run(procedure).await {
+        Ok(Outcome::Satisfied) => return None,
+        Ok(ended @ (Outcome::Interrupted { .. } | Outcome::Superseded { .. })) => {
+            return Some(ended);
+        }
+        Ok(_) => {}
+        Err(error) => flow.notify(Notice::Error(&error)),
+    }
+    let message = "the cluster is restored, but some nodes lack images of add-ons";
+    let warning = Diagnostic::new("addon-images-missing", message)
+        .hint("run `quorate apply` when their registry works again");
+    flow.notify(Notice::Warning(&warning));
+    None
 }
 
 /// Returns the plan that applies the specification; `None` if it is blocked.
