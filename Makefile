@@ -114,10 +114,12 @@ runner: ## the tests of the lab's runner, and that its catalogue has all tests
 	cd tests/lab && python3 -B -m unittest --quiet runner.test_runner
 	tests/lab/run check
 
-sim: ## the simulation alone, optimised, with 20,000 cases; SEEDS=n for more of it
+sim: ## the simulation alone, optimised, with 20,000 cases; SEEDS=n for more of it, SEQUENCES=n for more sequences of commands
 	QUORATE_SEEDS=$(or $(SEEDS),122) cargo test $(FAST) --test all killed_runs -- --nocapture
 	cargo test $(FAST) --test all sim:: -- --nocapture --skip killed_runs
 	cargo test $(FAST) --test all $(YEARS)
+	cargo build $(FAST) --bin quorate
+	QUORATE_SEEDS=$(or $(SEQUENCES),50) cargo test $(FAST) --test all many_sequences -- --ignored
 
 ## Long tests, and generated files
 

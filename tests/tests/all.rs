@@ -38,6 +38,7 @@ mod renewal;
 mod restore;
 mod rotation;
 mod scenarios;
+mod sequences;
 mod sim;
 mod team;
 mod timing;

@@ -1,0 +1,118 @@
+//! Sequences that have gone wrong before.
+
+use std::fs;
+
+use quorate_agent::backup::PASSWORD;
+use quorate_agent::host::fake::restic::PASSWORDS;
+
+use super::scene::{Command, Edit, Scene};
+
+const RECORD: &str = "/api/v1/namespaces/kube-system/secrets/quorate-applied";
+
+/// Requires an exit code of `context status --strict`, and returns its output.
+async fn overview(scene: &Scene, code: i32) -> String {
+    scene.fleet.quorate(0, "context add fleet --state state -f cluster.yaml").await;
+    let output = scene.fleet.quorate(code, "context status --strict").await.output;
+    scene.fleet.quorate(0, "context remove fleet").await;
+    output
+}
+
+async fn next_step(scene: &Scene) -> String {
+    let status = scene.fleet.quorate(0, "status").await.output;
+    status.lines().find(|line| line.starts_with("next: ")).unwrap().to_owned()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn paused_rotation_shows_and_keeps_a_draft() {
+    let mut scene = Scene::running().await;
+    for edit in [Edit::Label, Edit::Notice, Edit::Schedule] {
+        scene.edit(edit).await;
+    }
+    let output = scene.exits(0, Command::PauseKeys).await;
+    assert!(output.contains("spec.backup.schedule"));
+
+    assert!(scene.fleet.quorate(1, "doctor").await.output.contains("rotation-unfinished"));
+    assert!(overview(&scene, 1).await.contains("quorate certs rotate-keys"));
+    let output = scene.fleet.quorate(0, "repair --dry-run -o json").await.output;
+    let report = output.lines().find(|line| line.starts_with('{')).unwrap();
+    let report: serde_json::Value = serde_json::from_str(report).unwrap();
+    assert_eq!(report["tolerated"][0]["cause"], "rotation-unfinished");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn older_copy_brings_no_password_back() {
+    let mut scene = Scene::running().await;
+    scene.edit(Edit::Repository).await;
+    scene.fleet.quorate(0, "backup rotate-key").await;
+    scene.state = "older";
+    scene.machine("cp-2").host.state().files.remove(PASSWORD);
+    scene.exits(1, Command::Apply).await;
+    scene.edit(Edit::Repository).await;
+    scene.exits(0, Command::RotatePassword).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn repair_keeps_the_new_repository() {
+    let mut scene = Scene::running().await;
+    scene.edit(Edit::Repository).await;
+    scene.edit(Edit::Schedule).await;
+    scene.fleet.quorate(0, "backup rotate-key").await;
+    scene.attempt(Command::Repair).await;
+    scene.exits(0, Command::BackUp).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stopped_password_rotation_is_continued() {
+    let mut scene = Scene::running().await;
+    let (taken, note) = (format!("{PASSWORDS}/var/backups/r1"), "state/backup-rotation.json");
+    scene.machine("cp-3").host.state().put(&taken, "another password");
+    scene.edit(Edit::Repository).await;
+    scene.exits(1, Command::RotatePassword).await;
+    assert!(next_step(&scene).await.contains("quorate backup rotate-key"));
+    assert!(overview(&scene, 1).await.contains("quorate backup rotate-key"));
+    scene.exits(4, Command::BackUp).await;
+
+    let password = scene.machine("cp-2").host.state().text(PASSWORD);
+    scene.machine("cp-3").host.state().files.remove(&taken);
+    // This file stays after a Ctrl-C during the last node, which completes anyway.
+    let kept = scene.fleet.path("kept");
+    fs::copy(scene.fleet.path(note), &kept).unwrap();
+    scene.exits(0, Command::RotatePassword).await;
+    fs::rename(kept, scene.fleet.path(note)).unwrap();
+    scene.exits(0, Command::RotatePassword).await;
+    assert_eq!(scene.machine("cp-3").host.state().text(PASSWORD), password);
+    scene.exits(4, Command::RotatePassword).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn status_shows_what_is_left_to_do() {
+    let mut scene = Scene::running().await;
+    let record = scene.fleet.cluster.shared().objects[RECORD].clone();
+    scene.edit(Edit::Label).await;
+    scene.exits(0, Command::Apply).await;
+    overview(&scene, 0).await;
+
+    scene.machine("cp-3").host.state().put(&format!("{PASSWORDS}/var/backups/r0"), "another one");
+    scene.exits(1, Command::BackUp).await;
+    assert!(overview(&scene, 1).await.contains("backup of cp-3"));
+    assert!(next_step(&scene).await.contains("quorate backup now"));
+
+    // A restore brings back the record of its backup.
+    scene.fleet.cluster.shared().objects.insert(RECORD.to_owned(), record);
+    assert!(next_step(&scene).await.contains("quorate apply"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unfinished_apply_blocks_a_rotation() {
+    let mut scene = Scene::running().await;
+    scene.edit(Edit::Schedule).await;
+    let location = format!("{PASSWORDS}/var/backups/r0");
+    let password = scene.machine("cp-3").host.state().text(&location);
+    scene.machine("cp-3").host.state().put(&location, "another password");
+    scene.exits(1, Command::Apply).await;
+    scene.machine("cp-3").host.state().put(&location, &password);
+    scene.exits(0, Command::BackUp).await;
+    scene.exits(4, Command::PauseKeys).await;
+    scene.edit(Edit::Repository).await;
+    scene.exits(4, Command::BackUp).await;
+}
