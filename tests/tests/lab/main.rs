@@ -64,6 +64,7 @@ mod rpm;
 mod runbook;
 mod runbooks;
 mod saved;
+mod sequences;
 mod server;
 mod service;
 mod settings;
