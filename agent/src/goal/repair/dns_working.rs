@@ -72,6 +72,7 @@ pub(super) async fn record(host: &dyn Host) -> Result<()> {
         return Ok(());
     }
     let mut serving = live_pods(host).await?;
+    let is_rejected = serving.iter().any(|pod| has_given_up(pod, changed_s));
     serving.retain(pods::is_serving);
     let has_image = |pod: &Pod| {
         let mut containers = pod.spec.iter().flat_map(|spec| &spec.containers);
@@ -83,12 +84,26 @@ pub(super) async fn record(host: &dyn Host) -> Result<()> {
         known.as_ref().map(|known| known.image.clone())
     };
     let mut corefile = known.as_ref().map(|known| known.corefile.clone());
-    if corefile.as_ref() != Some(&present.corefile) && has_loaded(host, &serving, changed_s).await {
+    if corefile.as_ref() != Some(&present.corefile)
+        && !is_rejected
+        && has_loaded(host, &serving, changed_s).await
+    {
         corefile = Some(present.corefile);
     }
     let Some((corefile, image)) = corefile.zip(image) else { return Ok(()) };
     let working = Settings { corefile, image, replicas: present.replicas };
     if known.as_ref() == Some(&working) { Ok(()) } else { write(host, WORKING, &working).await }
+}
+
+/// Returns whether CoreDNS has ended itself in a pod since a time. One that forwards to itself can be
+/// ready for a moment after each start, and stays so in the API if its kubelet stops just then.
+fn has_given_up(pod: &Pod, since_s: i64) -> bool {
+    let states = pods::containers(pod).flat_map(|own| own.state.iter().chain(&own.last_state));
+    let mut ends = states.filter_map(|state| state.terminated.as_ref());
+    // A reboot or a lack of memory gives another code.
+    ends.any(|end| {
+        end.exit_code == 1 && end.finished_at.as_ref().is_none_or(|at| at.0.as_second() >= since_s)
+    })
 }
 
 /// Returns whether one of these pods has loaded the Corefile of a time. A pod that rejects a new
@@ -121,6 +136,21 @@ pub(super) async fn log(host: &dyn Host, pod: &Pod, part: LogParams) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn ready_pod_that_has_crashed_proves_nothing() {
+        let pod = |code: i32| {
+            let end = json!({"exitCode": code, "finishedAt": "1970-01-01T00:01:40Z"});
+            let own = json!({
+                "name": NAME, "image": "", "imageID": "", "ready": true, "restartCount": 1,
+                "state": {"running": {}}, "lastState": {"terminated": end},
+            });
+            serde_json::from_value::<Pod>(json!({"status": {"containerStatuses": [own]}})).unwrap()
+        };
+        assert!(has_given_up(&pod(1), 100));
+        assert!(!has_given_up(&pod(1), 101), "that was another Corefile");
+        assert!(!has_given_up(&pod(255), 100));
+    }
 
     #[test]
     fn first_format_is_read() {
