@@ -47,8 +47,11 @@ impl RotateKeyArgs {
         let spec = &session.loaded.spec;
         let observed = session.observe().await;
         let mut password = site.backup_password()?;
-        let mut rotation =
-            PasswordRotation { tag: PasswordTag::of(&password), copies: !self.no_copy };
+        let mut rotation = PasswordRotation {
+            tag: PasswordTag::of(&password),
+            copies: !self.no_copy,
+            is_recorded: session.is_recorded(),
+        };
         // Nothing is saved for a rotation that cannot start.
         Procedure::RotatePassword(rotation.clone())
             .desired_steps(spec, &observed)

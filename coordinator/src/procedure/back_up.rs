@@ -130,11 +130,16 @@ pub(super) fn before(
 }
 
 /// Adds the steps that give cluster.yaml to the nodes that make backups.
-pub(super) fn copy_spec(builder: &mut StepsBuilder, spec: &ClusterSpec, observed: &Observed) {
+pub(super) fn copy_spec(
+    builder: &mut StepsBuilder,
+    spec: &ClusterSpec,
+    observed: &Observed,
+    after: &[StepId],
+) {
     let nodes = nodes(spec).into_iter().flatten();
     for node in nodes.filter(|node| observed.why_unreachable(&node.name).is_none()) {
         let file = ConfigFile { name: "cluster.yaml".to_owned(), content: spec.text.clone() };
-        builder.add(&node.name, Goal::Etcd(EtcdGoal::SpecCopied(file)), &[]);
+        builder.add(&node.name, Goal::Etcd(EtcdGoal::SpecCopied(file)), after);
     }
 }
 
@@ -148,7 +153,7 @@ pub(super) fn schedule(
     filled: &StepId,
 ) {
     // The first backup has it, as it is listed before.
-    copy_spec(builder, spec, observed);
+    copy_spec(builder, spec, observed, &[]);
     let mut scheduled = Vec::new();
     for (node, backups) in nodes(spec).into_iter().flatten().zip(spec.backups.iter().cycle()) {
         // Earlier it would delay the join of the node, or lack its manifests.

@@ -20,6 +20,9 @@ pub struct PasswordRotation {
     pub tag: PasswordTag,
     /// Whether the new repository gets the existing backups.
     pub copies: bool,
+    /// Whether it works from the applied specification. Otherwise it has cluster.yaml, which may be a
+    /// draft that the nodes must not keep for a recovery.
+    pub(crate) is_recorded: bool,
 }
 
 /// A rotation for which a state directory has created a password. A saved password that the nodes
@@ -108,6 +111,7 @@ impl Steps for PasswordRotation {
             "only the previous repository has the earlier backups, and backup.key.previous-N its password"
         };
         let check = if self.copies { "`quorate backup check`" } else { "`quorate backup now`" };
+        let apply = if self.is_recorded { "" } else { "`quorate apply`, then " };
         Title {
             command: format!(
                 "quorate backup rotate-key{}",
@@ -116,7 +120,7 @@ impl Steps for PasswordRotation {
             purpose: Some("to rotate the backup password".to_owned()),
             idle: done.clone(),
             done,
-            next: Some(format!("run {check}; {previous}")),
+            next: Some(format!("run {apply}{check}; {previous}")),
             ..Title::default()
         }
     }
@@ -128,6 +132,7 @@ impl Steps for PasswordRotation {
     fn steps(&self, spec: &ClusterSpec, observed: &Observed) -> Result<DesiredSteps, Blocked> {
         let backups = spec.backups.as_ref().ok_or(Blocked::NoBackups)?;
         let mut builder = StepsBuilder::new(spec, &ClusterState::of_existing(spec, observed)?);
+        let mut moves = Vec::new();
         for node in members(spec) {
             let name = &node.name;
             // It would write the next keys of the cluster to the previous repository.
@@ -140,13 +145,18 @@ impl Steps for PasswordRotation {
                 let files = additions::files(spec, observed, node, true);
                 let files = files.map(|files| builder.add(name, files, &[]));
                 // One at a time creates a common repository.
-                builder.add_in_group(
+                let moved = builder.add_in_group(
                     ConcurrencyGroup::EtcdDisks,
                     name,
                     Goal::Etcd(EtcdGoal::BackupsMoved(goal)),
                     files.as_slice(),
                 );
+                moves.push(moved);
             }
+        }
+        if self.is_recorded {
+            // A cluster.yaml that is recovered from a backup must not name the previous repository.
+            back_up::copy_spec(&mut builder, spec, observed, &moves);
         }
         Ok(builder.finish())
     }

@@ -127,7 +127,7 @@ impl Steps for Removal {
         }
         let removal = NodeRemoval { node: node.clone(), alive: *alive };
         builder.add(&primary.name, Goal::Cluster(ClusterGoal::NodeRemoved(removal)), &before);
-        back_up::copy_spec(&mut builder, spec, observed);
+        back_up::copy_spec(&mut builder, spec, observed, &[]);
         Ok(builder.finish())
     }
 }

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use quorate_agent::backup::PASSWORD;
+use quorate_agent::backup::{PASSWORD, SPEC};
 use quorate_agent::host::fake::restic::PASSWORDS;
 
 use super::scene::{Command, Edit, Scene};
@@ -57,6 +57,8 @@ async fn repair_keeps_the_new_repository() {
     scene.edit(Edit::Repository).await;
     scene.edit(Edit::Schedule).await;
     scene.fleet.quorate(0, "backup rotate-key").await;
+    let copy = scene.machine("cp-2").host.state().text(SPEC);
+    assert!(copy.contains("/var/backups/r1") && copy.contains("00:00"), "{copy}");
     scene.attempt(Command::Repair).await;
     scene.exits(0, Command::BackUp).await;
 }

@@ -43,6 +43,13 @@ impl Session {
         self.basis.as_ref().map_or(&self.loaded, |basis| &basis.file)
     }
 
+    /// Returns whether its specification is the applied one.
+    pub(crate) fn is_recorded(&self) -> bool {
+        self.basis
+            .as_ref()
+            .is_some_and(|basis| matches!(basis.standing, Standing::Applied | Standing::Moving))
+    }
+
     /// Returns the warning that names the pending edits, if it knows any.
     pub(crate) fn pending_edits(&self) -> Option<Diagnostic> {
         let Basis { standing, edits, .. } = self.basis.as_deref()?;
