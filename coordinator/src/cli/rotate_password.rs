@@ -57,8 +57,13 @@ impl RotateKeyArgs {
             .desired_steps(spec, &observed)
             .map_err(WorkflowError::from)?;
         let now_s = seconds(SystemTime::now());
-        let is_new =
-            rotation.needs_password(spec, &observed, site.begun_rotation()?.as_ref(), now_s);
+        let is_new = rotation.needs_password(
+            spec,
+            &observed,
+            site.begun_rotation()?.as_ref(),
+            session.is_moving(),
+            now_s,
+        );
         let mut begun = None;
         if is_new.map_err(WorkflowError::from)? {
             let used = observed.all_facts().filter_map(|facts| facts.kubernetes.backup_password);

@@ -38,7 +38,8 @@ pub(crate) struct BegunRotation {
 
 impl PasswordRotation {
     /// Returns whether it needs a new password, or continues the rotation that has saved this one.
-    /// `now_s` is the time in seconds since 1970.
+    /// `is_moving` says that the record has an unfinished rotation, and `now_s` is the time in seconds
+    /// since 1970.
     ///
     /// # Errors
     /// If cluster.yaml has no new repository.
@@ -47,6 +48,7 @@ impl PasswordRotation {
         spec: &ClusterSpec,
         observed: &Observed,
         begun: Option<&BegunRotation>,
+        is_moving: bool,
         now_s: i64,
     ) -> Result<bool, Blocked> {
         let wanted = &spec.backups.as_ref().ok_or(Blocked::NoBackups)?.repository;
@@ -64,13 +66,22 @@ impl PasswordRotation {
                 return refused(message, "set spec.backup.repository to a location beside it");
             }
         }
-        if begun
-            .is_some_and(|begun| begun.to == self.tag && begun.is_open(&of_nodes, wanted, now_s))
-        {
+        if begun.is_some_and(|begun| {
+            begun.to == self.tag && begun.is_open(&of_nodes, wanted, is_moving, now_s)
+        }) {
             return Ok(false);
         }
         if of_nodes.iter().all(|(_, used)| used != wanted) {
             return Ok(true);
+        }
+        if of_nodes.iter().any(|(_, used)| !used.is_empty() && used != wanted) {
+            return refused(
+                format!(
+                    "only some nodes back up to {wanted}, and this state directory has no note of their rotation"
+                ),
+                "run the same command with the state directory that has begun it; otherwise set \
+                 spec.backup.repository to a third, unused location, and run it again",
+            );
         }
         refused(
             format!(
@@ -85,7 +96,13 @@ impl PasswordRotation {
 
 impl BegunRotation {
     /// Returns whether it leads nodes with these passwords and repositories to the wanted one.
-    fn is_open(&self, of_nodes: &[(Option<PasswordTag>, &str)], wanted: &str, now_s: i64) -> bool {
+    fn is_open(
+        &self,
+        of_nodes: &[(Option<PasswordTag>, &str)],
+        wanted: &str,
+        is_moving: bool,
+        now_s: i64,
+    ) -> bool {
         let (mut has_moved, mut has_stayed) = (false, false);
         for (password, used) in of_nodes {
             let Some(password) = password else { continue };
@@ -98,7 +115,7 @@ impl BegunRotation {
                 return false;
             }
         }
-        (has_moved && has_stayed) || now_s - self.at_s < RECENT_S
+        (has_moved && (has_stayed || is_moving)) || now_s - self.at_s < RECENT_S
     }
 }
 
@@ -175,11 +192,13 @@ mod tests {
         let begun = BegunRotation { from: vec![first], to: second, at_s: 0 };
         let is_open = |nodes: [(PasswordTag, &str); 2], wanted| {
             let nodes = nodes.map(|(password, used)| (Some(password), used));
-            [60, 2 * RECENT_S].map(|now_s| begun.is_open(&nodes, wanted, now_s))
+            [60, 2 * RECENT_S].map(|now_s| begun.is_open(&nodes, wanted, false, now_s))
         };
         assert_eq!(is_open([(first, "a"), (first, "a")], "b"), [true, false], "no node has moved");
         assert_eq!(is_open([(second, "b"), (first, "a")], "b"), [true, true]);
         assert_eq!(is_open([(second, "b"), (second, "b")], "b"), [true, false], "a late Ctrl-C");
+        let moved = [(Some(second), "b"); 2];
+        assert!(begun.is_open(&moved, "b", true, 2 * RECENT_S), "only the record is left");
         assert_eq!(is_open([(second, "b"), (second, "b")], "c"), [false, false]);
         assert_eq!(is_open([(third, "c"), (second, "b")], "b"), [false, false], "it is retired");
     }

@@ -130,6 +130,10 @@ async fn other_settings(
     (applied, shared): (&Applied, &Shared),
     is_same_file: Option<bool>,
 ) -> Option<String> {
+    // An apply would send nodes with the previous password to the new repository.
+    if applied.is_moving() {
+        return Some("`quorate backup rotate-key` is not complete: run it again".to_owned());
+    }
     if applied.is_outdated {
         return Some("an edit or an upgrade is not complete: run `quorate apply`".to_owned());
     }

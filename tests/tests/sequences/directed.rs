@@ -73,6 +73,11 @@ async fn stopped_password_rotation_is_continued() {
     assert!(next_step(&scene).await.contains("quorate backup rotate-key"));
     assert!(overview(&scene, 1).await.contains("quorate backup rotate-key"));
     scene.exits(4, Command::BackUp).await;
+    scene.state = "older";
+    assert!(
+        scene.exits(4, Command::RotatePassword).await.contains("state directory that has begun it")
+    );
+    scene.state = "state";
 
     let password = scene.machine("cp-2").host.state().text(PASSWORD);
     scene.machine("cp-3").host.state().files.remove(&taken);

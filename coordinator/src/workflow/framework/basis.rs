@@ -50,6 +50,11 @@ impl Session {
             .is_some_and(|basis| matches!(basis.standing, Standing::Applied | Standing::Moving))
     }
 
+    /// Returns whether the record has an unfinished rotation of the backup password.
+    pub(crate) fn is_moving(&self) -> bool {
+        self.basis.as_ref().is_some_and(|basis| basis.standing == Standing::Moving)
+    }
+
     /// Returns the warning that names the pending edits, if it knows any.
     pub(crate) fn pending_edits(&self) -> Option<Diagnostic> {
         let Basis { standing, edits, .. } = self.basis.as_deref()?;

@@ -114,7 +114,7 @@ impl Applied {
     }
 
     /// Returns whether it is outdated only by an unfinished `quorate backup rotate-key`.
-    pub(in crate::workflow) fn is_moving(&self) -> bool {
+    pub(crate) fn is_moving(&self) -> bool {
         self.is_outdated && self.history.begun == Some(Begun::Repository)
     }
 

@@ -1,6 +1,6 @@
 //! Keeps the local copy and the cluster's record in step with a run. No run fails because of them.
 
-use quorate_proto::{NodeName, in_one_line};
+use quorate_proto::{Diagnostic, NodeName, in_one_line};
 
 use super::{Change, Effect, Joined, Source, affects};
 use crate::plan::Observed;
@@ -62,6 +62,15 @@ impl Recording {
         let mut shared = session.shared(Some(observed)).await;
         if is_complete {
             shared.expect_own_apply();
+        }
+        // `publish` passes over an outdated record, in which others then find the previous repository.
+        if matches!(self.0, Change(Effect::Moved(_))) && shared.is_current() == Some(false) {
+            let message = "the cluster has no record of the new backup repository, so the commands of \
+                           other operators can write the previous one back";
+            let warning = Diagnostic::new("not-recorded", message);
+            observer.notify(Notice::Warning(
+                &warning.hint("run `quorate apply` as soon as the API answers"),
+            ));
         }
         let stored = session.follow(&shared).and_then(|_| {
             Ok(self.0.complete(
