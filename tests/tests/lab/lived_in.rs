@@ -150,6 +150,7 @@ fn failing_webhook_takes_nothing_down(cluster: &Cluster) {
 /// cluster.yaml allows both at the same time, and the budget does not.
 fn workers_reboot_within_the_budget(cluster: &Cluster) {
     cluster.edit(&[("  nodes:\n", "  updates: {maxUnavailable: 2}\n  nodes:\n")]);
+    run(cluster, "apply", 0);
     let command = "node maintain worker-1 worker-2 --reboot --drain-timeout=4m --grace-period=5";
     let events = cluster.lab.booting(&WORKERS, || run(cluster, command, 0));
     assert!(events.contains("held by PodDisruptionBudget db"));

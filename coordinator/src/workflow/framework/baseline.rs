@@ -220,6 +220,8 @@ fn completed(mut loaded: Loaded, file: &Loaded, has_addons: bool) -> Loaded {
     let (gates, new) = (&mut spec.custom.upkeep.gates, &file.custom.upkeep.gates);
     gates.retain(|gate| new.iter().all(|other| other.name != gate.name));
     gates.extend(new.iter().cloned());
+    // A lower limit protects immediately too.
+    spec.max_unavailable = spec.max_unavailable.min(file.max_unavailable);
     // How this machine reaches a node is no setting of the cluster.
     let specified = BTreeMap::from_iter(file.nodes.iter().map(|node| (&node.name, node)));
     for node in &mut spec.nodes {
