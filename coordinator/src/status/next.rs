@@ -90,6 +90,9 @@ pub(super) fn of(
         format!("run `quorate apply` {how}")
     } else if let Some((node, program)) = health.faults.iter().find_map(stopped) {
         format!("run `quorate repair`, because {program} is not running on {node}")
+    } else if unsettled == Some(Unsettled::Apply) && health.failures().next().is_none() {
+        // A rotation does not continue before that.
+        Unsettled::Apply.next()
     } else if health.faults.contains(&Fault::RotatingCa) {
         "run `quorate certs rotate-ca`, which was interrupted".to_owned()
     } else if health.faults.contains(&Fault::RotatingKeys) {

@@ -122,4 +122,5 @@ async fn unfinished_apply_blocks_a_rotation() {
     scene.exits(4, Command::PauseKeys).await;
     scene.edit(Edit::Repository).await;
     scene.exits(4, Command::BackUp).await;
+    scene.fleet.quorate(0, "certs renew --expiring --yes").await;
 }

@@ -76,12 +76,9 @@ impl Session {
         let is_safe = match (procedure.traits().source, standing) {
             (Source::Given | Source::NoSetting | Source::Repository, _)
             | (_, Standing::Applied)
-            | (
-                Source::Backups | Source::Certificates,
-                Standing::Unfinished | Standing::Unrecorded,
-            )
-            | (Source::Certificates, Standing::Moving) => true,
-            (Source::Backups, Standing::Moving | Standing::Unknown) => {
+            | (Source::Backups | Source::Certificates, Standing::Unfinished)
+            | (Source::Certificates, Standing::Moving | Standing::Unrecorded) => true,
+            (Source::Backups, Standing::Moving | Standing::Unknown | Standing::Unrecorded) => {
                 keeps_backups(spec, observed, edits.filter(|_| *standing == Standing::Unknown))
             }
             (Source::Certificates, Standing::Unknown) => {

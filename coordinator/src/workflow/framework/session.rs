@@ -289,7 +289,10 @@ impl Session {
             }
             (assessed, _) => assessed?,
         };
-        Box::pin(self.require_basis(procedure, &found.observed)).await?;
+        // The timer for renewals must not fail while no certificate is due.
+        if !found.plan.steps.is_empty() {
+            Box::pin(self.require_basis(procedure, &found.observed)).await?;
+        }
         Box::pin(crate::workflow::preview::complete(self, &mut found)).await;
         let drained = Vec::from_iter(
             found.plan.steps.iter().filter_map(|it| it.step.drained_node()).cloned(),
