@@ -117,7 +117,8 @@ async fn write_password(host: &dyn Host, work: &Work<'_>) -> Result<()> {
     let given = given.ok_or_else(|| {
         HostError::Refused(
             "the password of backups is in the state directory of the site: run the same command on the \
-             machine that has it"
+             machine that has it; if that directory has a retired password, save the present one with \
+             `quorate backup key --set`"
                 .to_owned(),
         )
     })?;
