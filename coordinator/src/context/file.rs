@@ -11,6 +11,7 @@ use serde_json::Value;
 
 use super::{Context, ContextError, check_name};
 use crate::site::replace_private;
+use crate::store::file_lock::{FileLock, Sharing};
 
 const NAME: &str = "contexts.yaml";
 
@@ -86,15 +87,14 @@ pub(super) fn change<T>(
 }
 
 /// Locks the directory until the result is dropped.
-pub(super) fn lock(folder: &Path) -> Result<File, ContextError> {
+pub(super) fn lock(folder: &Path) -> Result<FileLock, ContextError> {
     DirBuilder::new()
         .recursive(true)
         .mode(0o700)
         .create(folder)
         .map_err(failed("create", folder))?;
-    let lock = File::open(folder).map_err(failed("open", folder))?;
-    lock.lock().map_err(failed("lock", folder))?;
-    Ok(lock)
+    let directory = File::open(folder).map_err(failed("open", folder))?;
+    FileLock::wait(directory, Sharing::Exclusive).map_err(failed("lock", folder))
 }
 
 fn write(path: &Path, document: &Document) -> io::Result<()> {
