@@ -147,7 +147,7 @@ fn cluster_is_hardened(cluster: &Cluster) {
             "stat --format=%a /var/lib/kubelet/config.yaml /etc/cni/net.d/*.conflist",
         );
         assert_eq!(modes, "600\n600\n", "{node}");
-        assert_eq!(cluster.in_node(node, "cat /run/kernel-kernel-panic").trim(), "10");
+        assert_eq!(cluster.in_node(node, "cat /proc/sys/kernel/panic").trim(), "10");
     }
     for (path, status) in [("readyz", "200"), ("version", "401")] {
         let request =
