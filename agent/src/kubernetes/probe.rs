@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Event, Pod};
+use k8s_openapi::api::scheduling::v1::PriorityClass;
 use kube::ResourceExt as _;
 use kube::api::{DeleteParams, ListParams, PostParams};
 use quorate_proto::NodeName;
@@ -15,12 +16,15 @@ use quorate_proto::diagnosis::{Cause, Malfunction, ProbeResult};
 use serde_json::{Value, json};
 
 use super::events::{self, line, quoted};
-use super::{SYSTEM, list, namespaced, pods, unless_gone};
+use super::{SYSTEM, all, list, namespaced, pods, unless_gone};
 use crate::host::{Host, HostError, Result, redacted};
 
 /// Its value distinguishes simultaneous probes.
 const LABEL: &str = "quorate.dev/probe";
 const CONTAINER: &str = "probe";
+/// Without a PriorityClass that forbids it, the scheduler deletes a pod to make room on a full node.
+const CLASS: &str = "quorate-probe";
+const NEVER: &str = "Never";
 const PAUSE: Duration = Duration::from_millis(200);
 /// How long a Job outlives its probe, and how long the end of the pods is awaited.
 const MARGIN_S: u64 = 10;
@@ -42,7 +46,7 @@ pub(crate) async fn run(
     let own = ListParams::default().labels(&format!("{LABEL}={id}"));
     let mut results = BTreeMap::new();
     let mut jobs = Vec::new();
-    let mut rejection = None;
+    let mut rejection = create_class(host).await.err().map(|error| redacted(&error));
     for (number, node) in nodes.iter().take(ProbeResult::MOST).enumerate() {
         // A webhook that hangs would cost its timeout for each node.
         if rejection.is_none() {
@@ -61,6 +65,30 @@ pub(crate) async fn run(
     }
     results.extend(followed?);
     Ok(results)
+}
+
+/// Creates the PriorityClass of probes. It stays, because simultaneous probes share it.
+async fn create_class(host: &dyn Host) -> Result<()> {
+    let api = all::<PriorityClass>(host).await?;
+    if let Some(class) = api.get_opt(CLASS).await? {
+        if class.preemption_policy.as_deref() == Some(NEVER) {
+            return Ok(());
+        }
+        return Err(HostError::Refused(format!(
+            "its pod could preempt another one: run `kubectl delete priorityclass {CLASS}`"
+        )));
+    }
+    let class = json!({
+        "metadata": {"name": CLASS},
+        "description": "For the short-lived pods with which quorate tests nodes.",
+        "value": 0,
+        "preemptionPolicy": NEVER,
+    });
+    let class = serde_json::from_value(class).unwrap_or_default();
+    match api.create(&PostParams::default(), &class).await {
+        Err(kube::Error::Api(status)) if status.is_already_exists() => Ok(()),
+        created => Ok(created.map(drop)?),
+    }
 }
 
 /// Returns a pod that passes the strictest level of Pod Security.
@@ -82,6 +110,7 @@ fn job(id: &str, number: usize, node: &NodeName, image: &str, timeout_s: u64) ->
         "containers": [container(image)],
         "affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}}},
         "tolerations": [{"operator": "Exists"}],
+        "priorityClassName": CLASS,
         "enableServiceLinks": false,
         "restartPolicy": "Never",
         // Its object then goes without the confirmation of a kubelet, which may be the one that fails.
@@ -127,14 +156,14 @@ async fn decide(
     is_last: bool,
     results: &mut BTreeMap<NodeName, ProbeResult>,
 ) -> Result<()> {
-    let all = list(namespaced::<Pod>(host, SYSTEM).await?, own.clone(), Some).await?;
+    let found = list(namespaced::<Pod>(host, SYSTEM).await?, own.clone(), Some).await?;
     for (node, job) in jobs {
         if results.contains_key(*node) {
             continue;
         }
         let is_own =
             |pod: &&Pod| pod.owner_references().iter().any(|owner| owner.name == job.name_any());
-        let progress = match all.iter().find(is_own) {
+        let progress = match found.iter().find(is_own) {
             Some(pod) if is_last => of_pod(pod, &events::about(host, pod).await?),
             Some(pod) => of_pod(pod, &[]),
             None => without_pod(&events::about(host, job).await?, is_last),
@@ -158,6 +187,10 @@ fn without_pod(of_job: &[Event], is_last: bool) -> Progress {
                 "kube-controller-manager",
                 why,
             ));
+        }
+        // Another API server may not know the new class yet, and the Job controller tries again.
+        if why.contains("no PriorityClass") {
+            return Progress::Pending(ProbeResult::Skipped { why });
         }
         return Progress::Decided(ProbeResult::Skipped { why });
     }
