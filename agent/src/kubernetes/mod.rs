@@ -12,6 +12,7 @@ pub(crate) mod probe;
 pub(crate) mod removals;
 pub(crate) mod servers;
 pub(crate) mod team;
+pub(crate) mod trial;
 pub(crate) mod watch;
 pub(crate) mod workloads;
 

@@ -14,7 +14,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ManagedFieldsEntry, OwnerReference};
-use kube::api::{DeleteParams, ObjectMeta, PostParams};
+use kube::api::{DeleteParams, ObjectMeta};
 use quorate_proto::{ActivityKind, Drift, Finding};
 use serde_json::json;
 
@@ -23,10 +23,10 @@ use self::waves::Waves;
 use super::wave_size;
 use crate::goal::Work;
 use crate::goal::wait::{self, Timeout};
-use crate::host::{Host, HostError, Result};
+use crate::host::{ApiServer, Host, HostError, Result};
 use crate::kubernetes::watch::Watched;
-use crate::kubernetes::workloads::{Id, Strategy, Workload};
-use crate::kubernetes::{namespaced, pods, unless_gone};
+use crate::kubernetes::workloads::{Id, Kind, Strategy, Workload};
+use crate::kubernetes::{namespaced, pods, trial, unless_gone};
 
 /// A new pod is ready in seconds.
 const TIMEOUT: Duration = Duration::from_secs(180);
@@ -176,9 +176,13 @@ async fn remove(host: &dyn Host, id: &Id, now: &Rollout, due: &[&str]) -> Result
 pub(super) async fn require_admission(host: &dyn Host, id: &Id) -> Result<()> {
     let workload = id.get(host).await?.filter(|it| it.strategy != Strategy::Manual);
     let Some(Workload { kind, metadata, template, .. }) = workload else { return Ok(()) };
+    let owner_kind = match kind {
+        Kind::DaemonSet => "DaemonSet",
+        Kind::Deployment => "ReplicaSet",
+    };
     let owner = OwnerReference {
         api_version: "apps/v1".to_owned(),
-        kind: format!("{kind:?}"),
+        kind: owner_kind.to_owned(),
         name: id.name.clone(),
         uid: metadata.uid.unwrap_or_default(),
         controller: Some(true),
@@ -190,13 +194,13 @@ pub(super) async fn require_admission(host: &dyn Host, id: &Id) -> Result<()> {
         ..template.metadata.unwrap_or_default()
     };
     let pod = Box::new(Pod { metadata, spec: template.spec, status: None });
-    let dry_run = PostParams { dry_run: true, ..PostParams::default() };
-    match namespaced(host, &id.namespace).await?.create(&dry_run, &*pod).await.map_err(Into::into) {
+    let client = host.client(&ApiServer::Own).await?;
+    match trial::create(&client, kind, &id.namespace, &pod).await.map_err(Into::into) {
         // Other objections concern the present template, or a quota that the former pod uses up.
         Err(HostError::Refused(why)) if why.contains("webhook") || why.contains("Policy") => Err(
             HostError::Refused(format!("{id} keeps its pods, because it cannot create any: {why}")),
         ),
-        Ok(_) | Err(HostError::Refused(_)) => Ok(()),
+        Ok(()) | Err(HostError::Refused(_)) => Ok(()),
         Err(unknown) => Err(unknown),
     }
 }

@@ -101,6 +101,16 @@ async fn dead_webhook_costs_no_pod() {
 }
 
 #[tokio::test]
+async fn webhook_that_exempts_controllers_blocks_nothing() {
+    let host = with_written("f:data").await;
+    host.state().cluster.shared().behind_dead_webhook.insert("pods of people");
+    edit(&host, PROXY_POD, |pod| {
+        pod["status"]["conditions"] = json!([{"type": "Ready", "status": "True"}])
+    });
+    bring_up(&[addons(Some("ipvs"))], &host, &sample::material()).await;
+}
+
+#[tokio::test]
 async fn roll_out_follows_max_unavailable() {
     for (most, waves) in [(json!(1), 20), (json!(7), 3), (json!("21%"), 4)] {
         let host = with_written("f:data").await;

@@ -35,7 +35,16 @@ pub(in crate::host::fake) async fn serve(
     if ["POST", "PUT", "PATCH"].contains(&head.method.as_str())
         && [200, 404].contains(&answer.status)
     {
-        answer = write(state, head.method.as_str(), &path, body)?;
+        let user = head.headers.get("impersonate-user").map(|user| user.as_bytes());
+        let is_controller =
+            user.is_some_and(|user| user.starts_with(b"system:serviceaccount:kube-system:"));
+        let is_denied = path.contains("/pods?")
+            && state.cluster.shared().behind_dead_webhook.contains("pods of people");
+        answer = if is_denied && !is_controller {
+            status(500, "failed calling webhook \"people.example.org\"")
+        } else {
+            write(state, head.method.as_str(), &path, body)?
+        };
     }
     let text = answer.body.as_str().map_or_else(|| answer.body.to_string(), str::to_owned);
     let mut response = Response::new(Body::from(text.into_bytes()));

@@ -6,51 +6,48 @@ use k8s_openapi::api::admissionregistration::v1::{
     MutatingWebhookConfiguration, RuleWithOperations, ValidatingWebhookConfiguration,
     WebhookClientConfig,
 };
-use k8s_openapi::api::core::v1::{Namespace, Pod};
+use k8s_openapi::api::core::v1::Namespace;
 use kube::ResourceExt as _;
-use kube::api::{ListParams, PostParams};
+use kube::api::ListParams;
 use quorate_proto::diagnosis::{Cause, Malfunction};
 
-use crate::host::{Host, HostError, Result, within};
+use crate::host::{ApiServer, Host, HostError, Result, within};
 use crate::kubernetes::events::quoted;
-use crate::kubernetes::{SYSTEM, all, list, namespaced, probe};
+use crate::kubernetes::workloads::Kind;
+use crate::kubernetes::{SYSTEM, all, list, probe, trial};
 
 const READING: Duration = Duration::from_secs(5);
 
 /// Finds a webhook that keeps pods out because it cannot be called. One that rejects a pod works.
 pub(super) async fn dead_webhooks(host: &dyn Host, is_api_slow: bool) -> Result<Vec<Malfunction>> {
     let webhooks = webhooks(host).await?;
-    let dry_run = PostParams { dry_run: true, ..PostParams::default() };
+    let client = host.client(&ApiServer::Own).await?;
+    let pod = probe::pod("probe");
     // Many webhooks leave kube-system out.
     for namespace in [SYSTEM, "default"].into_iter().filter(|_| !webhooks.is_empty()) {
-        let (pods, pod) = (namespaced::<Pod>(host, namespace).await?, probe::pod("probe"));
-        let (why, failed): (String, Vec<&Webhook>) =
-            match within(host, READING, pods.create(&dry_run, &pod)).await {
-                Some(Err(kube::Error::Api(status))) => {
-                    let failed =
-                        webhooks.iter().filter(|webhook| webhook.has_failed(&status.message));
-                    (quoted(&status.message), failed.collect())
-                }
-                Some(_) => continue,
-                None if is_api_slow => {
-                    let why = "whether pods are admitted, as the API server is slow";
-                    return Err(HostError::WaitTimeout(why.to_owned()));
-                }
-                // Its timeout would have let the pod pass, so the others may be healthy.
-                None if webhooks
-                    .iter()
-                    .any(|webhook| webhook.checks_pods && webhook.is_optional) =>
-                {
-                    return Err(undecided(&webhooks));
-                }
-                None => {
-                    let why = format!(
-                        "no answer within {} s; this or another webhook for pods hangs",
-                        READING.as_secs()
-                    );
-                    (why, webhooks.iter().filter(|webhook| webhook.checks_pods).collect())
-                }
-            };
+        let created = trial::create(&client, Kind::Deployment, namespace, &pod);
+        let (why, failed): (String, Vec<&Webhook>) = match within(host, READING, created).await {
+            Some(Err(kube::Error::Api(status))) => {
+                let failed = webhooks.iter().filter(|webhook| webhook.has_failed(&status.message));
+                (quoted(&status.message), failed.collect())
+            }
+            Some(_) => continue,
+            None if is_api_slow => {
+                let why = "whether pods are admitted, as the API server is slow";
+                return Err(HostError::WaitTimeout(why.to_owned()));
+            }
+            // Its timeout would have let the pod pass, so the others may be healthy.
+            None if webhooks.iter().any(|webhook| webhook.checks_pods && webhook.is_optional) => {
+                return Err(undecided(&webhooks));
+            }
+            None => {
+                let why = format!(
+                    "no answer within {} s; this or another webhook for pods hangs",
+                    READING.as_secs()
+                );
+                (why, webhooks.iter().filter(|webhook| webhook.checks_pods).collect())
+            }
+        };
         let message = format!("a new pod in {namespace} gets: {why}");
         let down = |webhook: &Webhook| {
             Malfunction::new(Cause::WebhookDown, &webhook.configuration, message.clone())
