@@ -4,10 +4,12 @@
 //! the API server could not hand over its clients. Therefore that ends first. A kubelet without an
 //! API server ends no pod, so the agent ends each of the others when its successor is being created.
 //!
-//! The only control plane keeps its API server until then too. A successor that finds its port taken
-//! twice is delayed for so long that the API server exits without etcd.
+//! The only control plane keeps its API server until then too, and so does one that is the endpoint:
+//! if the new kubelet did not start, nothing would bring the API back. A successor that finds its port
+//! taken twice is delayed for so long that the API server exits without etcd.
 
 use std::convert::Infallible;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use quorate_proto::Version;
@@ -16,7 +18,7 @@ use quorate_proto::goal::KubeNode;
 use super::api_server;
 use super::crashes::Starts;
 use crate::goal::{Work, others_serve};
-use crate::host::{Host, Process, Result};
+use crate::host::{Command, Host, Process, Result};
 use crate::kubeadm::manifest;
 use crate::kubernetes::nodes;
 use crate::node::facts::kubelet_version;
@@ -47,14 +49,17 @@ impl Handover {
         Ok(Self { before, running })
     }
 
-    /// Ends the API server while no kubelet runs, if there is another one.
+    /// Ends the API server while no kubelet runs, if clients can change to another one.
     pub(super) async fn begin(
         &self,
         host: &dyn Host,
         work: &Work<'_>,
         node: &KubeNode,
     ) -> Result<()> {
-        if node.cluster.control_planes.len() == 1 {
+        if self.running.is_empty()
+            || node.cluster.control_planes.len() == 1
+            || may_be_endpoint(host, node).await
+        {
             return Ok(());
         }
         for (scheduler, process) in
@@ -64,7 +69,7 @@ impl Handover {
             host.terminate(scheduler, &process.arguments).await?;
             host.pause(INTERVAL).await;
         }
-        if !self.running.is_empty() && api_server::hand_over_clients(host, work, node).await? {
+        if api_server::hand_over_clients(host, work, node).await? {
             api_server::kill(host, node).await?;
         }
         Ok(())
@@ -100,6 +105,22 @@ impl Handover {
         }
         std::future::pending().await
     }
+}
+
+/// Returns whether the endpoint leads only to the API server of this node, or that is unknown.
+async fn may_be_endpoint(host: &dyn Host, node: &KubeNode) -> bool {
+    let endpoint = &node.cluster.endpoint;
+    if endpoint.port != node.cluster.api_port {
+        return false;
+    }
+    let is_own = |address: IpAddr| address == node.address || Some(address) == node.second_address;
+    if let Ok(address) = endpoint.host.parse() {
+        return is_own(address);
+    }
+    // Each line starts with an address.
+    let found = host.output_of(&Command::new("getent", &["ahosts", &endpoint.host])).await;
+    let found = found.unwrap_or_default();
+    found.lines().filter_map(|line| line.split(' ').next()?.parse().ok()).all(is_own)
 }
 
 async fn end(host: &dyn Host, component: &str, process: &Process) -> Result<()> {

@@ -158,6 +158,25 @@ async fn clients_leave_only_for_a_new_minor_kubelet() {
 }
 
 #[tokio::test]
+async fn endpoint_outlives_a_kubelet_that_does_not_start() {
+    let host = outdated().await;
+    edit(&host, "/api/v1/nodes/cp-1", |node| {
+        node["status"]["nodeInfo"]["kubeletVersion"] = "v1.34.3".into();
+    });
+    let Goal::Kubeadm(kind, mut node) = goals().remove(2) else { unreachable!() };
+    let balancer = node.cluster.endpoint.to_string();
+    node.cluster.endpoint.host = node.address.to_string();
+    node.cluster.endpoint.port = node.cluster.api_port;
+    let admin = host.state().text(crate::kubeadm::ADMIN_CONF);
+    let admin = admin.replace(&balancer, &node.cluster.endpoint.to_string());
+    host.state().put(crate::kubeadm::ADMIN_CONF, &admin);
+    host.state().systemd.services.get_mut("kubelet").unwrap().exits_with = Some("");
+    apply(&Goal::Kubeadm(kind, node), &host, &material(&host)).await.unwrap_err();
+    assert!(host.history().contains(&"stopping kubelet".to_owned()));
+    assert!(!host.history().iter().any(|change| change.ends_with("ing kube-apiserver")));
+}
+
+#[tokio::test]
 async fn only_control_plane_frees_ports_for_successors() {
     let host = outdated().await;
     edit(&host, "/api/v1/nodes/cp-1", |node| {
