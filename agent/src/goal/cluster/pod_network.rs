@@ -15,7 +15,7 @@ use serde_json::Value;
 
 use crate::goal::{Work, wait};
 use crate::host::{Command, Host, Result};
-use crate::kubernetes::{all, list};
+use crate::kubernetes::{all, list, nodes};
 
 /// flannel adds the routes of a new node within seconds. After a reboot its pod may wait a minute.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -41,10 +41,14 @@ pub(super) async fn check(host: &dyn Host, goal: &PodNetwork) -> Result<Finding>
         return Ok(Finding::Satisfied);
     }
     let drift = |node: Node| {
+        let found = if nodes::is_ready(&node) {
+            "unreachable, as if a firewall dropped the UDP port of flannel"
+        } else {
+            "unreachable, and the node is not Ready"
+        };
         let (name, subnet) = (node.metadata.name?, node.spec?.pod_cidr?);
         let is_lost = silent.contains(subnet.split_once('/')?.0)
             && goal.nodes.iter().any(|node| node.as_str() == name);
-        let found = "unreachable, as if a firewall dropped the UDP port of flannel";
         is_lost.then(|| Drift::new(format!("pod network of {name}"), found, "reachable"))
     };
     Ok(Finding::from_drifts(list(all(host).await?, ListParams::default(), drift).await?))

@@ -61,5 +61,9 @@ async fn node_that_drops_vxlan_is_named() {
     host.state().cluster.shared().objects.insert("/api/v1/nodes/worker-1".to_owned(), node);
     assert_eq!(crate::goal::tests::shown(&pod_network(), &host).await, "");
     host.state().silent.push([10, 244, 1, 0].into());
-    insta::assert_snapshot!(crate::goal::tests::shown(&pod_network(), &host).await);
+    let not_ready = crate::goal::tests::shown(&pod_network(), &host).await;
+    let ready = serde_json::json!([{"type": "Ready", "status": "True"}]);
+    super::edit(&host, "/api/v1/nodes/worker-1", |node| node["status"]["conditions"] = ready);
+    let ready = crate::goal::tests::shown(&pod_network(), &host).await;
+    insta::assert_snapshot!([ready, not_ready].join("\n"));
 }
