@@ -218,11 +218,14 @@ async fn back_up(host: &dyn Host, plan: &BackupPlan, repository: &Repository<'_>
     let is_wanted = has_authority || request.is_some();
     let cluster = etcd_origin::read(host).await?;
     if plan.backups.is_shared() && !is_wanted {
-        let revision = host.etcd(&[]).await.map_or(0, |etcd| etcd.revision.unsigned_abs());
+        let revision = host.etcd(&[]).await.ok().map(|etcd| etcd.revision.unsigned_abs());
         let is_other = |backup: &Backup| {
             let age_s = now_s - backup.at_s;
             let is_alike = backup.etcd.is_some() == has_member && backup.cluster == cluster;
-            is_alike && (0..START_WINDOW_S).contains(&age_s) && !restore::follows(backup, revision)
+            // Without the revision, it is unknown whether etcd was restored since that backup.
+            let is_current = backup.etcd.is_none()
+                || revision.is_some_and(|revision| !restore::follows(backup, revision));
+            is_alike && (0..START_WINDOW_S).contains(&age_s) && is_current
         };
         if repository.backups().await?.iter().any(is_other) {
             return Ok(());

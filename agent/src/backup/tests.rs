@@ -95,8 +95,19 @@ async fn repository_of_another_site_is_refused() {
 }
 
 #[tokio::test]
+async fn unknown_revision_skips_no_backup() {
+    let host = control_plane("sftp:backup@10.0.0.9:/quorate");
+    run(&host).await.unwrap();
+    host.state().restic.snapshots[0].host = "cp-2".to_owned();
+    run(&host).await.unwrap();
+    assert_eq!(host.state().restic.snapshots.len(), 2);
+}
+
+#[tokio::test]
 async fn one_node_backs_up_to_a_common_repository() {
     let host = control_plane("sftp:backup@10.0.0.9:/quorate");
+    etcd_data::tests::join(&host);
+    host.state().machine.disk_free_mib = 1_000;
     run(&host).await.unwrap();
     host.state().restic.snapshots[0].host = "cp-2".to_owned();
     run(&host).await.unwrap();
