@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_proto::goal::{Component, Interruption, KubeNode};
-use quorate_proto::{ActivityKind, Drift, Finding};
+use quorate_proto::{ActivityKind, Drift, EtcdMember, Finding};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
@@ -162,12 +162,15 @@ pub(in crate::goal) async fn processes(
     }
     // A tenant may run an etcd or a scheduler too.
     let own = if component == Component::Etcd {
-        format!("--name={}", node.node)
+        // The member of an adopted cluster can have another name than its node.
+        let peer_url = EtcdMember::peer_url(node.address);
+        vec![format!("--name={}", node.node), format!("--initial-advertise-peer-urls={peer_url}")]
     } else {
-        format!("--kubeconfig=/etc/kubernetes/{}.conf", component.id().trim_start_matches("kube-"))
+        let name = component.id().trim_start_matches("kube-");
+        vec![format!("--kubeconfig=/etc/kubernetes/{name}.conf")]
     };
     let mut found = host.processes(component.id()).await?;
-    found.retain(|process| process.arguments.contains(&own));
+    found.retain(|process| own.iter().any(|argument| process.arguments.contains(argument)));
     Ok(found)
 }
 
