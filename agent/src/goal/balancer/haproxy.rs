@@ -35,6 +35,10 @@ impl Balancer for HaProxy {
         HAPROXY_CONFIG
     }
 
+    fn worker(&self) -> &'static str {
+        "haproxy"
+    }
+
     fn config(&self, goal: &LoadBalancer) -> Config {
         let body = body(goal, self.0);
         let description = format!("quorate {}", Sha256::of(body.as_bytes()));

@@ -9,8 +9,8 @@ use std::time::Duration;
 use quorate_proto::goal::LoadBalancer;
 use quorate_proto::{ActivityKind, Drift, Finding};
 
-use super::{Balancer, Config, drop_in_path, program};
-use crate::goal::{Work, own_file};
+use super::{Balancer, Config, balancer_answers, drop_in_path, program};
+use crate::goal::{Work, difference, own_file};
 use crate::host::systemd::{ServiceState, reload_units, systemctl};
 use crate::host::{Host, HostError, Result};
 use crate::node::balancers::in_use;
@@ -31,6 +31,11 @@ pub(super) async fn check(host: &dyn Host, goal: &LoadBalancer) -> Result<Findin
     let servers = goal.backends.len();
     let summary = format!("port {} over {servers} API servers", goal.port);
     drifts.extend(own_file::drift(host, balancer.path(), &wanted.text, summary).await?);
+    if own_file::has_added_settings(host, balancer.path(), &wanted.text).await?
+        && balancer_answers::check(host, goal.port).await?.is_satisfied()
+    {
+        difference::mark_as_working_addition();
+    }
     let summary = format!("{} restarts by itself", balancer.unit());
     let (path, text) = (drop_in_path(balancer.unit()), balancer.drop_in());
     drifts.extend(own_file::drift(host, &path, &text, summary).await?);
@@ -56,7 +61,8 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &LoadBalancer)
         )));
     }
     let wanted = balancer.config(goal);
-    if host.text(balancer.path()).await?.as_deref() != Some(&wanted.text) {
+    let is_changed = host.text(balancer.path()).await?.as_deref() != Some(&wanted.text);
+    if is_changed {
         balancer.validate(host, work, &wanted).await?;
         own_file::put(host, balancer.path(), &wanted.text).await?;
     }
@@ -66,7 +72,7 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &LoadBalancer)
     for unit in &former {
         systemctl(host, "stop", unit).await?;
     }
-    if let Err(error) = start(host, balancer, &service, &wanted).await {
+    if let Err(error) = start(host, balancer, &service, &wanted, is_changed).await {
         for unit in &former {
             for action in ["stop", "disable"] {
                 systemctl(host, action, balancer.unit()).await?;
@@ -87,8 +93,9 @@ async fn start(
     balancer: &dyn Balancer,
     service: &ServiceState,
     wanted: &Config,
+    is_changed: bool,
 ) -> Result<()> {
-    let reload = service.active() && !balancer.runs(host, wanted).await?;
+    let reload = service.active() && (is_changed || !balancer.runs(host, wanted).await?);
     service.enable_and_start(host).await?;
     if reload {
         systemctl(host, "reload", balancer.unit()).await?;
@@ -124,9 +131,60 @@ mod tests {
     use quorate_proto::Goal;
     use quorate_proto::goal::{BalancerGoal, BalancerProgram, HealthCheck};
 
+    use super::*;
     use crate::goal::of;
     use crate::goal::tests::{apply, balancer_of};
+    use crate::host::Clock as _;
     use crate::host::fake::FakeHost;
+
+    const PROGRAMS: [BalancerProgram; 2] =
+        [BalancerProgram::Haproxy(HealthCheck::Readyz), BalancerProgram::Nginx];
+
+    /// Returns a load balancer that runs with an edit of its file, its goal, and the previous text.
+    async fn edited(kind: BalancerProgram, edit: fn(&str) -> String) -> (FakeHost, Goal, String) {
+        let (unit, path) = (program(kind).unit(), program(kind).path());
+        let host = FakeHost::with_packages(&[unit, "curl"]);
+        let goal = Goal::Balancer(BalancerGoal::LoadBalancer(balancer_of(kind)));
+        apply(&goal, &host).await.unwrap();
+        let own = host.state().text(path);
+        host.state().put(path, &edit(&own));
+        systemctl(&host, "reload", unit).await.unwrap();
+        host.pause(Duration::from_secs(1)).await;
+        host.pause(Duration::from_secs(5)).await;
+        (host, goal, own)
+    }
+
+    #[tokio::test]
+    async fn restored_file_is_loaded() {
+        for kind in PROGRAMS {
+            for is_restored_by_hand in [false, true] {
+                let (host, goal, own) = edited(kind, |text| text.replace("4h", "8s")).await;
+                if is_restored_by_hand {
+                    host.state().put(program(kind).path(), &own);
+                }
+                assert!(!of(&goal).check(&host).await.unwrap().is_satisfied());
+                apply(&goal, &host).await.unwrap();
+                let loaded = host.state().systemd.services[program(kind).unit()].read.clone();
+                assert_eq!(loaded, Some(own.into_bytes()), "{kind:?}");
+                assert!(of(&goal).check(&host).await.unwrap().is_satisfied());
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn only_added_settings_are_spared() {
+        type Edit = fn(&str) -> String;
+        let edits: [(Edit, bool); 3] = [
+            (|text| format!("{text}worker_priority -5;\n"), true),
+            (|text| format!("{text}# a remark\n"), false),
+            (|text| text.replace("4h", "8s"), false),
+        ];
+        for (edit, is_spared) in edits {
+            let (host, goal, _) = edited(BalancerProgram::Nginx, edit).await;
+            let (_, noted) = difference::collected(of(&goal).check(&host)).await;
+            assert_eq!(noted[0].is_working_addition, is_spared, "{:?}", noted[0].lines);
+        }
+    }
 
     #[tokio::test]
     async fn other_program_replaces_the_former() {

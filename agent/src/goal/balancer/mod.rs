@@ -69,13 +69,27 @@ pub(in crate::goal) trait Balancer: Sync {
     /// Returns the description of the configuration with which the program runs.
     async fn description(&self, host: &dyn Host) -> Result<String>;
 
+    /// Returns the name of the processes that each reload replaces.
+    fn worker(&self) -> &'static str;
+
     /// Returns whether the program runs with this configuration; `false` if it does not reply.
     async fn runs(&self, host: &dyn Host, config: &Config) -> Result<bool> {
         match self.description(host).await {
-            Ok(description) => Ok(description == config.description),
-            Err(HostError::Unreachable { .. }) => Ok(false),
+            // A person who edits the file leaves its description as it is.
+            Ok(description) if description == config.description => self.has_read_file(host).await,
+            Ok(_) | Err(HostError::Unreachable { .. }) => Ok(false),
             Err(error) => Err(error),
         }
+    }
+
+    /// Returns whether a worker has started since the configuration was last written.
+    async fn has_read_file(&self, host: &dyn Host) -> Result<bool> {
+        /// The two times come from different clocks.
+        const TOLERANCE_MS: u64 = 1_000;
+        let written_ms = host.written_ms(self.path()).await?;
+        let workers = host.processes(self.worker()).await?;
+        let newest_ms = workers.iter().map(|worker| worker.started_ms).max();
+        Ok(newest_ms.is_none_or(|started_ms| started_ms + TOLERANCE_MS >= written_ms))
     }
 }
 

@@ -32,6 +32,10 @@ impl Balancer for Nginx {
         NGINX_CONFIG
     }
 
+    fn worker(&self) -> &'static str {
+        "nginx: worker process"
+    }
+
     /// Debian's unit does not restart nginx, and waits for open connections when it stops. A killed
     /// nginx leaves its socket, and cannot start until that is removed.
     fn drop_in(&self) -> String {

@@ -18,7 +18,7 @@ use serde::Deserialize;
 
 use super::{WRITTEN, drop_in_path, other_services, validate};
 use crate::backup::membership;
-use crate::goal::{Work, own_file, pending_restart};
+use crate::goal::{Work, difference, own_file, pending_restart};
 use crate::host::systemd::{ServiceState, reload_units, systemctl};
 use crate::host::{Command, Host, HostError, Result};
 use crate::node::fence;
@@ -38,8 +38,12 @@ pub(super) async fn check(host: &dyn Host, goal: &VirtualIp) -> Result<Finding> 
         return Ok(refusal);
     }
     let summary = format!("{} on {}", goal.address, interfaces.address);
-    let differs = own_file::drift(host, CONFIG, &config(goal, &interfaces), summary).await?;
+    let wanted = config(goal, &interfaces);
+    let differs = own_file::drift(host, CONFIG, &wanted, summary).await?;
     let service = ServiceState::of(host, UNIT).await?;
+    if service.active() && own_file::has_added_settings(host, CONFIG, &wanted).await? {
+        difference::mark_as_working_addition();
+    }
     if differs.is_some()
         && let Some(owner) = other_owner(host, goal, &interfaces).await?
     {

@@ -11,12 +11,11 @@ use super::crashes::Starts;
 use super::kubelet_handover::Handover;
 use super::kubelet_state::{self, CHECKPOINTS, SELF_SIGNED, outdates_checkpoints};
 use super::leadership::{CONTROLLER_MANAGER, await_leader};
-use super::{api_server, guard, kubelet_certificate, pods};
+use super::{api_server, guard, kubelet_certificate, kubelet_edits, pods};
 use crate::goal::etcd::hand_over_lead;
 use crate::goal::host::{hardened, packages};
-use crate::goal::repair::working;
 use crate::goal::replacement::Replacement;
-use crate::goal::{Work, difference, others_serve, wait};
+use crate::goal::{Work, others_serve, wait};
 use crate::host::systemd::{ServiceState, reload_units, systemctl};
 use crate::host::{Host, HostError, Process, Result};
 use crate::kubeadm::config::Difference;
@@ -26,9 +25,9 @@ use crate::kubeadm::{
 };
 use crate::kubernetes::nodes;
 
-const KUBELET: &str = "kubelet";
+pub(super) const KUBELET: &str = "kubelet";
 /// Only used when a node registers. Later the taints of the Node object count.
-const REGISTRATION: &str = "register-with-taints";
+pub(super) const REGISTRATION: &str = "register-with-taints";
 /// The note of a backup if the node was Ready before the change.
 const READY: &str = "ready";
 const REPLACEMENT: Replacement = Replacement {
@@ -38,7 +37,7 @@ const REPLACEMENT: Replacement = Replacement {
     mode: 0o644,
 };
 /// Even on a slow machine, a kubelet with an invalid setting exits within two seconds.
-const STABLE_AFTER: Duration = Duration::from_secs(8);
+pub(super) const STABLE_AFTER: Duration = Duration::from_secs(8);
 /// A node is Ready in ten seconds, or in a minute on a slow machine.
 const TIMEOUT: Duration = Duration::from_secs(180);
 /// Without reports, Kubernetes marks a node as NotReady after 50 s.
@@ -105,7 +104,7 @@ async fn settings(
         Drift::new(format!("{path} in {KUBELET_CONFIG}"), text(found), text(wanted))
     };
     let differences = config::written_differences(&manifest::yaml(config), &wanted);
-    note_differences(host, [config, flags], &texts, &differences).await;
+    kubelet_edits::note_differences(host, node, [config, flags], &texts, &differences).await;
     let mut drifts: Vec<Drift> = differences.into_iter().map(drift).collect();
     if resets {
         drifts
@@ -131,43 +130,15 @@ async fn settings(
         if !found.is_empty() && found.iter().all(|process| process.outdated) {
             drifts.push(Drift::new("program of the running kubelet", "replaced", "installed"));
         }
-    }
-    Ok(drifts.into_iter().map(Drift::in_use).collect())
-}
-
-/// Notes the configuration and the flags for the preview of a repair, if they differ.
-async fn note_differences(
-    host: &dyn Host,
-    [config, flags]: [&[u8]; 2],
-    [wanted_config, wanted_flags]: &[String; 2],
-    differences: &[Difference],
-) {
-    let [found, wanted] = [flags, wanted_flags.as_bytes()].map(kubelet_flags);
-    if found != wanted {
-        difference::note(KUBELET_FLAGS, &String::from_utf8_lossy(flags), wanted_flags);
-        let is_added = |name: &String| !wanted.contains_key(name) && name != REGISTRATION;
-        if found.keys().any(is_added) && has_worked(host, KUBELET_FLAGS).await {
-            difference::mark_as_working_addition();
+        if kubelet_edits::runs_with_removed_edit(host, &found, config).await? {
+            drifts.push(Drift::new(
+                "configuration of the running kubelet",
+                "a previous one",
+                KUBELET_CONFIG,
+            ));
         }
     }
-    if differences.is_empty() {
-        return;
-    }
-    difference::note(KUBELET_CONFIG, &String::from_utf8_lossy(config), wanted_config);
-    // kubeadm writes `0s` for the durations that nobody has set.
-    let is_addition = |change: &Difference| change.wanted.is_null() || change.wanted == "0s";
-    if differences.iter().any(is_addition) && has_worked(host, KUBELET_CONFIG).await {
-        difference::mark_as_working_addition();
-    }
-}
-
-/// Returns whether the kubelet runs beside a file, or has served with it before another failure.
-async fn has_worked(host: &dyn Host, path: &str) -> bool {
-    let is_stable = |process: &Process| {
-        Duration::from_millis(host.uptime_ms().saturating_sub(process.started_ms)) >= STABLE_AFTER
-    };
-    host.processes(KUBELET).await.is_ok_and(|found| found.iter().any(is_stable))
-        || working::has_worked(host, KUBELET, path).await.unwrap_or(false)
+    Ok(drifts.into_iter().map(Drift::in_use).collect())
 }
 
 /// Writes the kubelet's configuration and restarts it.

@@ -15,6 +15,7 @@ mod kubeconfigs;
 mod kubelet_certificate;
 mod kubelet_client_used;
 mod kubelet_credentials;
+mod kubelet_edits;
 mod kubelet_handover;
 mod kubelet_started;
 mod kubelet_state;

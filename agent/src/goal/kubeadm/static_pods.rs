@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use quorate_proto::goal::KubeNode;
-use quorate_proto::{Drift, Finding, Version};
+use quorate_proto::{ActivityKind, Drift, Finding, Version};
 
 use super::controllers_ready::{CONTROLLERS, is_healthy};
 use super::crashes::Starts;
 use super::manifests::Manifest;
 use super::{api_server, guard, pods, successors};
 use crate::goal::etcd::member_upgrade;
+use crate::goal::host::api_server_files;
 use crate::goal::others_serve;
 use crate::goal::repair::put_back;
 use crate::goal::replacement::Replacement;
@@ -36,6 +37,31 @@ const REPLACEMENT: Replacement = Replacement {
 const TIMEOUT: Duration = Duration::from_secs(240);
 
 pub(super) async fn check(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
+    let found = check_manifests(host, node).await?;
+    if found.is_satisfied() { check_loaded_files(host, node).await } else { Ok(found) }
+}
+
+pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<()> {
+    Box::pin(apply_manifests(host, work, node)).await?;
+    if !api_server_files::need_restart(host, node).await? {
+        return Ok(());
+    }
+    others_serve::wait_unless_down(host, work, node, || api_server::check(host, node)).await?;
+    work.progress.doing(ActivityKind::Own, format!("restarting {API_SERVER}"));
+    api_server::hand_over_clients(host, work, node).await?;
+    api_server::kill(host, node).await?;
+    let what = format!("the previous API server of {} has ended", node.node);
+    wait::until(|| check_loaded_files(host, node), host, work, &what, TIMEOUT).await?;
+    api_server::apply(host, work, node).await
+}
+
+async fn check_loaded_files(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
+    let drift =
+        || Drift::new("files of the running kube-apiserver", "edited", "as specified").in_use();
+    Ok(Finding::from_drifts(api_server_files::need_restart(host, node).await?.then(drift)))
+}
+
+async fn check_manifests(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
     let mut drifts = Vec::new();
     for component in COMPONENTS {
         let path = manifest::path(component);
@@ -60,14 +86,14 @@ pub(super) async fn check(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
     Ok(Finding::from_drifts(drifts))
 }
 
-pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<()> {
+async fn apply_manifests(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<()> {
     guard::refuse_foreign_data(host, node, work.material).await?;
     refuse_version(host, node).await?;
     // Without a member of etcd on this node, no API server has served yet, so no change can be
     // tested.
     let awaits_etcd = node.cluster.is_stacked() && !etcd_folder::has_data(host).await?
-// An administrator may have moved the data.
-&& !api_server::check(host, node).await.is_ok_and(|it| it.is_satisfied());
+        // An administrator may have moved the data.
+        && !api_server::check(host, node).await.is_ok_and(|it| it.is_satisfied());
     let is_first = awaits_etcd || manifest::read(host, API_SERVER).await?.is_none();
     if is_first {
         // After a reset, the replaced files belong to the former cluster.
@@ -81,7 +107,7 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> 
         // `kubeadm join` would write the same, but needs a token and an API server.
         phase::init(host, work, node, "control-plane all").await?;
     }
-    let found = check(host, node).await?;
+    let found = check_manifests(host, node).await?;
     if let Some(why) = found.refusals().next() {
         return Err(HostError::Refused(why.to_owned()));
     }

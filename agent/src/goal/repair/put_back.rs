@@ -64,7 +64,7 @@ pub(super) async fn of_component(
 }
 
 /// Returns the cause with which a component has exited, and its line in the log.
-pub(super) async fn failure(
+pub(in crate::goal) async fn failure(
     host: &dyn Host,
     component: Component,
     node: &KubeNode,

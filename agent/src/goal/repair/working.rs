@@ -165,8 +165,17 @@ pub(in crate::goal) async fn forget(host: &dyn Host, name: &str) -> Result<()> {
 
 /// Returns whether a file has the text with which its component has last served.
 pub(in crate::goal) async fn has_worked(host: &dyn Host, name: &str, path: &str) -> Result<bool> {
-    let recorded = read(host, name).await?.and_then(|mut record| record.files.remove(path)?);
+    let recorded = text(host, name, path).await?;
     Ok(recorded.is_some() && recorded == host.text(path).await?)
+}
+
+/// Returns the text of a file with which its component has last served.
+pub(in crate::goal) async fn text(
+    host: &dyn Host,
+    name: &str,
+    path: &str,
+) -> Result<Option<String>> {
+    Ok(read(host, name).await?.and_then(|mut record| record.files.remove(path)?))
 }
 
 /// Returns a record; `None` if there is none that fits the installed kubeadm.

@@ -366,6 +366,14 @@ impl Commands for FakeHost {
             let arguments = state.former_api_server.clone();
             return Ok(vec![Process { arguments, started_ms: 0, outdated: false }]);
         }
+        if let Some(unit) = ["haproxy", "nginx"].into_iter().find(|unit| program.starts_with(unit))
+        {
+            let service = state.systemd.services.get(unit).filter(|service| service.active);
+            let started_ms = service.map(|service| service.loaded_ms);
+            let worker =
+                |started_ms| Process { arguments: Vec::new(), started_ms, outdated: false };
+            return Ok(Vec::from_iter(started_ms.map(worker)));
+        }
         let manifest = state.text(&manifest::path(program));
         // A comment restarts no pod.
         let lines = manifest.split_inclusive('\n').filter(|line| !line.starts_with('#'));

@@ -39,6 +39,8 @@ pub struct Service {
     pub exits_with: Option<&'static str>,
     invocation: u32,
     started_ms: u64,
+    /// The uptime at its start or last reload.
+    pub(super) loaded_ms: u64,
     /// Its new workers have not started yet.
     reloading: bool,
 }
@@ -86,6 +88,7 @@ impl Systemd {
         if let Some(service) = self.services.get_mut(name) {
             service.invocation = self.invocations;
             service.started_ms = uptime_ms;
+            service.loaded_ms = uptime_ms;
             service.read = config_of(name).and_then(|path| files.get(path).cloned());
             let read = String::from_utf8_lossy(service.read.as_deref().unwrap_or_default());
             service.active = service.exits_with.is_none_or(|text| !read.contains(text));
@@ -194,6 +197,7 @@ pub(super) fn finish_reloads(state: &mut State) {
     }
     for (name, service) in &mut state.systemd.services {
         if std::mem::take(&mut service.reloading) {
+            service.loaded_ms = state.uptime_ms;
             service.read = config_of(name).and_then(|path| state.files.get(path).cloned());
             if name == "haproxy" {
                 state.haproxy.drained.clear();

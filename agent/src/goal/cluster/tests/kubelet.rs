@@ -1,11 +1,42 @@
 //! Changes of a running kubelet: its certificates, its checkpoints and its Node.
 
+use std::time::Duration;
+
 use super::repairs::{apply_alone, joined};
 use super::*;
-use crate::kubeadm::{CA_KEY, KUBELET_PEM, KUBELET_SELF_SIGNED};
+use crate::goal::difference;
+use crate::host::Clock as _;
+use crate::host::systemd::systemctl;
+use crate::kubeadm::{CA_KEY, KUBELET_CONFIG, KUBELET_PEM, KUBELET_SELF_SIGNED};
 
 fn of_worker(goal: KubeadmGoal) -> Goal {
     Goal::Kubeadm(goal, sample::node(Entry::Worker))
+}
+
+#[tokio::test]
+async fn young_setting_is_spared_unless_the_kubelet_exits() {
+    for (verb, exits, is_spared) in
+        [("restart", false, true), ("stop", false, true), ("restart", true, false)]
+    {
+        let ((host, _), goal) =
+            (joined(Entry::Worker).await, of_worker(KubeadmGoal::KubeletStarted));
+        host.state().systemd.services.entry("containerd".to_owned()).or_default().active = true;
+        host.pause(Duration::from_secs(60)).await;
+        let config = host.state().text(KUBELET_CONFIG);
+        host.state().put(KUBELET_CONFIG, &config.replacen('{', r#"{"maxPods": 200, "#, 1));
+        systemctl(&host, verb, "kubelet").await.unwrap();
+        let judged = difference::collected(check(&goal, &host));
+        let crash_loop = async {
+            loop {
+                if exits {
+                    systemctl(&host, "restart", "kubelet").await.unwrap();
+                }
+                tokio::task::yield_now().await;
+            }
+        };
+        let (_, noted) = tokio::select! { judged = judged => judged, never = crash_loop => never };
+        assert_eq!(noted[0].is_working_addition, is_spared, "{verb} {exits}: {:?}", noted[0].lines);
+    }
 }
 
 #[tokio::test]

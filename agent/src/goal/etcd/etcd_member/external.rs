@@ -10,7 +10,7 @@ use crate::etcd_data::witness;
 use crate::goal::etcd::etcd_installed::program;
 use crate::goal::etcd::{SERVICE, learner, running_key};
 use crate::goal::replacement::Replacement;
-use crate::goal::{Work, own_file, wait};
+use crate::goal::{Work, difference, own_file, wait};
 use crate::host::systemd::{ServiceState, reload_units, systemctl_within};
 use crate::host::{Command, Host, HostError, MemberChange, Result};
 use crate::kubeadm::external_etcd::{START, UNIT, used_version};
@@ -89,6 +89,14 @@ async fn changes(host: &dyn Host, node: &KubeNode) -> Result<Vec<Drift>> {
         keys.retain(|key, _| !INITIAL.contains(&key.as_str()));
     }
     let changed = config::written_differences(&found, &Value::Object(settings(node)));
+    if !changed.is_empty() && difference::is_collected() {
+        let present = host.text(ETCD_CONFIG).await?.unwrap_or_default();
+        difference::note(ETCD_CONFIG, &present, &text(node, &Start::never(node)));
+        let has_addition = changed.iter().any(|change| change.wanted.is_null());
+        if has_addition && ServiceState::of(host, SERVICE).await?.active() {
+            difference::mark_as_working_addition();
+        }
+    }
     let changed = changed.into_iter().map(|it| {
         let what = format!("{} in {ETCD_CONFIG}", it.path);
         Drift::new(what, it.found.to_string(), it.wanted.to_string())

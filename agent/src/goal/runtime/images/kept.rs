@@ -64,7 +64,6 @@ pub(super) async fn service_drifts(host: &dyn Host) -> Result<Vec<Drift>> {
 
 /// Installs and starts the service that imports the kept archives.
 pub(super) async fn install_service(host: &dyn Host) -> Result<()> {
-    own_file::put(host, SCRIPT_FILE, SCRIPT).await?;
     let unit = format!(
         "# Written by quorate: changes are overwritten.\n[Unit]\n\
          Description=quorate: import the images that the kubelet has deleted\n\
@@ -72,9 +71,17 @@ pub(super) async fn install_service(host: &dyn Host) -> Result<()> {
          [Service]\nExecStart=/bin/sh {SCRIPT_FILE} {FOLDER}\nRestart=always\nRestartSec=1min\nNice=10\n\n\
          [Install]\nWantedBy=multi-user.target\n"
     );
-    own_file::put(host, UNIT_FILE, &unit).await?;
-    if !ServiceState::of(host, SERVICE).await?.installed() {
+    let service = ServiceState::of(host, SERVICE).await?;
+    let mut is_changed = !service.installed();
+    for (path, text) in [(SCRIPT_FILE, SCRIPT), (UNIT_FILE, &unit)] {
+        is_changed |= host.text(path).await?.as_deref() != Some(text);
+        own_file::put(host, path, text).await?;
+    }
+    if is_changed {
         reload_units(host).await?;
+        if service.active() {
+            systemctl(host, "restart", SERVICE).await?;
+        }
     }
     ServiceState::of(host, SERVICE).await?.enable_and_start(host).await
 }

@@ -140,12 +140,15 @@ fn spared(
     spec: &ClusterSpec,
 ) -> Option<Spared> {
     if *is_working_addition {
-        return Some(Spared {
-            reason: format!(
-                "{path} has settings that cluster.yaml lacks, and the kubelet has worked with them"
-            ),
-            hint: "add them to the section kubeadm of cluster.yaml; `quorate apply` removes all others",
-        });
+        let reason = format!(
+            "{path} has settings that cluster.yaml lacks, and nothing fails because of them"
+        );
+        let hint = if matches!(goal, Goal::Balancer(_)) {
+            "`quorate apply` removes them; to keep them, use an external load balancer"
+        } else {
+            "add them to the section kubeadm of cluster.yaml; `quorate apply` removes all others"
+        };
+        return Some(Spared { reason, hint });
     }
     let applied = goal.files().iter().find(|file| file.path == *path)?;
     let mut local = spec.custom.upkeep.files.iter();
