@@ -84,6 +84,13 @@ pub(in crate::spec) fn expand(spec: &mut file::Spec, report: &mut Report) {
                 depart("spec.hardening", control, report);
             }
             None => {
+                if setting == ANONYMOUS && flags.get("anonymous-auth").is_some() {
+                    report.error(
+                        &format!("{EXTRA_ARGS}.apiServer.anonymous-auth"),
+                        "with `hardening: cis`, kube-apiserver does not start with this flag",
+                        "remove it: the hardening allows anonymous requests only for health checks",
+                    );
+                }
                 flags.set(flag, value);
                 report.default(&path, value);
             }
