@@ -74,7 +74,9 @@ impl Recovery {
         match BringUp::DEFAULT.steps(spec, observed) {
             Err(blocked) => next.extend(blocked.reasons()),
             Ok(_) if self == Self::Specification && unspecified.is_empty() => {}
-Ok(_) if self == Self::Specification => next.push("run `quorate apply`, which also checks pods and DNS".to_owned()),
+            Ok(_) if self == Self::Specification => {
+                next.push("run `quorate apply`, which also checks pods and DNS".to_owned());
+            }
             Ok(_) => next.push(
                 "run `quorate apply`: the restore has not applied cluster.yaml, and `quorate plan` \
                  shows what differs"

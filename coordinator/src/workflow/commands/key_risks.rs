@@ -1,11 +1,11 @@
-//! Lists what a rotation of keys would break or leave out, before it starts.
+//! Lists what a rotation of keys breaks or leaves out.
 
 use quorate_proto::inquiry::{Inquiry, Item};
 use quorate_proto::{Diagnose as _, Diagnostic};
 
 use crate::plan::{Blocked, ClusterState, Observed, backup_password};
 use crate::procedure::{KeyRotation, Procedure};
-use crate::spec::ClusterSpec;
+use crate::spec::{ClusterSpec, NodeSpec, Role};
 use crate::workflow::{Session, WorkflowError};
 
 /// Returns the warnings that need a person's consent.
@@ -48,6 +48,29 @@ pub(crate) async fn of(
     };
     risks.extend(left_out(spec));
     Ok(risks)
+}
+
+/// Returns a warning if a restore may have given Secrets the tokens of a retired key again.
+pub(super) async fn after_restore(session: &Session, observed: &Observed) -> Option<Diagnostic> {
+    let has_rotated = |node: &&NodeSpec| {
+        observed.facts(&node.name).is_some_and(|facts| facts.kubernetes.keys.is_some())
+    };
+    let node = session.loaded.spec.with_role(Role::ControlPlane).find(has_rotated)?;
+    let secrets = match session.fleet.inquire(&node.name, Inquiry::TokenUsers).await {
+        Ok(users) => {
+            let name =
+                |user| if let Item::LegacyToken(secret) = user { Some(secret) } else { None };
+            let names = Vec::from_iter(users.into_iter().filter_map(name));
+            (!names.is_empty()).then(|| format!("these Secrets: {}", names.join(", ")))?
+        }
+        Err(_) => "all Secrets of the type kubernetes.io/service-account-token".to_owned(),
+    };
+    let message = format!(
+        "if the backup is older than the last rotation of keys, the tokens are invalid in {secrets}"
+    );
+    Some(Diagnostic::new("legacy-tokens", message).hint(
+        "in that case, remove data.token from each Secret, and give its users the token that replaces it",
+    ))
 }
 
 fn of_tokens(users: Vec<Item>) -> Vec<Diagnostic> {

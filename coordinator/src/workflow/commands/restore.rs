@@ -101,6 +101,9 @@ impl Workflow for RestoreRequest {
         if !matches!(outcome, Ok(Outcome::Satisfied)) {
             return outcome;
         }
+        if let Some(warning) = Box::pin(super::key_risks::after_restore(session, &observed)).await {
+            flow.notify(Notice::Warning(&warning));
+        }
         if runs != [Recovery::Specification] {
             flow.notify(Notice::Note("probe: skipped, because cluster.yaml is not applied yet"));
             return outcome;
