@@ -58,8 +58,9 @@ impl RestoreArgs {
                 self.consent.confirm(&self.cluster, name, "give etcd its former data again")?;
             } else if self.consent.is_needed(&self.cluster) {
                 self.name_backup(&session, &request).await;
-                let warning =
-                    format!("This stops the API of cluster {name}, and replaces the data of etcd.");
+                let warning = format!(
+                    "This replaces the data of etcd. The API of cluster {name} is unavailable meanwhile."
+                );
                 self.consent.ask_for_name(&warning, name)?;
             }
             return run(&self.cluster, &session, &request, false).await;

@@ -73,7 +73,7 @@ pub fn text(state: &RunState, outcome: &Outcome, account: &Account) -> String {
                 .iter()
                 .map(|step| format!("  {} continues {}\n", step.node, state.words_of(step)));
             format!(
-                "interrupted: {} pending\n{}next: run `{command}` again {how}\n",
+                "interrupted: {} pending\n{}next: run `{command}` {how}\n",
                 plural(*pending, "step"),
                 few(running),
             )
@@ -172,7 +172,7 @@ fn again(state: &RunState) -> String {
     let first: String = fix.into_iter().chain(start).collect();
     let then = if first.is_empty() { "" } else { "then " };
     let command = &state.title.command;
-    format!("{failures}{hints}next: {first}{then}run `{command}` again to continue\n")
+    format!("{failures}{hints}next: {first}{then}run `{command}` to continue\n")
 }
 
 fn pending_on(steps: &[StepId]) -> String {
