@@ -65,7 +65,12 @@ fn has_to_stay(line: &str, is_upgraded: bool) -> bool {
     if is_upgraded {
         return line.starts_with("mode ") || ARGUMENTS.iter().any(|(_, own)| line.ends_with(own));
     }
-    !line.is_empty() && !line.contains("--initial-cluster=") && !line.contains("/pause:")
+    // kubeadm fills this field in from v1.34 on.
+    let is_unset = line == "containerRuntimeEndpoint: \"\"";
+    !line.is_empty()
+        && !is_unset
+        && !line.contains("--initial-cluster=")
+        && !line.contains("/pause:")
 }
 
 #[test]
