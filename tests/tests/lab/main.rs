@@ -36,6 +36,7 @@ mod guide;
 mod handiwork;
 mod household;
 mod images;
+mod interference;
 mod inventory;
 mod leak;
 mod lived_in;
