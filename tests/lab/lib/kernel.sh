@@ -26,7 +26,7 @@ missing_modules() {
 load_modules() {
     local module
     for module in $(missing_modules); do
-        modprobe "$module" 2>/dev/null || continue
+        modprobe "$module" || fail "the kernel cannot load the module $module: $(remedy_for_modules)"
         # The module's defaults would send the traffic of this machine's own bridges, such as those of
         # libvirt, through its firewall. Each node has its own copy of these settings.
         if [[ $module == br_netfilter ]] && ! configures_bridge_filter; then

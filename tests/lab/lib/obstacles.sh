@@ -12,7 +12,7 @@ why_not() { refuse_with 'the lab' obstacles_of_lab; }
 
 obstacles_of_lab() {
     obstacles_of_platform | grep . && return
-    obstacles_of_builds
+    obstacles_of_builds obstacle_of_c obstacle_of_go
     obstacle_of_subnet
     obstacles_of_directories
     if ((EUID != 0)); then
@@ -34,11 +34,12 @@ obstacles_of_platform() {
     fi
 }
 
-# The compilers are necessary only while the cache lacks a program of the nodes.
+# obstacles_of_builds CHECK...: the compilers are necessary only while the cache lacks a program of the
+# nodes.
 obstacles_of_builds() {
     local found
     [[ -z $PUBLISHED ]] || return 0
-    found=$(obstacle_of_c; obstacle_of_go)
+    found=$(for check; do "$check"; done)
     if [[ -n $found ]] && ! is_prepared; then echo "$found"; fi
 }
 
@@ -76,8 +77,9 @@ obstacles_of_kernel() {
         obstacle "the kernel $release is too old: kube-proxy needs 5.13 for nftables" 'upgrade to Debian 12 or Ubuntu 22.04, or to a later release'
     # The lab installs modprobe and ip if they are missing, and repeats these checks before it boots nodes.
     if command -v modprobe >/dev/null; then
-        load_modules
-        for name in $(missing_modules); do obstacle "the kernel $release cannot load the module $name" "$remedy"; done
+        for name in $(missing_modules); do
+            modprobe --dry-run "$name" 2>/dev/null || obstacle "the kernel $release does not have the module $name" "$remedy"
+        done
     fi
     for name in $(missing_network_features); do obstacle "the kernel $release lacks $name" "$remedy"; done
     for name in $(missing_controllers); do
