@@ -6,6 +6,13 @@
 UBUNTU_LIKE=forky
 SERVER_PACKAGES=systemd,systemd-sysv,udev,dbus,iproute2,kmod,procps,ca-certificates,curl,openssh-server,sudo
 ARCHIVE_PACKAGES=(linux-image-cloud-amd64 containerd runc conntrack socat ethtool iptables nftables haproxy keepalived restic)
+# Each program that building and running these machines needs, and its package.
+# shellcheck disable=SC2034  # the stories read it
+STOCK_TOOLS='qemu-system-x86_64 qemu-system-x86
+mkfs.ext4 e2fsprogs
+xz xz-utils
+ar binutils
+faketime faketime'
 
 # stock_root OUT SUITE BASE-PACKAGES PACKAGE...: as root_debian, also for Debian's testing suite.
 stock_root() {
@@ -13,7 +20,7 @@ stock_root() {
     shift 3
     mkdir -p "$out/debs"
     # As in dnf_root: the lists of testing are valid for a week, and a mirror may be a snapshot.
-    mmdebstrap --mode=root --variant=minbase --include="$base" --aptopt='Acquire::Check-Valid-Until "false"' \
+    debian_tree --variant=minbase --include="$base" --aptopt='Acquire::Check-Valid-Until "false"' \
         --customize-hook="APT_CONFIG=\"\$MMDEBSTRAP_APT_CONFIG\" apt-get install --yes --no-install-recommends \
             --download-only -o Dir::Cache::Archives=$out/debs/ $*" "$suite" "$out/root"
     rm -rf "$out"/root/etc/apt/{apt.conf.d/99mmdebstrap,sources.list,sources.list.d/*} "$out"/root/etc/ssh/ssh_host_*
