@@ -36,7 +36,17 @@ fn cluster_of_0_2_continues_with_new_packages() {
 #[test]
 #[ignore = "needs the lab"]
 fn cluster_of_0_3_continues_with_new_packages() {
-    let cluster = continues("f76fe1d0", &[], agents_upgrade_themselves);
+    continues_and_upgrades("f76fe1d0");
+}
+
+#[test]
+#[ignore = "needs the lab"]
+fn cluster_of_0_4_continues_with_new_packages() {
+    continues_and_upgrades("688a83c3");
+}
+
+fn continues_and_upgrades(commit: &str) {
+    let cluster = continues(commit, &[], agents_upgrade_themselves);
     cluster.edit(&[(FIRST, NEXT_PATCH)]);
     cluster.must(&["upgrade"]);
     assert_eq!(cluster.typed("get nodes").matches(NEXT_PATCH).count(), 2);
