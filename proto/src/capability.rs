@@ -113,8 +113,12 @@ impl Capability {
     pub const METRICS_ADDRESS: Self = Self::new("metrics-address", "0.4.0", "spec.metrics");
     /// Also derives the encryption keys of a cluster whose keys were rotated.
     pub const KEY_ROTATION: Self = Self::new("key-rotation", "0.4.0", "the rotation of keys");
+    /// Its probe has a PriorityClass that forbids preemption.
+    pub const HARMLESS_PROBE: Self =
+        Self::new("harmless-probe", "0.5.0", "a probe that preempts no pod");
 
     const ALL: &[Self] = &[
+        Self::HARMLESS_PROBE,
         Self::KEY_ROTATION,
         Self::METRICS_ADDRESS,
         Self::TRAFFIC,

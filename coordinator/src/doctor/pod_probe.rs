@@ -36,7 +36,7 @@ impl PodProbe {
         let mut probe = Self::default();
         let nodes = probe.select(wanted, observed);
         let mut planes = observed.all_facts().filter(|facts| facts.nodes.is_some());
-        let plane = planes.find(|facts| facts.supports(Capability::OUTCOMES));
+        let plane = planes.find(|facts| facts.supports(Capability::HARMLESS_PROBE));
         let Some(plane) = plane.filter(|_| !nodes.is_empty()) else {
             probe.skip(&nodes, "the control planes need `quorate agent upgrade`");
             return probe;
