@@ -64,6 +64,15 @@ pub(in crate::spec) fn expand(spec: &mut file::Spec, report: &mut Report) {
     }
     let is_signed = kubelet(spec, report);
     let limits_anonymous = can_limit_anonymous(spec);
+    let given = &spec.kubeadm.extra_args.api_server;
+    let has_own_file = given.get(ANONYMOUS.0).is_some() && spec.oidc.is_none();
+    if limits_anonymous && !has_own_file && given.get("anonymous-auth").is_some() {
+        report.error(
+            &format!("{EXTRA_ARGS}.apiServer.anonymous-auth"),
+            "with `hardening: cis`, kube-apiserver does not start with this flag",
+            "remove it: the hardening allows anonymous requests only for health checks",
+        );
+    }
     for (control, section, setting @ (flag, value)) in FLAGS {
         let path = format!("{EXTRA_ARGS}.{section}.{flag}");
         let flags = flags(&mut spec.kubeadm.extra_args, section);
@@ -84,13 +93,6 @@ pub(in crate::spec) fn expand(spec: &mut file::Spec, report: &mut Report) {
                 depart("spec.hardening", control, report);
             }
             None => {
-                if setting == ANONYMOUS && flags.get("anonymous-auth").is_some() {
-                    report.error(
-                        &format!("{EXTRA_ARGS}.apiServer.anonymous-auth"),
-                        "with `hardening: cis`, kube-apiserver does not start with this flag",
-                        "remove it: the hardening allows anonymous requests only for health checks",
-                    );
-                }
                 flags.set(flag, value);
                 report.default(&path, value);
             }
