@@ -113,7 +113,11 @@ async fn may_be_endpoint(host: &dyn Host, node: &KubeNode) -> bool {
     if endpoint.port != node.cluster.api_port {
         return false;
     }
-    let is_own = |address: IpAddr| address == node.address || Some(address) == node.second_address;
+    let Ok(machine) = host.machine().await else { return true };
+    // Debian maps the machine's own name to 127.0.1.1.
+    let is_own = |address: IpAddr| {
+        address == node.address || address.is_loopback() || machine.addresses.contains(&address)
+    };
     if let Ok(address) = endpoint.host.parse() {
         return is_own(address);
     }
