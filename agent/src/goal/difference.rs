@@ -70,16 +70,6 @@ pub(super) fn is_collected() -> bool {
     with_noted(|_| ()).is_some()
 }
 
-/// Returns whether a text has all lines of the wanted one, and further ones that are no comments.
-pub(super) fn only_adds_settings(found: &str, wanted: &str) -> bool {
-    let [found, wanted] = [found, wanted].map(|text| {
-        let lines = text.lines().map(str::trim);
-        Vec::from_iter(lines.filter(|line| !line.is_empty() && !line.starts_with(['#', '!'])))
-    });
-    let mut rest = found.iter();
-    found.len() > wanted.len() && wanted.iter().all(|line| rest.any(|other| other == line))
-}
-
 /// Marks the file that was noted last: a person has only added settings, which work.
 pub(super) fn mark_as_working_addition() {
     with_noted(|noted| {

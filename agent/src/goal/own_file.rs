@@ -37,15 +37,6 @@ pub(super) async fn drift(
     })
 }
 
-/// Returns whether a person has only added settings to a file of quorate. Only the preview of a repair
-/// needs that, so it is `false` in other checks.
-pub(super) async fn has_added_settings(host: &dyn Host, path: &str, text: &str) -> Result<bool> {
-    if !difference::is_collected() {
-        return Ok(false);
-    }
-    Ok(host.text(path).await?.is_some_and(|found| difference::only_adds_settings(&found, text)))
-}
-
 /// Writes the file with mode 0644, unless it has the text already.
 pub(super) async fn put(host: &dyn Host, path: &str, text: &str) -> Result<()> {
     put_with_mode(host, path, text, 0o644).await

@@ -161,6 +161,11 @@ impl ServiceState {
         self.active() || self.active == "activating"
     }
 
+    /// Returns whether the service was stopped or never started, and has not failed.
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.active == "inactive"
+    }
+
     /// Returns whether the service starts at boot. Static units are started by other units.
     fn enabled(&self) -> bool {
         matches!(self.enabled.as_str(), "enabled" | "static" | "alias" | "generated")

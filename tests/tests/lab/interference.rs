@@ -88,8 +88,13 @@ fn restored_timeouts_are_loaded(cluster: &Cluster) {
     }
     reload_with(r"s/^defaults/&\n    maxconn 500/");
     assert!(text(&cluster.quorate(&["repair", "--yes"])).contains("cluster.yaml lacks"));
-    cluster.in_node("lb-1", &format!("grep maxconn {HAPROXY}"));
-    cluster.must(&["apply", "--yes"]);
+    // HAProxy rejects this, and continues with its previous configuration.
+    cluster.in_node(
+        "lb-1",
+        &format!("grep maxconn {HAPROXY} && sed -i s/maxconn/maxconnn/ {HAPROXY}"),
+    );
+    cluster.must(&["repair", "--yes"]);
+    cluster.in_node("lb-1", &format!("! grep maxconn {HAPROXY}"));
 }
 
 /// Restarts the kubelet of worker-2 with a limit of pods, and keeps a copy of its file.
@@ -171,6 +176,8 @@ fn restored_audit_policy_is_loaded(cluster: &Cluster) {
     cluster.in_node("cp-2", edit);
     assert!(cluster.awaits_api_server("cp-2"));
     assert!(!audits());
+    cluster.in_node("cp-2", "touch /etc/kubernetes/files/*/audit.yaml");
+    assert!(cluster.must(&["plan"]).contains("files of the running kube-apiserver"));
     cluster.must(&["repair", "--yes"]);
     assert!(audits());
 }

@@ -16,8 +16,7 @@ use async_trait::async_trait;
 use quorate_proto::goal::{Backend, HealthCheck, LoadBalancer};
 use quorate_proto::{NodeName, Sha256};
 
-use super::{Balancer, Config, WRITTEN, other_services, validate};
-use crate::goal::Work;
+use super::{Balancer, Config, WRITTEN, other_services};
 use crate::host::{Command, Host, Result};
 use crate::node::balancers::HAPROXY_CONFIG;
 use crate::node::haproxy::{BACKEND, SOCKET};
@@ -71,9 +70,8 @@ impl Balancer for HaProxy {
         .await
     }
 
-    async fn validate(&self, host: &dyn Host, work: &Work<'_>, config: &Config) -> Result<()> {
-        let check = Command::new("haproxy", &["-c", "-f", "{dir}/haproxy.cfg"]);
-        validate(host, work, check, "haproxy.cfg", &config.text).await
+    fn test(&self, path: &str) -> Command {
+        Command::new("haproxy", &["-c", "-f", path])
     }
 
     async fn description(&self, host: &dyn Host) -> Result<String> {

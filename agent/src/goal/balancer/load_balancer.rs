@@ -9,7 +9,7 @@ use std::time::Duration;
 use quorate_proto::goal::LoadBalancer;
 use quorate_proto::{ActivityKind, Drift, Finding};
 
-use super::{Balancer, Config, balancer_answers, drop_in_path, program};
+use super::{Balancer, Config, added_settings, drop_in_path, program, validate};
 use crate::goal::{Work, difference, own_file};
 use crate::host::systemd::{ServiceState, reload_units, systemctl};
 use crate::host::{Host, HostError, Result};
@@ -31,8 +31,8 @@ pub(super) async fn check(host: &dyn Host, goal: &LoadBalancer) -> Result<Findin
     let servers = goal.backends.len();
     let summary = format!("port {} over {servers} API servers", goal.port);
     drifts.extend(own_file::drift(host, balancer.path(), &wanted.text, summary).await?);
-    if own_file::has_added_settings(host, balancer.path(), &wanted.text).await?
-        && balancer_answers::check(host, goal.port).await?.is_satisfied()
+    if added_settings::exist(host, balancer.path(), &wanted.text).await?
+        && !added_settings::break_balancer(host, goal, &service).await?
     {
         difference::mark_as_working_addition();
     }
@@ -63,7 +63,9 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &LoadBalancer)
     let wanted = balancer.config(goal);
     let is_changed = host.text(balancer.path()).await?.as_deref() != Some(&wanted.text);
     if is_changed {
-        balancer.validate(host, work, &wanted).await?;
+        let name = balancer.path().rsplit('/').next().unwrap_or_default();
+        let test = balancer.test(&format!("{{dir}}/{name}"));
+        validate(host, work, test, name, &wanted.text).await?;
         own_file::put(host, balancer.path(), &wanted.text).await?;
     }
     own_file::put(host, &drop_in_path(balancer.unit()), &balancer.drop_in()).await?;
@@ -174,7 +176,10 @@ mod tests {
     #[tokio::test]
     async fn only_added_settings_are_spared() {
         type Edit = fn(&str) -> String;
-        let edits: [(Edit, bool); 3] = [
+        let edits: [(Edit, bool); 6] = [
+            (|text| format!("{}worker_priority -5;\n", text.replace("4h", "5h")), true),
+            (|text| text.replace("64k;\n", "64k;\n        server 10.0.0.99:6443;\n"), false),
+            (|text| format!("{text}nonsense\n"), false),
             (|text| format!("{text}worker_priority -5;\n"), true),
             (|text| format!("{text}# a remark\n"), false),
             (|text| text.replace("4h", "8s"), false),

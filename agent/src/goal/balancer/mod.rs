@@ -1,5 +1,6 @@
 //! Goals of the load balancer for the API servers, and the trait that its programs implement.
 
+mod added_settings;
 mod backend_drained;
 mod backend_up;
 mod balancer_answers;
@@ -60,11 +61,8 @@ pub(in crate::goal) trait Balancer: Sync {
     /// Returns a refusal if the program serves something else than this port of the cluster.
     async fn refusal(&self, host: &dyn Host, port: u16) -> Result<Option<Finding>>;
 
-    /// Validates a configuration.
-    ///
-    /// # Errors
-    /// If the program rejects it.
-    async fn validate(&self, host: &dyn Host, work: &Work<'_>, config: &Config) -> Result<()>;
+    /// Returns the command that fails if the program would reject a configuration file.
+    fn test(&self, path: &str) -> Command;
 
     /// Returns the description of the configuration with which the program runs.
     async fn description(&self, host: &dyn Host) -> Result<String>;

@@ -13,8 +13,8 @@ use async_trait::async_trait;
 use quorate_proto::goal::{Backend, LoadBalancer};
 use quorate_proto::{Finding, Sha256};
 
-use super::{Balancer, Config, WRITTEN, other_services, validate};
-use crate::goal::{Work, own_file};
+use super::{Balancer, Config, WRITTEN, other_services};
+use crate::goal::own_file;
 use crate::host::{Command, Host, Result};
 use crate::node::balancers::{NGINX_CONFIG, NGINX_SOCKET as SOCKET};
 
@@ -68,9 +68,8 @@ impl Balancer for Nginx {
         Ok(None)
     }
 
-    async fn validate(&self, host: &dyn Host, work: &Work<'_>, config: &Config) -> Result<()> {
-        let check = Command::new("nginx", &["-t", "-q", "-c", "{dir}/nginx.conf"]);
-        validate(host, work, check, "nginx.conf", &config.text).await
+    fn test(&self, path: &str) -> Command {
+        Command::new("nginx", &["-t", "-q", "-c", path])
     }
 
     async fn description(&self, host: &dyn Host) -> Result<String> {

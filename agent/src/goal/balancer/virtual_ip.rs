@@ -16,7 +16,7 @@ use quorate_proto::goal::VirtualIp;
 use quorate_proto::{ActivityKind, Drift, Finding};
 use serde::Deserialize;
 
-use super::{WRITTEN, drop_in_path, other_services, validate};
+use super::{WRITTEN, added_settings, drop_in_path, other_services, validate};
 use crate::backup::membership;
 use crate::goal::{Work, difference, own_file, pending_restart};
 use crate::host::systemd::{ServiceState, reload_units, systemctl};
@@ -41,7 +41,9 @@ pub(super) async fn check(host: &dyn Host, goal: &VirtualIp) -> Result<Finding> 
     let wanted = config(goal, &interfaces);
     let differs = own_file::drift(host, CONFIG, &wanted, summary).await?;
     let service = ServiceState::of(host, UNIT).await?;
-    if service.active() && own_file::has_added_settings(host, CONFIG, &wanted).await? {
+    if added_settings::exist(host, CONFIG, &wanted).await?
+        && !added_settings::break_keepalived(host, goal, &service).await?
+    {
         difference::mark_as_working_addition();
     }
     if differs.is_some()

@@ -67,7 +67,7 @@ async fn fails_with(host: &dyn Host, node: &KubeNode, path: &str) -> Result<bool
         if now.active() && now.invocation == first.invocation {
             return Ok(false);
         }
-    } else if !first.active_or_starting() && !first.failed() {
+    } else if first.is_stopped() {
         // A person has stopped it, perhaps for this very edit.
         return Ok(false);
     }
@@ -75,21 +75,34 @@ async fn fails_with(host: &dyn Host, node: &KubeNode, path: &str) -> Result<bool
         return Ok(false);
     }
     let failure = put_back::failure(host, Component::Kubelet, node).await;
-    Ok(failure.is_none_or(|(cause, _)| OF_SETTINGS.contains(&cause)))
+    // Only a setting makes it listen on other ports than its usual two.
+    let is_other_port = |line: &str| !line.contains(":10250") && !line.contains(":10248");
+    Ok(failure.is_none_or(|(cause, line)| {
+        OF_SETTINGS.contains(&cause) || (cause == Cause::PortInUse && is_other_port(&line))
+    }))
 }
 
-/// Returns whether these kubelets have started with other settings than those of the present file,
-/// as after an edit that was taken back without a restart.
-pub(super) async fn runs_with_removed_edit(
+/// Returns the files that have changed since these kubelets started with them, as after an edit that
+/// was taken back without a restart.
+pub(super) async fn not_loaded(
     host: &dyn Host,
     running: &[Process],
-    config: &[u8],
-) -> Result<bool> {
-    let written_ms = host.written_ms(KUBELET_CONFIG).await?;
-    if running.is_empty() || running.iter().any(|process| process.started_ms >= written_ms) {
-        return Ok(false);
+    [config, flags]: [&[u8]; 2],
+) -> Result<Vec<&'static str>> {
+    let mut files = Vec::new();
+    for path in [KUBELET_CONFIG, KUBELET_FLAGS] {
+        let written_ms = host.written_ms(path).await?;
+        if running.is_empty() || running.iter().any(|process| process.started_ms >= written_ms) {
+            continue;
+        }
+        // Without a usable record, it is unknown what the kubelet has loaded.
+        let Ok(Some(loaded)) = working::text(host, KUBELET, path).await else { continue };
+        let differs = if path == KUBELET_CONFIG {
+            manifest::yaml(loaded.as_bytes()) != manifest::yaml(config)
+        } else {
+            kubelet_flags(loaded.as_bytes()) != kubelet_flags(flags)
+        };
+        files.extend(differs.then_some(path));
     }
-    // Without a usable record, it is unknown what the kubelet has loaded.
-    let loaded = working::text(host, KUBELET, KUBELET_CONFIG).await.unwrap_or_default();
-    Ok(loaded.is_some_and(|text| manifest::yaml(text.as_bytes()) != manifest::yaml(config)))
+    Ok(files)
 }

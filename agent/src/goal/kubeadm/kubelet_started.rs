@@ -130,11 +130,11 @@ async fn settings(
         if !found.is_empty() && found.iter().all(|process| process.outdated) {
             drifts.push(Drift::new("program of the running kubelet", "replaced", "installed"));
         }
-        if kubelet_edits::runs_with_removed_edit(host, &found, config).await? {
+        for path in kubelet_edits::not_loaded(host, &found, [config, flags]).await? {
             drifts.push(Drift::new(
-                "configuration of the running kubelet",
+                format!("{path} of the running kubelet"),
                 "a previous one",
-                KUBELET_CONFIG,
+                "loaded",
             ));
         }
     }

@@ -15,6 +15,7 @@ use crate::goal::others_serve;
 use crate::goal::repair::put_back;
 use crate::goal::replacement::Replacement;
 use crate::goal::{Work, wait};
+use crate::host::systemd::ServiceState;
 use crate::host::{Host, HostError, Process, Result};
 use crate::kubeadm::manifest::StaticPod;
 use crate::kubeadm::{MANIFESTS, etcd_folder, manifest, phase};
@@ -43,13 +44,23 @@ pub(super) async fn check(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
 
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<()> {
     Box::pin(apply_manifests(host, work, node)).await?;
-    if !api_server_files::need_restart(host, node).await? {
+    if api_server_files::outdated(host, node).await?.is_empty() {
         return Ok(());
+    }
+    if !ServiceState::of(host, "kubelet").await?.active() {
+        return Err(HostError::Refused(format!(
+            "the API server of {} has to restart for its restored files, and no kubelet would start \
+             it again: run `systemctl start kubelet` there, then the same command again",
+            node.node
+        )));
     }
     others_serve::wait_unless_down(host, work, node, || api_server::check(host, node)).await?;
     work.progress.doing(ActivityKind::Own, format!("restarting {API_SERVER}"));
     api_server::hand_over_clients(host, work, node).await?;
-    api_server::kill(host, node).await?;
+    // It may have exited by now, and have a successor with the same arguments.
+    if !api_server_files::outdated(host, node).await?.is_empty() {
+        api_server::kill(host, node).await?;
+    }
     let what = format!("the previous API server of {} has ended", node.node);
     wait::until(|| check_loaded_files(host, node), host, work, &what, TIMEOUT).await?;
     api_server::apply(host, work, node).await
@@ -58,7 +69,9 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> 
 async fn check_loaded_files(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
     let drift =
         || Drift::new("files of the running kube-apiserver", "edited", "as specified").in_use();
-    Ok(Finding::from_drifts(api_server_files::need_restart(host, node).await?.then(drift)))
+    let is_due = !api_server_files::outdated(host, node).await?.is_empty()
+        || api_server_files::are_edited(host, node).await?;
+    Ok(Finding::from_drifts(is_due.then(drift)))
 }
 
 async fn check_manifests(host: &dyn Host, node: &KubeNode) -> Result<Finding> {

@@ -6,6 +6,9 @@ use crate::host::Output;
 /// Runs `env nginx -t -q -c PATH`.
 pub(super) fn validate(state: &State, args: &[&str]) -> Output {
     match args {
+        [.., path] if state.text(path).contains("nonsense") => {
+            failed(1, "nginx: [emerg] unknown directive\n")
+        }
         ["-t", "-q", "-c", path] if state.text(path).contains("stream {") => printed(""),
         _ => failed(1, "nginx: [emerg] no stream\n"),
     }

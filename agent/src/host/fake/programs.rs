@@ -77,6 +77,10 @@ impl State {
             "restic" => restic::run(self, &args),
             "systemd-run" if args.contains(&etcd::FIRST_START) => etcd::first_start(self, &args),
             "systemd-run" if command.line().contains(etcd::KEY_COPY) => Ok(etcd::compare_key(self)),
+            "systemd-run" if args.contains(&"nginx") => {
+                let test = args.iter().skip_while(|arg| **arg != "nginx").skip(1);
+                Ok(nginx::validate(self, &Vec::from_iter(test.copied())))
+            }
             "systemd-run" => Ok(restic::start(self, &args)),
             "systemd-analyze" | "mkdir" | "chown" | "cp" | "sync" => Ok(printed("")),
             program if program.ends_with("/etcdutl") => Ok(printed("")),

@@ -62,8 +62,8 @@ async fn node_that_drops_vxlan_is_named() {
     assert_eq!(crate::goal::tests::shown(&pod_network(), &host).await, "");
     host.state().silent.push([10, 244, 1, 0].into());
     let not_ready = crate::goal::tests::shown(&pod_network(), &host).await;
-    let ready = serde_json::json!([{"type": "Ready", "status": "True"}]);
-    super::edit(&host, "/api/v1/nodes/worker-1", |node| node["status"]["conditions"] = ready);
+    // With a network, the node is Ready.
+    edit(&host, &KUBE_PROXY.replace("kube-proxy", "network"), |set| *set = json!({}));
     let ready = crate::goal::tests::shown(&pod_network(), &host).await;
     insta::assert_snapshot!([ready, not_ready].join("\n"));
 }

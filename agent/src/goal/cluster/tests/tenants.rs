@@ -105,7 +105,7 @@ async fn webhook_that_exempts_controllers_blocks_nothing() {
     let host = with_written("f:data").await;
     host.state().cluster.shared().behind_dead_webhook.insert("pods of people");
     edit(&host, PROXY_POD, |pod| {
-        pod["status"]["conditions"] = json!([{"type": "Ready", "status": "True"}])
+        pod["status"]["conditions"] = json!([{"type": "Ready", "status": "True"}]);
     });
     bring_up(&[addons(Some("ipvs"))], &host, &sample::material()).await;
 }

@@ -2,6 +2,8 @@
 //!
 //! etcd ignores the keys in [`INITIAL`] once the member has data.
 
+use std::time::Duration;
+
 use quorate_proto::goal::{Cluster, Entry, KubeNode, Peer};
 use quorate_proto::{ActivityKind, Drift, EtcdMember, Finding, Version};
 use serde_json::{Map, Value, json};
@@ -93,7 +95,7 @@ async fn changes(host: &dyn Host, node: &KubeNode) -> Result<Vec<Drift>> {
         let present = host.text(ETCD_CONFIG).await?.unwrap_or_default();
         difference::note(ETCD_CONFIG, &present, &text(node, &Start::never(node)));
         let has_addition = changed.iter().any(|change| change.wanted.is_null());
-        if has_addition && ServiceState::of(host, SERVICE).await?.active() {
+        if has_addition && !exits(host).await? {
             difference::mark_as_working_addition();
         }
     }
@@ -104,6 +106,19 @@ async fn changes(host: &dyn Host, node: &KubeNode) -> Result<Vec<Drift>> {
     let is_former = running_key::needs_restart(host).await?;
     let key = is_former.then(|| Drift::new("key of the running etcd", "replaced", "in use"));
     Ok(unit.into_iter().chain(key).chain(changed).collect())
+}
+
+/// Returns whether the member exits after its start. One that waits for a quorum stays "activating".
+async fn exits(host: &dyn Host) -> Result<bool> {
+    /// A member that rejects its settings exits earlier.
+    const STABLE_AFTER: Duration = Duration::from_secs(3);
+    let first = ServiceState::of(host, SERVICE).await?;
+    if first.active() || first.is_stopped() {
+        return Ok(false);
+    }
+    host.pause(STABLE_AFTER).await;
+    let now = ServiceState::of(host, SERVICE).await?;
+    Ok(now.invocation != first.invocation || host.processes("etcd").await?.is_empty())
 }
 
 /// Starts the member with its data or, without data, as one of the first members, which form a
