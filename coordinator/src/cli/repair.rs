@@ -181,7 +181,11 @@ impl RejoinArgs {
         };
         let course = judge(cluster, &session, &request).await?;
         if let Some(edits) = course.baseline.session.pending_edits() {
-            let hint = "the nodes get their new addresses, and the other edits only if an apply is unfinished";
+            let hint = if course.baseline.session.is_recorded() {
+                "the nodes get their new addresses, and none of the other edits"
+            } else {
+                "the nodes join with these edits, because the last apply is not complete or not recorded"
+            };
             cluster.output.print_warning(&edits.hint(hint));
         }
         if let Some(first) = course.first.filter(|_| self.dry_run) {

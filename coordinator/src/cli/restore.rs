@@ -89,10 +89,13 @@ impl RestoreArgs {
         Ok(Exit::Success)
     }
 
-    /// Prints which backup the restore will use, if the nodes know it.
+    /// Prints which backup the restore will use, if the nodes know it, and whether its keys return.
     async fn name_backup(&self, session: &Session, request: &RestoreRequest) {
         let Procedure::Restore(restoration) = request.procedure() else { return };
         let (spec, observed) = (&session.loaded.spec, session.observe().await);
+        if let Some(warning) = request.returning_keys(&observed) {
+            self.cluster.output.print_warning(&warning);
+        }
         if let Some(backup) = restoration.source(spec, &observed) {
             // A lost node may have added one that no other node has recorded.
             let is_open =

@@ -137,7 +137,7 @@ impl fmt::Display for Fault {
             Self::RotatingCa => f.write_str("`quorate certs rotate-ca` is not complete"),
             Self::RotatingKeys => f.write_str("`quorate certs rotate-keys` is not complete"),
             Self::RotatingPassword => f.write_str(
-                "the nodes have different backup passwords, so `quorate backup rotate-key` is not complete",
+                "not all nodes have the same new backup password: `quorate backup rotate-key` is not complete",
             ),
             Self::BackupFails(node, why) => write!(f, "the last backup of {node} {why}"),
             Self::Alarm(alarm) => write!(f, "etcd has the alarm {alarm}"),

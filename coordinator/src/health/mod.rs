@@ -102,6 +102,14 @@ impl Health {
         Self { state, faults, etcd, wrong_data }
     }
 
+    /// Adds a rotation of the backup password that only the record shows, because no node has moved.
+    pub(crate) fn with_begun_rotation(mut self, is_begun: bool) -> Self {
+        if is_begun && !self.faults.contains(&Fault::RotatingPassword) {
+            self.faults.push(Fault::RotatingPassword);
+        }
+        self
+    }
+
     /// Returns the state together with the worst finding of `doctor`, which sees more than facts.
     pub(crate) fn state_with(&self, worst: Option<Severity>) -> State {
         let found = match worst {

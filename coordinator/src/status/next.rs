@@ -86,6 +86,8 @@ pub(super) fn of(
             "run `quorate apply` {how}; unreachable nodes are skipped: {}; {IF_LOST}",
             names(unreachable)
         )
+    } else if busy && up && health.faults.contains(&Fault::RotatingPassword) {
+        Unsettled::Password.next()
     } else if busy || !up {
         format!("run `quorate apply` {how}")
     } else if let Some((node, program)) = health.faults.iter().find_map(stopped) {
@@ -102,7 +104,8 @@ pub(super) fn of(
     } else if let Some(unsettled) = unsettled.filter(|_| health.failures().next().is_none()) {
         unsettled.next()
     } else if nodes.iter().any(|node| node.drift().is_some()) {
-        "run `quorate repair` to undo the drift".to_owned()
+        "run `quorate repair` to undo the drift; only `quorate apply` also removes added settings"
+            .to_owned()
     } else if let Some(fault) = health.failures().next() {
         if matches!(fault, Fault::Node { fault: NodeFault::NotReady, .. }) {
             // The facts do not tell a fault from the last steps of an interrupted join.

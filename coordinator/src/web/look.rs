@@ -18,7 +18,7 @@ use crate::status::{
     CertificatesStatus, MemberState, MemberStatus, NodeStatus, Runs, Stage, Status, blocked,
 };
 use crate::ui::status_text;
-use crate::workflow::Session;
+use crate::workflow::{Applied, Session};
 
 /// The pause between two surveys, and its increase for each node.
 const PAUSE_MS: u64 = 2_000;
@@ -80,7 +80,11 @@ impl Look {
         let runs = Runs { holder, recorded: recorded.unwrap_or_default() };
         let own = || history(state).ok()?.runs().ok();
         let other_runs = activity.ok().flatten().map(|it| it.others(&own().unwrap_or_default()));
-        let health = Health::of(spec, &survey.observed, now_ms());
+        // The cluster's record can be large, so a poll reads it only to confirm the local copy.
+        let is_begun = Applied::read(state, &spec.name)
+            .is_ok_and(|own| own.is_some_and(|own| own.is_moving()))
+            && session.has_begun_rotation(&survey.observed).await;
+        let health = Health::of(spec, &survey.observed, now_ms()).with_begun_rotation(is_begun);
         let status = Status::with_health(spec, &survey, &health, &runs, None, now_ms());
         let blocked = if status.blocked.is_empty() { Vec::new() } else { blocked(spec, &survey) };
         let objects = survey.observed.cluster_nodes().iter();

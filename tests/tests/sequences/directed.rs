@@ -73,6 +73,7 @@ async fn stopped_password_rotation_is_continued() {
     assert!(next_step(&scene).await.contains("quorate backup rotate-key"));
     assert!(overview(&scene, 1).await.contains("quorate backup rotate-key"));
     scene.exits(4, Command::BackUp).await;
+    assert!(!scene.exits(4, Command::Apply).await.contains("--set"));
     scene.state = "older";
     assert!(
         scene.exits(4, Command::RotatePassword).await.contains("state directory that has begun it")
@@ -89,6 +90,24 @@ async fn stopped_password_rotation_is_continued() {
     scene.exits(0, Command::RotatePassword).await;
     assert_eq!(scene.machine("cp-3").host.state().text(PASSWORD), password);
     scene.exits(4, Command::RotatePassword).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rotation_that_has_moved_no_node_is_visible() {
+    let mut scene = Scene::running().await;
+    for node in ["cp-1", "cp-2", "cp-3"] {
+        scene
+            .machine(node)
+            .host
+            .state()
+            .put(&format!("{PASSWORDS}/var/backups/r1"), "another password");
+    }
+    scene.edit(Edit::Repository).await;
+    scene.exits(1, Command::RotatePassword).await;
+    assert!(overview(&scene, 1).await.contains("quorate backup rotate-key"));
+    scene.exits(4, Command::Apply).await;
+    scene.fleet.edit("/var/backups/r1", "/var/backups/r0");
+    scene.exits(0, Command::Apply).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

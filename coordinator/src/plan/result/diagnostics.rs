@@ -150,7 +150,8 @@ impl Diagnose for Warning {
                 ),
             )
             .hint(format!(
-                "pipe /etc/quorate/backup.key of {} into `quorate backup key --set`",
+                "complete `quorate backup rotate-key` if you have begun it; otherwise pipe /etc/quorate/backup.key of {} into \
+                 `quorate backup key --set`",
                 nodes.first().map_or("NODE", NodeName::as_str)
             )),
             Self::ClockDiffers { node, apart_ms } => Diagnostic::new(

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use quorate_proto::{Diagnostic, Role};
 use serde::{Deserialize, Serialize};
 
-use crate::plan::{Blocked, Plan};
+use crate::plan::{Blocked, Observed, Plan};
 use crate::procedure::{AbortRestore, Procedure, Recovery, Restoration, RestoreFrom};
 use crate::run::Outcome;
 use crate::run::driver::Assessment;
@@ -27,6 +27,17 @@ pub enum RestoreRequest {
 }
 
 impl RestoreRequest {
+    /// Returns a warning if no machine has the cluster's keys, so that those of a backup return.
+    pub(crate) fn returning_keys(&self, observed: &Observed) -> Option<Diagnostic> {
+        if *self == Self::Abort || observed.all_facts().any(|facts| facts.kubernetes.ca_key) {
+            return None;
+        }
+        let message = "the machines get the cluster's keys from the repository: a key that was \
+                       rotated after its newest readable backup is trusted again";
+        let hint = "in that case, follow docs/runbooks/backup-leaked.md after the restore";
+        Some(Diagnostic::new("keys-of-backup", message).hint(hint))
+    }
+
     /// Returns the procedure of the first run.
     pub(crate) fn procedure(&self) -> Procedure {
         match self.clone() {
@@ -58,26 +69,21 @@ impl Workflow for RestoreRequest {
         &self,
         session: &Session,
         (): &mut (),
-        _: &dyn Observer,
+        observer: &dyn Observer,
     ) -> Result<Self::Course, WorkflowError> {
         let procedure = self.procedure();
         let assessment = session.assess(&procedure).await?;
+        if let Some(warning) = self.returning_keys(&assessment.observed) {
+            observer.notify(Notice::Warning(&warning));
+        }
         Ok((procedure, assessment))
     }
 
     async fn run(
         &self,
-        (procedure, before): Self::Course,
+        (procedure, _): Self::Course,
         flow: &mut Flow<'_, ()>,
     ) -> Result<Outcome, WorkflowError> {
-        if *self != Self::Abort && before.observed.all_facts().all(|facts| !facts.kubernetes.ca_key)
-        {
-            let message = "the machines get the cluster's keys from the repository: a key that was \
-                           rotated after its newest readable backup is trusted again";
-            let warning = Diagnostic::new("keys-of-backup", message)
-                .hint("in that case, follow docs/runbooks/backup-leaked.md after the restore");
-            flow.notify(Notice::Warning(&warning));
-        }
         let outcome = flow.run(procedure.clone()).await?;
         if outcome != Outcome::Satisfied {
             return Ok(outcome);

@@ -21,7 +21,7 @@ use crate::site::{
 };
 use crate::spec::secrets::Secrets;
 use crate::spec::{self, Loaded, NodeSpec, Variant};
-use crate::status::AGENT;
+use crate::status::{AGENT, Unsettled};
 use crate::store::Store;
 use crate::workflow::applied::{Author, Departed};
 use crate::workflow::team::{self, Shared};
@@ -289,6 +289,17 @@ impl Session {
             }
             (assessed, _) => assessed?,
         };
+        // A restore must not wait for anything.
+        if procedure.applies_specification()
+            && !matches!(procedure.plain(), Procedure::Recover(_))
+            && shared.is_ahead_of_rotation(&loaded.spec, &found.observed)
+        {
+            let message = "the rotation of the backup password is not complete, and this command would \
+                           use the new repository with the previous password";
+            let hint = "run `quorate backup rotate-key` again; to apply other edits first, set \
+                        spec.backup.repository back to its previous value";
+            return Err(Problem::blocked(message).unchanged().hint(hint).into());
+        }
         // The timer for renewals must not fail while no certificate is due.
         if !found.plan.steps.is_empty() {
             Box::pin(self.require_basis(procedure, &found.observed)).await?;
@@ -304,7 +315,11 @@ impl Session {
             .extend(risks.into_iter().map(|it| Warning::Risk { reason: Box::new(it) }));
         let other =
             self.password_tag()?.and_then(|it| backup_password::warning(it, &found.observed));
-        found.plan.warnings.extend(other.filter(|_| traits.password != Password::Replaced));
+        // Its hint would save the previous password again, with which the rotation cannot continue.
+        let is_rotating = traits.password == Password::Replaced
+            || self.is_moving()
+            || shared.unsettled() == Some(Unsettled::Password);
+        found.plan.warnings.extend(other.filter(|_| !is_rotating));
         let of_record = of_record.into_iter().map(|it| Warning::Record { reason: Box::new(it) });
         found.plan.warnings.splice(..0, of_record);
         if !found.plan.steps.is_empty() {

@@ -12,8 +12,9 @@ use planes::Planes;
 use quorate_proto::team::{Change, Holder, Reading, Receipt, SharedRun, TeamState};
 use quorate_proto::{Diagnostic, in_one_line};
 
-use crate::plan::Observed;
+use crate::plan::{Observed, backup_password};
 use crate::run::driver::now_ms;
+use crate::spec::ClusterSpec;
 use crate::status::Unsettled;
 use crate::store::StoredRun;
 use crate::workflow::{Applied, Notice, Observer, Problem, Session, WorkflowError};
@@ -77,6 +78,23 @@ impl Shared {
         let is_known = self.is_current() != Some(false);
         let applied = self.applied.as_ref().filter(|applied| is_known && applied.is_outdated)?;
         Some(if applied.is_moving() { Unsettled::Password } else { Unsettled::Apply })
+    }
+
+    /// Returns whether applying a specification would send a node to the repository of an unfinished
+    /// rotation, which it would create or try to open with the previous password.
+    pub(in crate::workflow) fn is_ahead_of_rotation(
+        &self,
+        spec: &ClusterSpec,
+        observed: &Observed,
+    ) -> bool {
+        let repository =
+            |spec: &ClusterSpec| spec.backups.as_ref().map(|backups| backups.repository.clone());
+        let is_moving = self.unsettled() == Some(Unsettled::Password);
+        let applied =
+            self.applied.as_ref().filter(|_| is_moving).and_then(|applied| applied.load().ok());
+        let (Some(applied), Some(wanted)) = (applied, repository(spec)) else { return false };
+        repository(&applied.spec).as_ref() != Some(&wanted)
+            && backup_password::in_use(observed).any(|(_, record)| record.repository != wanted)
     }
 
     /// Ignores the note of an unrecorded apply: it is that of the run that is about to record one.
@@ -175,6 +193,11 @@ impl Session {
                 .map(Some)
         };
         Shared::of(local, &states, verify)
+    }
+
+    /// Returns whether the record has an unfinished `quorate backup rotate-key`.
+    pub(crate) async fn has_begun_rotation(&self, observed: &Observed) -> bool {
+        Box::pin(self.shared(Some(observed))).await.unsettled() == Some(Unsettled::Password)
     }
 
     /// Makes the record the local copy, if it is current. Returns whether that has changed.
