@@ -163,7 +163,7 @@ fn policy_that_exempts_controllers_blocks_nothing(cluster: &Cluster) {
 }
 
 fn restored_audit_policy_is_loaded(cluster: &Cluster) {
-    let policy = "{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: Metadata}]}\n";
+    let policy = "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: [{level: Metadata}]\n";
     fs::write(cluster.spec().with_file_name("audit.yaml"), policy).unwrap();
     cluster.edit(&[("  kubeadm:\n", AUDIT)]);
     cluster.must(&["apply", "--yes"]);
