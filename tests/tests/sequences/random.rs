@@ -42,7 +42,8 @@ impl Sequence {
     async fn play(seed: u64, commands: usize, interruptions: Interruptions) {
         let mut scene = Scene::running().await;
         scene.story.push(format!("seed {seed}"));
-        let random = Random::new(seed);
+        // The numbers of a seed are those of the previous one without the first, so it is mixed.
+        let random = Random::new(Random::new(seed).below(usize::MAX).try_into().unwrap());
         let mut sequence = Self { scene, random, interruptions, is_disturbed: false };
         for _ in 0..commands {
             let command = sequence.prepare().await;
@@ -112,7 +113,7 @@ impl Sequence {
 /// These seeds have no upgrade and no rotation of keys, which take half a minute each.
 #[tokio::test(flavor = "multi_thread")]
 async fn few_sequences_keep_the_rules() {
-    for seed in [352, 687] {
+    for seed in [126, 658] {
         Box::pin(Sequence::play(seed, 5, Interruptions::Never)).await;
     }
 }

@@ -55,7 +55,7 @@ impl Rules {
         }
         // Otherwise `status` advises to complete that, which gives the nodes their goals.
         if has_succeeded && self.unfinished.is_none() {
-            no_change_counts_as_drift(fleet).await?;
+            no_change_counts_as_drift(fleet, state).await?;
         }
         Ok(())
     }
@@ -123,12 +123,16 @@ fn repository_is_recorded(fleet: &Fleet, state: &Path) -> Result<(), String> {
     }
 }
 
-/// `status` advises a repair for drift.
-async fn no_change_counts_as_drift(fleet: &Fleet) -> Result<(), String> {
+/// `status` advises a repair for drift, unless a rotation of the password has to be completed first.
+async fn no_change_counts_as_drift(fleet: &Fleet, state: &Path) -> Result<(), String> {
     for machine in fleet.machines.iter().filter(|machine| backups(machine).is_some()) {
         let drifted = machine.drift().await;
         if let Some(line) = drifted.iter().find(|line| line.contains(SETTINGS)) {
-            return Err(format!("{} reports drift: {line}", machine.name));
+            let (_, status) =
+                fleet.attempt(&format!("status --state {}", state.display()), None).await;
+            if !status.contains("next: run `quorate backup rotate-key") {
+                return Err(format!("{} reports drift: {line}\n{status}", machine.name));
+            }
         }
     }
     Ok(())
