@@ -131,7 +131,7 @@ impl AcceptArgs {
         } else {
             ui::print(&losses);
         }
-        consent.ask("Continue with these data, and give up what they lack?")?;
+        consent.ask("Keep etcd's current data, and discard the missing writes?")?;
         carry_out(cluster, session, procedure, Instant::now(), false).await
     }
 }

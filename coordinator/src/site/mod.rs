@@ -155,10 +155,11 @@ impl Diagnose for SiteError {
             }
             Self::Missing { folder } => {
                 let folder = folder.display();
-                Diagnostic::new("site-missing", format!("{folder} contains no site")).hint(format!(
+                Diagnostic::new("site-missing", format!("{folder} contains no site")).hint(
                     "run this as the user who created the cluster, without sudo, or select its state \
-                     directory with --state; for a new site, run `quorate init --state {folder}`"
-                ))
+                     directory with --state; if that is lost, follow docs/runbooks/coordinator-lost.md; \
+                     for a new cluster, run `quorate up`",
+                )
             }
             Self::Incomplete { path } => {
                 let path = path.display();
