@@ -242,10 +242,7 @@ impl Capability {
             {
                 Some(Self::COMPONENT_FILES)
             }
-            (Kind::Mended, _) if goal.accepts_data() => Some(Self::ETCD_ACCEPT),
-            (_, Goal::Host(HostGoal::Mended(it))) if it.action.needs_trials() => {
-                Some(Self::REPAIR_TRIALS)
-            }
+            (_, Goal::Host(HostGoal::Mended(mending))) => Some(mending.action.capability()),
             (_, Goal::Host(HostGoal::Files(files))) if files.has(NodeFile::METRICS_ADDRESS) => {
                 Some(Self::METRICS_ADDRESS)
             }

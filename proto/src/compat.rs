@@ -1,6 +1,8 @@
 //! Converts the documents of the early 0.1.0 (1eb0058) to today's types, and reads and writes the
 //! texts in which released formats have several facts.
 
+mod drifts;
+
 use std::fmt;
 
 use serde_json::{Value, json};

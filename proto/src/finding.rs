@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::deviation::Deviation;
 use crate::redact::{HIDDEN, names_secret};
 
 /// Whether a goal is satisfied on a node. Only a check returns it.
@@ -57,7 +58,7 @@ impl Finding {
 }
 
 /// One difference between a node and a goal.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Drift {
     /// The part that differs: a file, a parameter, a package.
     pub what: String,
@@ -69,6 +70,10 @@ pub struct Drift {
     /// It concerns something that quorate has not created. A plan never omits it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub foreign: bool,
+    /// Its meaning, if a decision depends on that. Read it with [`Self::deviation_in`], because
+    /// agents before 0.5.0 send none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deviation: Option<Box<Deviation>>,
 }
 
 impl Drift {
@@ -79,7 +84,7 @@ impl Drift {
         wanted: impl Into<String>,
     ) -> Self {
         let (what, found, wanted) = (what.into(), found.into(), wanted.into());
-        Self { what, found, wanted, in_use: false, foreign: false }
+        Self { what, found, wanted, ..Self::default() }
     }
 
     /// Creates the line that stands for the deletions of a chart, if these are unknown.

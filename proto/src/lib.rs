@@ -10,6 +10,7 @@ mod capability;
 mod causes;
 pub mod compat;
 mod component_log;
+pub mod deviation;
 pub mod diagnosis;
 mod diagnostic;
 mod digest;

@@ -28,6 +28,7 @@ mod tests;
 mod wait;
 
 use async_trait::async_trait;
+use quorate_proto::deviation::{Change, Subject};
 use quorate_proto::goal::{ClusterGoal, KubeadmGoal, RuntimeGoal};
 use quorate_proto::{Drift, Finding, Goal};
 
@@ -80,14 +81,18 @@ pub(crate) async fn protect_images(host: &dyn Host, goals: &[Goal]) -> Result<()
 #[async_trait]
 impl Ensure for Goal {
     async fn check(&self, host: &dyn Host) -> Result<Finding> {
-        match check(host, self).await {
+        let finding = match check(host, self).await {
             // kubeadm grants them when it first writes to the cluster, which `apply` does.
             Err(HostError::NoRights) => {
                 let what = "the administrator's rights in the cluster";
-                Ok(Finding::Drifted(vec![Drift::new(what, "not granted yet", "granted")]))
+                let drift = Drift::new(what, "not granted yet", "granted");
+                Finding::Drifted(vec![drift.about(Subject::AdminRights, Change::Missing)])
             }
-            finding => finding,
-        }
+            finding => finding?,
+        };
+        #[cfg(test)]
+        tests::released_words::assert_kept(self, &finding);
+        Ok(finding)
     }
 
     async fn apply(&self, host: &dyn Host, work: &Work<'_>) -> Result<()> {

@@ -173,7 +173,7 @@ impl ServiceState {
 
     /// Returns the difference if the service would not start at boot, and can be enabled.
     pub(crate) fn disabled(&self) -> Option<Drift> {
-        let drift = || Drift::new(format!("service {}", self.unit), &self.enabled, "enabled");
+        let drift = || Drift::of_service(&self.unit, &self.enabled, "enabled");
         (self.enabled == "disabled").then(drift)
     }
 
@@ -189,16 +189,15 @@ impl ServiceState {
 
     /// Returns the differences from an active and enabled service.
     pub(crate) fn drifts(&self) -> Vec<Drift> {
-        let what = format!("service {}", self.unit);
         if !self.installed() {
-            return vec![Drift::new(what, "not installed", "active and enabled")];
+            return vec![Drift::of_service(&self.unit, "not installed", "active and enabled")];
         }
         let mut drifts = Vec::new();
         if !self.active() {
-            drifts.push(Drift::new(&what, &self.active, "active"));
+            drifts.push(Drift::stopped_service(&self.unit, &self.active));
         }
         if !self.enabled() {
-            drifts.push(Drift::new(&what, &self.enabled, "enabled"));
+            drifts.push(Drift::of_service(&self.unit, &self.enabled, "enabled"));
         }
         drifts
     }

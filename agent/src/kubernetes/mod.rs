@@ -21,6 +21,7 @@ use std::fmt::Debug;
 use k8s_openapi::NamespaceResourceScope;
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams, PatchParams};
 use kube::{Api, Resource, ResourceExt as _};
+use quorate_proto::Drift;
 use serde::de::DeserializeOwned;
 
 use crate::host::{ApiServer, Host, HostError, Result};
@@ -69,7 +70,16 @@ pub(crate) fn full_name(object: &impl Resource) -> String {
 
 /// Returns `KIND NAME`.
 pub(crate) fn title(object: &DynamicObject) -> String {
-    format!("{} {}", object.types.as_ref().map_or("object", |it| &it.kind), object.name_any())
+    format!("{} {}", kind(object), object.name_any())
+}
+
+/// Returns the difference of an object that the cluster lacks.
+pub(crate) fn missing(object: &DynamicObject) -> Drift {
+    Drift::missing_object(kind(object), &object.name_any())
+}
+
+fn kind(object: &DynamicObject) -> &str {
+    object.types.as_ref().map_or("object", |types| &types.kind)
 }
 
 /// Returns what `keep` makes of each object of a list. Only one page of them is in memory.

@@ -264,6 +264,16 @@ pub(crate) async fn own(host: &dyn Host) -> Result<Vec<Id>> {
 
 /// Returns a line for each workload of others in kube-system that lacks ready pods.
 pub(crate) async fn troubled(host: &dyn Host) -> Result<Vec<String>> {
+    Ok(lacking_pods(host).await?.into_iter().map(|(_, line)| line).collect())
+}
+
+/// Returns the names of the Deployments among them.
+pub(crate) async fn troubled_deployments(host: &dyn Host) -> Result<Vec<String>> {
+    let ids = lacking_pods(host).await?.into_iter().map(|(id, _)| id);
+    Ok(ids.filter(|id| id.kind == Kind::Deployment).map(|id| id.name).collect())
+}
+
+async fn lacking_pods(host: &dyn Host) -> Result<Vec<(Id, String)>> {
     let lacking = |Workload { kind, metadata, desired, ready, .. }| {
         let name = metadata.name.filter(|_| ready < desired)?;
         let line = format!("{kind:?} {name}: {ready} of {desired} ready");
@@ -274,5 +284,5 @@ pub(crate) async fn troubled(host: &dyn Host) -> Result<Vec<String>> {
     let mut found = list(sets, every(), |it: DaemonSet| lacking(it.into())).await?;
     found.extend(list(deployments, every(), |it: Deployment| lacking(it.into())).await?);
     let own = if found.is_empty() { Vec::new() } else { own(host).await? };
-    Ok(found.into_iter().filter(|(id, _)| !own.contains(id)).map(|(_, line)| line).collect())
+    Ok(found.into_iter().filter(|(id, _)| !own.contains(id)).collect())
 }

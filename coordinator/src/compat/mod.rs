@@ -6,4 +6,5 @@ pub(crate) mod paths;
 pub(crate) mod reports;
 pub(crate) mod requests;
 pub(crate) mod runs;
+pub(crate) mod sentences;
 pub(crate) mod site;

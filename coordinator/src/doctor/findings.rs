@@ -116,10 +116,7 @@ impl Group<'_> {
         let is_fault =
             first.cause.row().severity > Severity::Warning && first.part != Part::NewMachine;
         let affected = self.effects.iter().filter_map(|effect| effect.node.clone()).collect();
-        Case {
-            affected,
-            ..Case::new(self.finding(), &first.subject, is_fault && first.remedy.is_none())
-        }
+        Case { affected, ..Case::new(self.finding(), first, is_fault && first.remedy.is_none()) }
     }
 
     /// Returns a line for each node, and the clues of one.

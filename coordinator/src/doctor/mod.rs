@@ -22,6 +22,7 @@ mod remedies;
 mod survey;
 mod symptom;
 mod symptoms;
+mod target;
 pub(crate) mod verdict;
 pub(crate) mod waiting;
 
@@ -34,10 +35,11 @@ pub use practices::{PracticeResult, Verdict};
 pub use probes::dns_query;
 use quorate_proto::diagnosis::{Cause, Evidence, NodeObject, Objects};
 use quorate_proto::{Facts, NodeName};
-pub(crate) use remedies::Case;
+pub(crate) use remedies::{Actors, Case, Method};
 use serde::Serialize;
 pub use survey::{MeasuredPath, Measurements, PathState, Preflight, measure, preflight};
 pub use symptom::Confidence;
+pub(crate) use target::Target;
 
 use crate::health::{Health, exists, has_cluster};
 use crate::plan::{Observed, Step};

@@ -99,8 +99,10 @@ impl Referral {
 impl Prescription {
     pub(crate) fn of(case: &Case, remedy: Remedy, nodes: Vec<NodeName>) -> Self {
         let row = remedy.row();
-        let (trouble, action) =
-            (Trouble { nodes, ..Trouble::of(case) }, row.text.replace("{}", &case.subject));
+        let (trouble, action) = (
+            Trouble { nodes, ..Trouble::of(case) },
+            row.text.replace("{}", &case.target.to_string()),
+        );
         Self { trouble, remedy, action, interrupts: row.interrupts, differences: Vec::new() }
     }
 

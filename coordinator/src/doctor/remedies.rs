@@ -3,19 +3,17 @@
 use std::collections::BTreeSet;
 
 use quorate_proto::NodeName;
-use quorate_proto::diagnosis::{Cause, Remedy};
+use quorate_proto::diagnosis::Remedy;
 use quorate_proto::goal::{Action, Component, Interruption};
 
-use super::Finding;
-
-const DNS: &str = "coredns";
+use super::symptom::Symptom;
+use super::{Finding, Target};
 
 /// A finding, with what a repair needs to know of it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Case {
     pub(crate) finding: Finding,
-    /// The component, pod or file to repair; empty for the node or the cluster as a whole.
-    pub(crate) subject: String,
+    pub(crate) target: Target,
     /// What a person can do without `quorate repair`.
     pub(crate) by_hand: String,
     /// What its text is about, such as a backend.
@@ -24,13 +22,115 @@ pub(crate) struct Case {
     pub(crate) affected: BTreeSet<NodeName>,
 }
 
+/// How a remedy is carried out for a case.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Method {
+    /// Nodes carry out a single action.
+    Mend(Actors, Action),
+    Settings,
+    Renew,
+    Defragment,
+    BackUp,
+    RemoveLearner,
+    ReplaceMember,
+    Rejoin,
+    StartAgent,
+}
+
+/// The nodes that carry out an action.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Actors {
+    /// Each node of the finding or, if it has none, each node that runs its target.
+    Affected,
+    /// One control plane, for the whole cluster.
+    ControlPlane,
+    /// One etcd member that answers.
+    Member,
+}
+
+/// Returns the method of one remedy; `None` if that does not fit the case.
+type Row = fn(&Case) -> Option<Method>;
+
+/// The table of remedies. `Remedy` is non-exhaustive outside its crate, so the assertion below
+/// takes the place of an exhaustive match.
+const fn row(remedy: Remedy) -> Option<Row> {
+    let row: Row = match remedy {
+        Remedy::Restart => restart,
+        Remedy::PutBack => put_back,
+        Remedy::RestartNetwork => |case| case.on_its_nodes(Action::RestartNetworkPlugin),
+        Remedy::RestartProxy => |case| case.on_its_nodes(Action::RestartKubeProxy),
+        Remedy::MoveCopies => |case| case.on_its_nodes(Action::MoveCopies(case.component()?)),
+        Remedy::MoveCheckpoint => {
+            |case| case.on_its_nodes(Action::MoveCheckpoint { after_drain: false })
+        }
+        Remedy::DrainAndMoveCheckpoint => {
+            |case| case.on_its_nodes(Action::MoveCheckpoint { after_drain: true })
+        }
+        Remedy::RebuildRuntime => |case| case.on_its_nodes(Action::RebuildRuntime),
+        Remedy::ScaleUp => {
+            |case| case.unless_pod(Method::Mend(Actors::ControlPlane, Action::ScaleDns))
+        }
+        Remedy::EndAlarm => |case| case.unless_pod(Method::Mend(Actors::Member, Action::EndAlarm)),
+        Remedy::Readmit => |case| {
+            let node = case.finding.nodes.first()?.clone();
+            case.unless_pod(Method::Mend(Actors::ControlPlane, Action::Readmit(node)))
+        },
+        Remedy::Settings => |case| case.unless_pod(Method::Settings),
+        Remedy::Renew => |case| case.unless_pod(Method::Renew),
+        Remedy::Defragment => |case| case.unless_pod(Method::Defragment),
+        Remedy::BackUp => |case| case.unless_pod(Method::BackUp),
+        Remedy::RemoveLearner => |case| case.unless_pod(Method::RemoveLearner),
+        Remedy::StartAgent => |case| case.unless_pod(Method::StartAgent),
+        Remedy::ReplaceMember => |case| {
+            let fits = matches!(case.target, Target::Component(Component::Etcd) | Target::Whole);
+            fits.then_some(Method::ReplaceMember)
+        },
+        Remedy::Rejoin => {
+            |case| (case.component()? == Component::Kubelet).then_some(Method::Rejoin)
+        }
+        _ => return None,
+    };
+    Some(row)
+}
+
+const _: () = {
+    let mut remedies = Remedy::ALL;
+    while let [remedy, rest @ ..] = remedies {
+        assert!(row(*remedy).is_some(), "a remedy has no method: add it to `row`");
+        remedies = rest;
+    }
+};
+
+fn restart(case: &Case) -> Option<Method> {
+    let action = match &case.target {
+        Target::Component(component) => Action::Restart(*component),
+        Target::Dns => Action::RestartDns,
+        Target::Pod(name) => Action::RestartPod(name.clone()),
+        Target::Whole | Target::Authority | Target::PodNetwork | Target::Named(_) => return None,
+    };
+    Some(Method::Mend(Actors::Affected, action))
+}
+
+fn put_back(case: &Case) -> Option<Method> {
+    let (actors, action) = match &case.target {
+        // Another goal writes the files of load balancers.
+        Target::Component(component) if component.row() == Interruption::Balancer => return None,
+        Target::Component(component) => (Actors::Affected, Action::PutBack(*component)),
+        Target::Dns => (Actors::ControlPlane, Action::PutBackDns),
+        Target::Authority => (Actors::Affected, Action::PutBackAuthority),
+        Target::PodNetwork => (Actors::Affected, Action::PutBackNetwork),
+        Target::Whole | Target::Pod(_) | Target::Named(_) => return None,
+    };
+    Some(Method::Mend(actors, action))
+}
+
 impl Case {
-    /// `subject` is that of its symptom. The hint of an error that has a remedy names the command.
-    pub(super) fn new(finding: Finding, subject: &str, is_fault: bool) -> Self {
+    /// The hint of an error that has a remedy names the command.
+    pub(super) fn new(finding: Finding, symptom: &Symptom, is_fault: bool) -> Self {
         let by_hand = finding.remedy.clone();
-        let about = subject.to_owned();
-        let subject = subject_of(finding.cause, subject);
-        let mut case = Self { finding, subject, by_hand, about, affected: BTreeSet::new() };
+        let about = symptom.subject.clone();
+        let target = Target::of(finding.cause, &symptom.target);
+        let mut case = Self { finding, target, by_hand, about, affected: BTreeSet::new() };
         let is_sure = |remedy: &Remedy| *remedy != Remedy::StartAgent;
         if is_fault && case.remedies().any(|remedy| is_sure(&remedy)) {
             case.finding.remedy = format!("run `quorate repair`; by hand: {}", case.by_hand);
@@ -48,90 +148,28 @@ impl Case {
         case
     }
 
-    /// Returns the remedies of the cause that fit its subject, the mildest first.
+    /// Returns the remedies of the cause that fit its target, the mildest first.
     pub(crate) fn remedies(&self) -> impl Iterator<Item = Remedy> {
-        let component = Component::of(&self.subject);
-        let is_pod =
-            self.subject == DNS || (self.subject.contains('/') && !self.subject.starts_with('/'));
-        let fits = move |remedy: &Remedy| {
-            if [Remedy::Restart, Remedy::PutBack].contains(remedy) {
-                return self.action(*remedy).is_some();
-            }
-            if *remedy == Remedy::ReplaceMember {
-                return component == Some(Component::Etcd) || self.subject.is_empty();
-            }
-            if *remedy == Remedy::Rejoin {
-                return component == Some(Component::Kubelet);
-            }
-            !is_pod || self.finding.nodes.is_empty()
-        };
-        self.finding.cause.row().remedies.iter().copied().filter(fits)
+        self.methods().map(|(remedy, _)| remedy)
     }
 
-    /// Returns what a node does for a remedy; `None` if it is not a single action.
-    pub(crate) fn action(&self, remedy: Remedy) -> Option<Action> {
-        let (subject, cause) = (self.subject.as_str(), self.finding.cause);
-        let component = Component::of(subject);
-        // Another goal writes the files of load balancers.
-        let with_files = component.filter(|it| it.row() != Interruption::Balancer);
-        let all = [
-            (Remedy::Restart, component.map(Action::Restart)),
-            (Remedy::Restart, (subject == DNS).then_some(Action::RestartDns)),
-            (
-                Remedy::Restart,
-                subject.contains('/').then(|| Action::RestartPod(subject.to_owned())),
-            ),
-            (Remedy::RestartNetwork, Some(Action::RestartNetworkPlugin)),
-            (Remedy::RestartProxy, Some(Action::RestartKubeProxy)),
-            (Remedy::PutBack, with_files.map(Action::PutBack)),
-            (Remedy::PutBack, (subject == DNS).then_some(Action::PutBackDns)),
-            (
-                Remedy::PutBack,
-                (cause == Cause::ForeignAuthority).then_some(Action::PutBackAuthority),
-            ),
-            (Remedy::PutBack, (cause == Cause::CniForeign).then_some(Action::PutBackNetwork)),
-            (Remedy::MoveCopies, component.map(Action::MoveCopies)),
-            (Remedy::ScaleUp, Some(Action::ScaleDns)),
-            (Remedy::MoveCheckpoint, Some(Action::MoveCheckpoint { after_drain: false })),
-            (Remedy::DrainAndMoveCheckpoint, Some(Action::MoveCheckpoint { after_drain: true })),
-            (Remedy::RebuildRuntime, Some(Action::RebuildRuntime)),
-            (Remedy::EndAlarm, Some(Action::EndAlarm)),
-            (Remedy::Readmit, self.finding.nodes.first().cloned().map(Action::Readmit)),
-        ];
-        all.into_iter().filter(|(of, _)| *of == remedy).find_map(|(_, action)| action)
+    /// Returns the same with their methods.
+    pub(crate) fn methods(&self) -> impl Iterator<Item = (Remedy, Method)> {
+        let remedies = self.finding.cause.row().remedies.iter();
+        remedies.filter_map(|&remedy| Some((remedy, row(remedy)?(self)?)))
     }
-}
 
-/// Returns the subject of a cause whose symptom has none, or is logged by another component.
-fn subject_of(cause: Cause, of_symptom: &str) -> String {
-    const FIXED: [(&str, &[Cause]); 10] = [
-        ("containerd", &[Cause::CriDisabled]),
-        ("kubelet", &[Cause::NodeNotReady, Cause::KubeletNotRunning]),
-        ("etcd", &[Cause::MemberUnhealthy]),
-        ("kube-apiserver", &[Cause::ApiServerNotReady]),
-        ("haproxy", &[Cause::BackendDisabled]),
-        ("keepalived", &[Cause::VirtualIpMissing]),
-        (
-            DNS,
-            &[
-                Cause::DnsWithoutPods,
-                Cause::DnsDown,
-                Cause::NamesUnresolved,
-                Cause::OutsideNamesUnresolved,
-            ],
-        ),
-        ("the certificate authority", &[Cause::ForeignAuthority]),
-        ("the pod network", &[Cause::CniForeign]),
-        (
-            "",
-            &[
-                Cause::SettingsDiffer,
-                Cause::EndpointUnreachable,
-                Cause::ObjectMissing,
-                Cause::RuntimeProgramMissing,
-            ],
-        ),
-    ];
-    let fixed = FIXED.iter().find(|(_, causes)| causes.contains(&cause));
-    fixed.map_or(of_symptom, |(subject, _)| subject).to_owned()
+    fn component(&self) -> Option<Component> {
+        if let Target::Component(component) = self.target { Some(component) } else { None }
+    }
+
+    /// The log of a pod can have the signature of a cause whose remedies are meant for its node.
+    fn unless_pod(&self, method: Method) -> Option<Method> {
+        let is_pod = matches!(self.target, Target::Dns | Target::Pod(_));
+        (!is_pod || self.finding.nodes.is_empty()).then_some(method)
+    }
+
+    fn on_its_nodes(&self, action: Action) -> Option<Method> {
+        self.unless_pod(Method::Mend(Actors::Affected, action))
+    }
 }

@@ -4,6 +4,7 @@ use quorate_proto::NodeName;
 use quorate_proto::diagnosis::Cause;
 use serde::Serialize;
 
+use super::Target;
 use crate::spec::{ClusterSpec, Role};
 
 /// Something that is wrong.
@@ -12,6 +13,7 @@ pub(super) struct Symptom {
     pub(super) cause: Cause,
     /// Replaces the braces in the texts of the cause.
     pub(super) subject: String,
+    pub(super) target: Target,
     /// `None` if it is about the whole cluster.
     pub(super) node: Option<NodeName>,
     pub(super) part: Part,
@@ -107,17 +109,30 @@ impl Symptom {
         confidence: Confidence,
         evidence: impl Into<String>,
     ) -> Self {
-        let (subject, evidence) = (String::new(), evidence.into());
-        let (node, remedy) = (None, None);
-        Self { cause, subject, node, part, confidence, evidence, remedy, explains_nothing: false }
+        Self {
+            cause,
+            subject: String::new(),
+            target: Target::Whole,
+            node: None,
+            part,
+            confidence,
+            evidence: evidence.into(),
+            remedy: None,
+            explains_nothing: false,
+        }
     }
 
     pub(super) fn on(self, node: &NodeName) -> Self {
         Self { node: Some(node.clone()), ..self }
     }
 
+    /// Names a subject that no remedy restarts or replaces.
     pub(super) fn about(self, subject: impl Into<String>) -> Self {
-        Self { subject: subject.into(), ..self }
+        self.of(Target::named(&subject.into()))
+    }
+
+    pub(super) fn of(self, target: Target) -> Self {
+        Self { subject: target.to_string(), target, ..self }
     }
 
     /// Returns the cause as a sentence.

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use quorate_proto::deviation::{Change, Deviation, Subject};
 use quorate_proto::goal::{ClusterGoal, Hook, HookPoint, HostGoal};
 use quorate_proto::{Drift, Finding, Goal, NodeName, StepId};
 
@@ -34,12 +35,14 @@ fn exists(observed: &Observed, node: &NodeName, point: HookPoint) -> bool {
 fn changed_files(steps: &[PendingStep]) -> HashMap<(NodeName, String), (StepId, bool)> {
     let mut changed = HashMap::new();
     for PendingStep { step, finding } in steps {
-        if let (Goal::Host(HostGoal::Files(files)), Finding::Drifted(drifts)) =
-            (&step.goal, finding)
-        {
-            for Drift { what, wanted, .. } in drifts {
-                let remains = files.has(what) || !wanted.starts_with("removed");
-                changed.insert((step.id.node.clone(), what.clone()), (step.id.clone(), remains));
+        let (Goal::Host(HostGoal::Files(_)), Finding::Drifted(drifts)) = (&step.goal, finding)
+        else {
+            continue;
+        };
+        for deviation in drifts.iter().filter_map(|drift| drift.deviation_in(step.goal.kind())) {
+            if let Deviation { subject: Subject::File { path }, change, .. } = deviation {
+                let remains = change != Change::Surplus;
+                changed.insert((step.id.node.clone(), path), (step.id.clone(), remains));
             }
         }
     }

@@ -6,6 +6,7 @@ use quorate_proto::goal::KubeadmGoal;
 use quorate_proto::{Capability, Diagnostic, Finding, Goal, NodeName};
 
 use super::{Blocked, Findings, Observed, Step, Warning, runs_control_plane};
+use crate::compat::sentences;
 use crate::spec::{ClusterSpec, Role, first_few};
 
 /// Requires that each reachable agent has the capabilities for its steps. If only workers lack
@@ -74,14 +75,8 @@ pub(super) fn check_managers(
         let Goal::Kubeadm(KubeadmGoal::KubeletStarted, on) = &step.goal else { return false };
         let Some(Finding::Drifted(drifts)) = findings.get(&step.id) else { return false };
         let used = observed.facts(&step.id.node).map(|facts| &facts.kubernetes.in_force);
-        // Such an agent shows the change only as the name of a field or flag.
         let is_checkpointed = |what: &str| {
-            let name = what.replace('-', "").to_lowercase();
-            let is_reserved =
-                name.split([' ', '.']).next().is_some_and(|it| it.contains("reserved"));
-            name.contains("cpumanagerpolicy")
-                || name.contains("memorymanagerpolicy")
-                || (is_reserved && !on.cluster.kubelet_managers().is_empty())
+            sentences::names_checkpointed_setting(what, !on.cluster.kubelet_managers().is_empty())
         };
         used.is_some_and(|it| it.kubelet_managers.is_none())
             && drifts.iter().any(|drift| drift.in_use && is_checkpointed(&drift.what))

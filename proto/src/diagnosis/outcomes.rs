@@ -24,6 +24,13 @@ pub struct Outcomes {
     /// The advertised address and port of the API server that has answered at the endpoint.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub behind_endpoint: Option<String>,
+    /// Whether the kernel forwards packets of the family of the cluster's Services; `None` if that
+    /// is unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub forwards: Option<bool>,
+    /// The Deployments of others in kube-system that lack ready pods; `None` if they are unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub troubled_deployments: Option<Vec<String>>,
 }
 
 /// One thing that does not work.

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Interruption, KubeNode};
+use crate::Capability;
 use crate::id::NodeName;
 use crate::table::table;
 
@@ -116,19 +117,29 @@ impl Action {
         self.component().map(Component::row).or(of_pods)
     }
 
-    /// Returns whether agents before 0.4.0 lack it, or would change more than has failed.
-    pub(crate) fn needs_trials(&self) -> bool {
-        matches!(
-            self,
+    /// Returns what an agent needs to carry it out.
+    pub(crate) fn capability(&self) -> Capability {
+        match self {
+            Self::Restart(_)
+            | Self::PutBackAuthority
+            | Self::RestartNetworkPlugin
+            | Self::RestartKubeProxy
+            | Self::RestartPod(_)
+            | Self::RestartDns
+            | Self::EndAlarm
+            | Self::Release(_)
+            | Self::Readmit(_) => Capability::REPAIR,
+            // Agents before 0.4.0 lack these, or would change more than has failed.
             Self::PutBack(_)
-                | Self::PutBackNetwork
-                | Self::PutBackDns
-                | Self::MoveCopies(_)
-                | Self::ScaleDns
-                | Self::CopyFiles(_)
-                | Self::MoveCheckpoint { .. }
-                | Self::RebuildRuntime
-        )
+            | Self::PutBackNetwork
+            | Self::PutBackDns
+            | Self::MoveCopies(_)
+            | Self::ScaleDns
+            | Self::CopyFiles(_)
+            | Self::MoveCheckpoint { .. }
+            | Self::RebuildRuntime => Capability::REPAIR_TRIALS,
+            Self::AcceptData(_) => Capability::ETCD_ACCEPT,
+        }
     }
 }
 

@@ -40,12 +40,15 @@ pub(super) async fn check(host: &dyn Host, goal: &LoadBalancer) -> Result<Findin
     let (path, text) = (drop_in_path(balancer.unit()), balancer.drop_in());
     drifts.extend(own_file::drift(host, &path, &text, summary).await?);
     for former in former(host, balancer).await? {
-        drifts.push(Drift::new(format!("service {former}"), "in use", "replaced"));
+        drifts.push(Drift::of_service(former, "in use", "replaced"));
     }
     drifts.extend(service.drifts());
     if drifts.is_empty() && !balancer.runs(host, &wanted).await? {
-        let what = format!("service {}", balancer.unit());
-        drifts.push(Drift::new(what, "runs with an older configuration", "reloaded"));
+        drifts.push(Drift::of_service(
+            balancer.unit(),
+            "runs with an older configuration",
+            "reloaded",
+        ));
     }
     Ok(Finding::from_drifts(drifts))
 }

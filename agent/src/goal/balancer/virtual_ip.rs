@@ -54,13 +54,11 @@ pub(super) async fn check(host: &dyn Host, goal: &VirtualIp) -> Result<Finding> 
     let summary = "restarts by itself, and stops on a removed machine";
     let restarts = own_file::drift(host, &drop_in_path(UNIT), &drop_in(), summary).await?;
     let fenced = host.text(fence::MARKER).await?;
-    let fenced =
-        fenced.map(|why| Drift::new(format!("service {UNIT}"), format!("fenced: {why}"), "active"));
+    let fenced = fenced.map(|why| Drift::stopped_service(UNIT, format!("fenced: {why}")));
     let differs = differs.into_iter().chain(restarts).chain(fenced);
     let mut drifts: Vec<Drift> = differs.chain(service.drifts()).collect();
     if drifts.is_empty() && pending_restart::is_due(host, &service).await? {
-        let what = format!("service {UNIT}");
-        drifts.push(Drift::new(what, "runs with an older configuration", "restarted"));
+        drifts.push(Drift::of_service(UNIT, "runs with an older configuration", "restarted"));
     }
     Ok(Finding::from_drifts(drifts))
 }

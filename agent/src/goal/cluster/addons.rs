@@ -32,7 +32,7 @@ pub(super) async fn check(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
     let mut drifts = Vec::new();
     for id in specified(host, node).await? {
         if is_new(host, &id).await? {
-            drifts.push(Drift::new(format!("{:?} {}", id.kind, id.name), "missing", "present"));
+            drifts.push(Drift::missing_object(&format!("{:?}", id.kind), &id.name));
             continue;
         }
         let addon = Addon::read(host, node, &id).await?;

@@ -22,17 +22,17 @@ const FIXED: [&str; 3] =
 const OF_EACH_NODE: [&str; 2] = ["containerRuntimeEndpoint", "resolvConf"];
 
 pub(super) async fn check(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
-    let missing = |what| vec![Drift::new(what, "missing", "present")];
+    let missing = |name| vec![Drift::missing_object("ConfigMap", name)];
     let mut found = match config_maps::get(host, KUBEADM).await? {
         Some(map) => drifts(KUBEADM, kubeadm_differences(node, embedded(&map, CLUSTER)?)),
-        None => missing("ConfigMap kubeadm-config"),
+        None => missing(KUBEADM),
     };
     found.extend(match config_maps::get(host, KUBELET).await? {
         Some(map) => {
             let wanted = render::file(host, &without_kubelet_patches(node), "config.yaml").await?;
             drifts(KUBELET, kubelet_differences(&embedded(&map, "kubelet")?, &wanted))
         }
-        None => missing("ConfigMap kubelet-config"),
+        None => missing(KUBELET),
     });
     Ok(Finding::from_drifts(found))
 }

@@ -20,11 +20,10 @@ const PUBLIC: &str = "kube-public";
 const INFO: &str = "cluster-info";
 
 pub(super) async fn check(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
-    let missing = |what| Drift::new(what, "missing", "present");
     let published = published(host, node).await?;
-    let mut drifts = published.unwrap_or_else(|| vec![missing(format!("ConfigMap {INFO}"))]);
+    let mut drifts = published.unwrap_or_else(|| vec![Drift::missing_object("ConfigMap", INFO)]);
     let rights = join_rights::missing(host, node.cluster.version).await?;
-    drifts.extend(rights.iter().map(title).map(missing));
+    drifts.extend(rights.iter().map(crate::kubernetes::missing));
     Ok(Finding::from_drifts(drifts))
 }
 

@@ -59,10 +59,14 @@ async fn check_applied(
     if !has_pods && let Some(why) = second_network(host, &manifest.name, objects).await? {
         return Ok(Finding::Refused { why });
     }
+    let name = |id: &ObjectId| match &id.namespace {
+        Some(namespace) => format!("{namespace}/{}", id.name),
+        None => id.name.clone(),
+    };
     let drift = |id: &ObjectId| Drift {
         // The pods restart for these if they are newer.
         in_use: has_pods && ["ConfigMap", "ServiceAccount"].contains(&id.kind.as_str()),
-        ..Drift::new(id.to_string(), "missing", "present")
+        ..Drift::missing_object(&id.kind, &name(id))
     };
     let mut drifts = Vec::from_iter(missing.iter().map(drift));
     for id in workloads_of(objects) {

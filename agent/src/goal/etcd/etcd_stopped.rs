@@ -29,7 +29,7 @@ pub(super) async fn check(host: &dyn Host, restore: &Restore) -> Result<Finding>
     };
     let drift = Drift::new("etcd and the API server", found, "stopped");
     let restarts_kubelet = ServiceState::of(host, KUBELET).await?.active_or_starting();
-    let kubelet = restarts_kubelet.then(|| Drift::new("service kubelet", "active", "restarted"));
+    let kubelet = restarts_kubelet.then(|| Drift::of_service("kubelet", "active", "restarted"));
     Ok(Finding::from_drifts([drift].into_iter().chain(kubelet)))
 }
 

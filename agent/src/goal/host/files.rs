@@ -4,6 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use quorate_proto::deviation::Change::{Differs, Missing, Surplus};
+use quorate_proto::deviation::{self, Subject};
 use quorate_proto::goal::{NodeFile, NodeFiles};
 use quorate_proto::{ActivityKind, Drift, Finding, Secret, Sha256};
 use serde::{Deserialize, Serialize};
@@ -89,6 +91,10 @@ impl Status {
     }
 }
 
+fn drift(path: &str, change: deviation::Change, found: &str, wanted: &str) -> Drift {
+    Drift::new(path, found, wanted).about(Subject::File { path: path.to_owned() }, change)
+}
+
 /// Every role may send a check, so only the contents of files that this goal has written are read.
 async fn differences(
     host: &dyn Host,
@@ -97,19 +103,19 @@ async fn differences(
 ) -> Result<Vec<Drift>> {
     let path = &file.path;
     let Some(status) = Status::of_target(host, path).await? else {
-        return Ok(vec![Drift::new(path, "missing", "as specified")]);
+        return Ok(vec![drift(path, Missing, "missing", "as specified")]);
     };
     let replaced = format!("as specified, with a copy in {ORIGINALS}");
     let Some(entry) = entry else {
-        return Ok(vec![Drift::new(path, "not written by quorate", replaced).foreign()]);
+        return Ok(vec![drift(path, Differs, "not written by quorate", &replaced).foreign()]);
     };
     let (found, mut drifts) = (digest(host, path).await?, status.differences(file));
     if found.as_ref() == Some(&file.digest) {
-        drifts.extend(entry.is_changing.then(|| Drift::new(path, "written", "in use")));
+        drifts.extend(entry.is_changing.then(|| drift(path, Differs, "written", "in use")));
     } else if found == entry.digest {
-        drifts.push(Drift::new(path, "a previous content", "as specified"));
+        drifts.push(drift(path, Differs, "a previous content", "as specified"));
     } else {
-        drifts.push(Drift::new(path, "edited on the node", replaced).foreign());
+        drifts.push(drift(path, Differs, "edited on the node", &replaced).foreign());
     }
     Ok(drifts)
 }
@@ -128,8 +134,9 @@ pub(super) async fn check(host: &dyn Host, goal: &NodeFiles) -> Result<Finding> 
         }
     }
     for (path, entry) in record.iter().filter(|(path, _)| !goal.has(path)) {
-        let wanted = if entry.has_original { "as it was before" } else { "removed" };
-        found.push((Drift::new(path, "written by quorate", wanted), &entry.restart));
+        let (change, wanted) =
+            if entry.has_original { (Differs, "as it was before") } else { (Surplus, "removed") };
+        found.push((drift(path, change, "written by quorate", wanted), &entry.restart));
     }
     let (mut drifts, mut restarts) = (Vec::new(), false);
     for (mut drift, unit) in found {

@@ -103,7 +103,7 @@ pub(super) async fn serving(host: &dyn Host, node: &KubeNode) -> Result<Finding>
     for unit in balancers::in_use(host).await?.into_iter().chain(["keepalived"]) {
         let service = ServiceState::of(host, unit).await?;
         if service.in_use() && !service.active() {
-            stopped.push(Drift::new(format!("service {unit}"), "not active", "active"));
+            stopped.push(Drift::stopped_service(unit, "not active"));
         }
     }
     if !stopped.is_empty() {

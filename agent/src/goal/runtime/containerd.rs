@@ -45,10 +45,13 @@ pub(super) async fn check(host: &dyn Host, goal: &Containerd) -> Result<Finding>
     }
     let mut drifts: Vec<Drift> = changes.iter().map(drift).collect();
     if !service.active() {
-        drifts.push(Drift::new("service containerd", "not active", "active"));
+        drifts.push(Drift::stopped_service("containerd", "not active"));
     } else if drifts.is_empty() && pending_restart::is_due(host, &service).await? {
-        let what = "service containerd";
-        drifts.push(Drift::new(what, "runs with an older configuration", "restarted"));
+        drifts.push(Drift::of_service(
+            "containerd",
+            "runs with an older configuration",
+            "restarted",
+        ));
     }
     Ok(Finding::from_drifts(drifts))
 }

@@ -81,6 +81,14 @@ pub(super) async fn missing_service_route(
     error.contains("unreachable").then(|| Malfunction::new(Cause::ServiceRouteMissing, "", message))
 }
 
+/// Returns whether the kernel forwards packets of the family that the Service of DNS has.
+pub(super) async fn forwards(host: &dyn Host, probes: Option<&DnsProbes>) -> Option<bool> {
+    let is_ipv4 = probes?.servers.last()?.is_ipv4();
+    let parameter = if is_ipv4 { "ipv4/ip_forward" } else { "ipv6/conf/all/forwarding" };
+    let value = host.text(&format!("/proc/sys/net/{parameter}")).await.ok()??;
+    Some(value.trim() != "0")
+}
+
 async fn routes(host: &dyn Host, subnet: &str) -> Option<String> {
     let show = Command::new("ip", &["-4", "route", "show", "root", subnet]);
     host.output_of(&show.within(DEADLINE)).await.ok()

@@ -2,10 +2,10 @@
 
 use quorate_proto::diagnosis::{Cause, Component, Evidence, RunState};
 
-use crate::doctor::Cluster;
 use crate::doctor::log_line::LogLine;
 use crate::doctor::symptom::Confidence::{High, Medium};
 use crate::doctor::symptom::{Part, Symptom};
+use crate::doctor::{Cluster, Target};
 use crate::spec::{ClusterSpec, NodeSpec, Role};
 
 /// The kubelet logs these about pods, and the objects of the API show them better.
@@ -65,7 +65,7 @@ fn manifest(evidence: &Evidence, name: &str, part: Part) -> Option<Symptom> {
         0 => (Cause::ManifestMissing, format!("/etc/kubernetes/manifests has no {own}")),
         _ => (Cause::ManifestRepeated, files.join(", ")),
     };
-    Some(Symptom::new(cause, part, High, evidence).about(name))
+    Some(Symptom::new(cause, part, High, evidence).of(Target::component(name)))
 }
 
 /// Returns whether a part does not do its work, although it may be running.
@@ -92,7 +92,7 @@ fn state(component: &Component, part: Part, is_unwell: bool) -> Option<Symptom> 
             Symptom::new(Cause::ComponentFails, part, Medium, evidence)
         }),
     };
-    Some(symptom.about(name))
+    Some(symptom.of(Target::component(name)))
 }
 
 /// Returns the symptom of the first line that has the signature of a cause.

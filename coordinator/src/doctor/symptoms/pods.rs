@@ -9,7 +9,7 @@ use super::components::in_log;
 use super::{connections, culprits};
 use crate::doctor::symptom::Confidence::{High, Low, Medium};
 use crate::doctor::symptom::{Part, Symptom};
-use crate::doctor::{Cluster, dns_query, majority};
+use crate::doctor::{Cluster, Target, dns_query, majority};
 use crate::spec::first_few;
 
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
@@ -109,7 +109,8 @@ fn failing_pod(cluster: Cluster<'_>, pod: &PodObject) -> Option<Symptom> {
     let symptom =
         known.unwrap_or_else(|| Symptom::new(Cause::SystemPodFails, part, Medium, evidence));
     let symptom = Symptom { explains_nothing: part == Part::Addons, ..symptom };
-    Some(symptom.about(if pod.is_dns { "coredns" } else { &pod.name }).on(&node))
+    let target = if pod.is_dns { Target::Dns } else { Target::Pod(pod.name.clone()) };
+    Some(symptom.of(target).on(&node))
 }
 
 fn dns(cluster: Cluster<'_>, objects: &Objects, found: &mut Vec<Symptom>) {

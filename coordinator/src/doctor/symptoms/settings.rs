@@ -2,10 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use quorate_proto::deviation::{Change, Deviation, Subject};
 use quorate_proto::diagnosis::{Cause, RunState, Severity};
 use quorate_proto::goal::{EtcdGoal, Interruption, Kind, Material};
 use quorate_proto::{Drift, Finding, Goal, NodeName};
 
+use crate::compat::sentences;
 use crate::doctor::Cluster;
 use crate::doctor::symptom::Confidence::{High, Low, Medium};
 use crate::doctor::symptom::{Part, Symptom};
@@ -38,7 +40,7 @@ pub(super) fn add(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
     for (step, finding) in &cluster.gathered.differences {
         match &finding.without_secrets() {
             Finding::Refused { .. } if step.goal.kind() == Kind::Sysctls => {
-                finding.refusals().for_each(|why| overridden(&step.id.node, why, found));
+                finding.refusals().for_each(|why| overridden(cluster, &step.id.node, why, found));
             }
             Finding::Drifted(drifts) => {
                 let others = add_missing(step.goal.kind(), drifts, found);
@@ -54,11 +56,14 @@ pub(super) fn add(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
 
 /// Adds a line of a sysctl file. It may only take effect at the next boot, so it takes the place of a
 /// blocked pod network, and explains nothing else.
-fn overridden(node: &NodeName, why: &str, found: &mut Vec<Symptom>) {
+fn overridden(cluster: Cluster<'_>, node: &NodeName, why: &str, found: &mut Vec<Symptom>) {
+    let evidence = cluster.gathered.evidence.get(node);
+    let forwards = evidence.and_then(|evidence| evidence.outcomes.forwards);
+    let forwards = forwards.unwrap_or_else(|| !sentences::refuses_forwarding(why));
     let is_effect = |symptom: &Symptom| {
         symptom.cause == Cause::PodNetworkBlocked
             && symptom.node.as_ref() == Some(node)
-            && why.contains("forward")
+            && !forwards
     };
     let blocked = found.extract_if(.., |symptom| is_effect(symptom)).last();
     let (part, confidence) =
@@ -70,12 +75,14 @@ fn overridden(node: &NodeName, why: &str, found: &mut Vec<Symptom>) {
 fn add_missing(kind: Kind, drifts: &[Drift], found: &mut Vec<Symptom>) -> Vec<Drift> {
     let mut others = Vec::new();
     for drift in drifts {
-        let Some(object) = missing(kind, drift) else {
+        let lost = drift.deviation_in(kind).filter(|deviation| deviation.change == Change::Missing);
+        let subject = lost.map(|deviation| deviation.subject);
+        let Some(object) = subject.as_ref().and_then(|subject| missing(kind, subject)) else {
             others.push(drift.clone());
             continue;
         };
         // Without its Service or kube-proxy, no node reaches DNS.
-        let routes = ["Service ", "DaemonSet "].iter().any(|start| drift.what.starts_with(start));
+        let routes = matches!(&subject, Some(Subject::Object { kind, .. }) if kind == "Service" || kind == "DaemonSet");
         if routes && kind == Kind::Addons {
             found.retain(|symptom| symptom.cause != Cause::ServicesUnreachable);
         }
@@ -85,29 +92,32 @@ fn add_missing(kind: Kind, drifts: &[Drift], found: &mut Vec<Symptom>) -> Vec<Dr
 }
 
 /// Returns the symptom of a missing object. It is a cause, and no effect of the network.
-fn missing(kind: Kind, drift: &Drift) -> Option<Symptom> {
+fn missing(goal: Kind, subject: &Subject) -> Option<Symptom> {
     let of = |part, object: &str| {
         let evidence = "the API server does not have it";
         let symptom = Symptom::new(Cause::ObjectMissing, part, High, evidence).about(object);
         // The network plugin's pods fail without their objects, and a restart would not help.
         Symptom { explains_nothing: part != Part::PodNetwork, ..symptom }
     };
-    // An object has a kind and a name.
-    let what = Some(drift.what.as_str()).filter(|what| what.contains(' '))?;
-    match (kind, drift.found.as_str()) {
-        // Without its Deployment, CoreDNS has a symptom of its own.
-        (Kind::Addons, "missing") if !what.starts_with("Deployment ") => Some(of(Part::Dns, what)),
-        (Kind::Network, "missing") => Some(of(Part::PodNetwork, what)),
-        // An API server with the certificate of an older kubeadm works without this binding.
-        (Kind::JoinAccess, _) if what.ends_with(":apiserver-kubelet-client") => None,
-        (Kind::ClusterConfig | Kind::JoinAccess, "missing") => Some(of(Part::Addons, what)),
-        (Kind::ClusterConfig, "not granted yet") => Some(Symptom {
+    if goal == Kind::ClusterConfig && *subject == Subject::AdminRights {
+        return Some(Symptom {
             evidence: "the API server forbids the requests of admin.conf".to_owned(),
             remedy: Some(GRANT_RIGHTS.to_owned()),
             ..of(Part::Addons, "ClusterRoleBinding kubeadm:cluster-admins")
-        }),
-        _ => None,
+        });
     }
+    let Subject::Object { kind, name } = subject else { return None };
+    let part = match (goal, kind.as_str()) {
+        // Without its Deployment, CoreDNS has a symptom of its own.
+        (Kind::Addons, "Deployment") => return None,
+        (Kind::Addons, _) => Part::Dns,
+        (Kind::Network, _) => Part::PodNetwork,
+        // An API server with the certificate of an older kubeadm works without this binding.
+        (Kind::JoinAccess, _) if name.ends_with(":apiserver-kubelet-client") => return None,
+        (Kind::ClusterConfig | Kind::JoinAccess, _) => Part::Addons,
+        _ => return None,
+    };
+    Some(of(part, &format!("{kind} {name}")))
 }
 
 fn difference(cluster: Cluster<'_>, step: &Step, drifts: &[Drift]) -> Option<Symptom> {
@@ -116,8 +126,11 @@ fn difference(cluster: Cluster<'_>, step: &Step, drifts: &[Drift]) -> Option<Sym
         cluster.gathered.evidence.get(&node.name).into_iter().flat_map(|it| &it.components);
     // These have symptoms of their own, with their logs.
     let down = components.filter(|it| it.state != RunState::Running);
-    let down: Vec<String> = down.map(|it| format!("service {}", it.name)).collect();
-    let others = drifts.iter().filter(|drift| !down.contains(&drift.what));
+    let down = Vec::from_iter(down.map(|component| component.name.as_str()));
+    let meaning = |drift: &Drift| drift.deviation_in(step.goal.kind());
+    let is_down =
+        |deviation: Deviation| deviation.service().is_some_and(|unit| down.contains(&unit));
+    let others = drifts.iter().filter(|drift| !meaning(drift).is_some_and(is_down));
     let lines: Vec<String> = others
         .map(|Drift { what, found, wanted, .. }| format!("{what}: {found} (expected: {wanted})"))
         .collect();
@@ -125,8 +138,9 @@ fn difference(cluster: Cluster<'_>, step: &Step, drifts: &[Drift]) -> Option<Sym
     let is_setting = matches!(step.goal, Goal::Host(_)) || drifts.iter().any(|drift| drift.in_use);
     let confidence = if is_setting { Medium } else { Low };
     // No component fails because the agent would not start at the next boot.
-    let is_of_agent = step.goal.kind() == Kind::Packages
-        && drifts.iter().all(|drift| drift.what.contains("quorate-"));
+    let is_of_agent = drifts
+        .iter()
+        .all(|drift| meaning(drift).is_some_and(|deviation| deviation.subject == Subject::Agent));
     let part = if is_of_agent { Part::Agent } else { part(&step.goal) };
     let symptom = Symptom::new(Cause::SettingsDiffer, part, confidence, first_few(&lines, 3));
     let node = Some(node.name.clone()).filter(|_| !matches!(step.goal, Goal::Cluster(_)));
@@ -159,7 +173,7 @@ mod tests {
     #[test]
     fn missing_part_hides_no_other_drift() {
         let drifts = [
-            Drift::new("RoleBinding a", "missing", "present"),
+            Drift { found: "reworded".to_owned(), ..Drift::missing_object("RoleBinding", "a") },
             Drift::new("mode in ConfigMap b", "ipvs", "iptables"),
         ];
         for kind in [Kind::Addons, Kind::Network, Kind::JoinAccess, Kind::ClusterConfig] {

@@ -11,7 +11,7 @@ use crate::goal::merge::{self, Merged, Owner};
 use crate::goal::patched::Patched;
 use crate::host::{Host, HostError, Result};
 use crate::kubeadm::manifest;
-use crate::kubernetes::{MANAGER, like, title};
+use crate::kubernetes::{MANAGER, like, missing, title};
 
 /// The YAML documents in kube-proxy's ConfigMap, which are merged field by field too.
 const EMBEDDED: [&str; 2] = ["/data/config.conf", "/data/kubeconfig.conf"];
@@ -72,7 +72,7 @@ impl Object {
                 // The pods restart for a new one.
                 in_use: self.title.starts_with("ServiceAccount ")
                     || self.title == "ConfigMap kube-proxy",
-                ..Drift::new(&self.title, "missing", "present")
+                ..missing(&self.rendered)
             }],
         }
     }

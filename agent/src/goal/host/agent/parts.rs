@@ -2,6 +2,7 @@
 //!
 //! Its package is usually in no repository, so the running agent is the source of its files.
 
+use quorate_proto::deviation::{Change, Subject};
 use quorate_proto::{ActivityKind, Drift};
 
 use crate::goal::Work;
@@ -40,9 +41,13 @@ const OF_ALL_NODES: [Part; 8] = [
 ];
 
 pub(in crate::goal::host) async fn drifts(host: &dyn Host, fences: bool) -> Result<Vec<Drift>> {
-    let missing = |(path, _): Part| Drift::new(path, "missing", "as in package quorate-agent");
+    let missing = |(path, _): Part| {
+        Drift::new(path, "missing", "as in package quorate-agent")
+            .about(Subject::Agent, Change::Missing)
+    };
     let mut drifts = Vec::from_iter(lost(host, fences).await?.into_iter().map(missing));
-    drifts.extend(ServiceState::of(host, SERVICE).await?.disabled());
+    let disabled = ServiceState::of(host, SERVICE).await?.disabled();
+    drifts.extend(disabled.map(|drift| drift.about(Subject::Agent, Change::Differs)));
     Ok(drifts)
 }
 

@@ -16,10 +16,15 @@ const NAMES: [&str; 6] = [
     "ip6tables-save",
 ];
 
-/// Returns a difference for each missing link, with its target as the wanted state.
 pub(super) async fn drifts(host: &dyn Host) -> Result<Vec<Drift>> {
+    let links = missing(host).await?.into_iter();
+    Ok(links.map(|(link, target)| Drift::new(link, "missing", target)).collect())
+}
+
+/// Returns each missing link with its target.
+async fn missing(host: &dyn Host) -> Result<Vec<(String, String)>> {
     let mut directories = Directories::default();
-    let mut drifts = Vec::new();
+    let mut links = Vec::new();
     for name in NAMES {
         let link = format!("/usr/sbin/{name}");
         // It keeps the administrator's choice between nft and legacy.
@@ -28,14 +33,14 @@ pub(super) async fn drifts(host: &dyn Host) -> Result<Vec<Drift>> {
             && directories.is_lost(host, &format!("/usr/bin/{name}")).await?
             && directories.has(host, &target).await?
         {
-            drifts.push(Drift::new(link, "missing", target));
+            links.push((link, target));
         }
     }
-    Ok(drifts)
+    Ok(links)
 }
 
 pub(super) async fn restore(host: &dyn Host, work: &Work<'_>) -> Result<()> {
-    for Drift { what: link, wanted: target, .. } in drifts(host).await? {
+    for (link, target) in missing(host).await? {
         let command = Command::new("ln", &["--symbolic", "--", &target, &link]);
         host.run_unit(&Unit::new(Profile::Client, command), work.progress).await?;
     }

@@ -26,6 +26,7 @@ use super::{host_ports, identity, packets, runtime};
 use crate::host::{Host, HostError, Result, within};
 use crate::kubeadm::{PKI, manifest, pki};
 use crate::kubernetes::events::quoted;
+use crate::kubernetes::workloads::troubled_deployments;
 use crate::kubernetes::{SYSTEM, all, list, namespaced};
 
 /// The coordinator waits 9 s for all evidence, and the API server 10 s for a webhook.
@@ -75,6 +76,7 @@ pub(super) async fn of(
     outcomes.machine.extend(or_note(of_resolver, missing));
     outcomes.machine.extend(routes.into_iter().chain(to_services));
     outcomes.shared_keys = or_note(shared_keys(host).await, missing);
+    outcomes.forwards = packets::forwards(host, dns).await;
     outcomes.dropping_rules = rules;
     outcomes.behind_endpoint = server;
     (readiness, outcomes)
@@ -117,9 +119,12 @@ async fn of_cluster(
             within(host, deadline, check).map(move |result| (result.unwrap_or(Err(late)), awaits)),
         );
     }
+    let troubled = within(host, deadline, troubled_deployments(host).boxed());
+    let (results, troubled) = tokio::join!(join_all(bounded), troubled);
     let mut outcomes = Outcomes::default();
+    outcomes.troubled_deployments = troubled.and_then(Result::ok);
     let mut found = Vec::new();
-    for (result, awaits) in join_all(bounded).await {
+    for (result, awaits) in results {
         let is_unanswered =
             matches!(result, Err(HostError::WaitTimeout(_) | HostError::Unreachable { .. }));
         outcomes.is_partial |= is_unanswered && awaits == Awaits::Api;

@@ -9,7 +9,7 @@ use tracing::debug;
 
 use super::curable;
 use super::custody::Custody;
-use crate::doctor::{Case, Confidence};
+use crate::doctor::{Actors, Case, Confidence, Method};
 use crate::plan::wrong_data::WrongData;
 use crate::plan::{Observed, votes};
 use crate::procedure::RepairWork;
@@ -52,7 +52,7 @@ pub(super) enum Means {
 /// Returns what the progress records of a remedy for these nodes. The cause is no part of it,
 /// because one fault can show as several.
 pub(super) fn keys(case: &Case, remedy: Remedy, nodes: &BTreeSet<NodeName>) -> Vec<String> {
-    let key = |node: &str| format!("{node}/{}/{remedy}", case.subject);
+    let key = |node: &str| format!("{node}/{}/{remedy}", case.target);
     if nodes.is_empty() { vec![key("")] } else { nodes.iter().map(|it| key(it.as_str())).collect() }
 }
 
@@ -62,13 +62,13 @@ impl Situation<'_> {
         let is_open = |remedy, nodes: &BTreeSet<NodeName>| {
             keys(case, remedy, nodes).iter().all(|key| !self.tried.contains(key))
         };
-        let choice = |remedy| {
+        let choice = |(remedy, method)| {
             let all = case.finding.nodes.iter().cloned();
             let nodes = BTreeSet::from_iter(all.filter(|it| is_open(remedy, &[it.clone()].into())));
             let is_left =
                 is_open(remedy, &nodes) && nodes.is_empty() == case.finding.nodes.is_empty();
             let means =
-                if is_left { self.means(case, remedy, &nodes) } else { Err("it was tried") };
+                if is_left { self.means(case, method, &nodes) } else { Err("it was tried") };
             let finding = &case.finding.text;
             let means =
                 means.inspect_err(|why| debug!(finding, %remedy, why, "skipping a remedy")).ok()?;
@@ -76,95 +76,92 @@ impl Situation<'_> {
                 if let Means::Rebuild(node, _) = &means { [node.clone()].into() } else { nodes };
             Some(Choice { remedy, nodes, means })
         };
-        case.remedies().filter_map(choice).collect()
+        case.methods().filter_map(choice).collect()
     }
 
     /// Returns how a remedy is carried out, or why it does not apply.
     fn means(
         &self,
         case: &Case,
-        remedy: Remedy,
+        method: Method,
         nodes: &BTreeSet<NodeName>,
     ) -> Result<Means, &'static str> {
-        if let Some(action) = case.action(remedy) {
-            let on = self.actors(case, &action, nodes).ok_or("no reachable node can do it")?;
-            return Ok(Means::Mend(on, action));
-        }
         let cause = case.finding.cause;
-        let is_it = |it: Remedy| it == remedy;
-        if is_it(Remedy::Settings) {
-            let joins = [Cause::NodeNotJoined, Cause::NodeDeleted].contains(&cause);
-            let balancers = self.reachable(|role| role == Role::LoadBalancer);
-            let is_of_balancers = [Cause::EndpointDown, Cause::VirtualIpMissing].contains(&cause);
-            // Without nodes, the run would be one for the objects of the cluster.
-            if is_of_balancers && balancers.is_empty() {
-                return Err("no load balancer is reachable and in service");
+        match method {
+            Method::Mend(actors, action) => {
+                let on = self.actors(case, actors, nodes).ok_or("no reachable node can do it")?;
+                Ok(Means::Mend(on, action))
             }
-            let nodes = if is_of_balancers { balancers } else { nodes.clone() };
-            return self
-                .is_applied
-                .then_some(Means::Run(RepairWork::Settings { nodes, joins }))
-                .ok_or("the last change is unfinished or not recorded");
-        }
-        if is_it(Remedy::Renew) {
+            Method::Settings => self.settings(cause, nodes),
             // The settings include the certificates, and are written only for the affected nodes.
-            return (!self.is_applied).then_some(Means::Renew).ok_or("the settings include it");
+            Method::Renew if self.is_applied => Err("the settings include it"),
+            Method::Renew => Ok(Means::Renew),
+            Method::RemoveLearner => {
+                let id = self.stray_learner().ok_or("each learner belongs to a node")?;
+                Ok(Means::Run(RepairWork::RemoveLearner(id)))
+            }
+            Method::ReplaceMember => {
+                let is_curable = |node| curable::by_new_member(cause, self.evidence.get(node));
+                let node =
+                    nodes.iter().find(|node| self.has_lost_member(cause, node) && is_curable(node));
+                let node = node.ok_or("no member is lost that a new one can safely replace")?;
+                self.may_rebuild(case).map(|()| Means::Rebuild(node.clone(), Vacated::Member))
+            }
+            Method::Rejoin => {
+                // A control plane would lose its member, and the edits of its manifests.
+                let is_curable = |node: &&NodeName| {
+                    self.spec.node(node).is_some_and(|own| own.main_role() == Role::Worker)
+                        && curable::by_reset(cause, self.evidence.get(*node))
+                };
+                let node = nodes
+                    .iter()
+                    .find(is_curable)
+                    .ok_or("it concerns no worker that a reset cures")?;
+                self.may_rebuild(case).map(|()| Means::Rebuild(node.clone(), Vacated::Node))
+            }
+            Method::Defragment => Ok(Means::Defragment),
+            Method::BackUp => Ok(Means::BackUp),
+            Method::StartAgent => Ok(Means::StartAgent),
         }
-        if is_it(Remedy::RemoveLearner) {
-            return self
-                .stray_learner()
-                .map(|id| Means::Run(RepairWork::RemoveLearner(id)))
-                .ok_or("each learner belongs to a node");
+    }
+
+    fn settings(&self, cause: Cause, nodes: &BTreeSet<NodeName>) -> Result<Means, &'static str> {
+        let joins = [Cause::NodeNotJoined, Cause::NodeDeleted].contains(&cause);
+        let balancers = self.reachable(|role| role == Role::LoadBalancer);
+        let is_of_balancers = [Cause::EndpointDown, Cause::VirtualIpMissing].contains(&cause);
+        // Without nodes, the run would be one for the objects of the cluster.
+        if is_of_balancers && balancers.is_empty() {
+            return Err("no load balancer is reachable and in service");
         }
-        if is_it(Remedy::ReplaceMember) {
-            let is_curable = |node| curable::by_new_member(cause, self.evidence.get(node));
-            let node =
-                nodes.iter().find(|node| self.has_lost_member(cause, node) && is_curable(node));
-            let node = node.ok_or("no member is lost that a new one can safely replace")?;
-            return self.may_rebuild(case).map(|()| Means::Rebuild(node.clone(), Vacated::Member));
-        }
-        if is_it(Remedy::Rejoin) {
-            // A control plane would lose its member, and the edits of its manifests.
-            let is_curable = |node: &&NodeName| {
-                self.spec.node(node).is_some_and(|own| own.main_role() == Role::Worker)
-                    && curable::by_reset(cause, self.evidence.get(*node))
-            };
-            let node =
-                nodes.iter().find(is_curable).ok_or("it concerns no worker that a reset cures")?;
-            return self.may_rebuild(case).map(|()| Means::Rebuild(node.clone(), Vacated::Node));
-        }
-        let others = [
-            (Remedy::Defragment, Means::Defragment),
-            (Remedy::BackUp, Means::BackUp),
-            (Remedy::StartAgent, Means::StartAgent),
-        ];
-        others
-            .into_iter()
-            .find(|(it, _)| is_it(*it))
-            .map(|(_, means)| means)
-            .ok_or("it does not apply to this component")
+        let nodes = if is_of_balancers { balancers } else { nodes.clone() };
+        self.is_applied
+            .then_some(Means::Run(RepairWork::Settings { nodes, joins }))
+            .ok_or("the last change is unfinished or not recorded")
     }
 
     /// Returns the nodes that carry out an action; none if a control plane does it for the cluster.
     fn actors(
         &self,
         case: &Case,
-        action: &Action,
+        actors: Actors,
         nodes: &BTreeSet<NodeName>,
     ) -> Option<BTreeSet<NodeName>> {
-        if matches!(action, Action::PutBackDns | Action::ScaleDns | Action::Readmit(_)) {
-            return Some(BTreeSet::new());
-        }
-        let found = if *action == Action::EndAlarm {
-            let mut answering =
-                self.observed.all_facts().filter(|it| it.kubernetes.etcd_database.is_some());
-            answering.next().map(|facts| facts.node.clone()).into_iter().collect()
-        } else if !nodes.is_empty() {
-            nodes.iter().filter(|node| self.observed.facts(node).is_some()).cloned().collect()
-        } else if case.finding.cause == Cause::VirtualIpMissing {
-            self.reachable(|role| role == Role::LoadBalancer)
-        } else {
-            self.reachable(|role| [Role::ControlPlane, Role::Worker].contains(&role))
+        let found: BTreeSet<NodeName> = match actors {
+            Actors::ControlPlane => return Some(BTreeSet::new()),
+            Actors::Member => {
+                let mut answering =
+                    self.observed.all_facts().filter(|it| it.kubernetes.etcd_database.is_some());
+                answering.next().map(|facts| facts.node.clone()).into_iter().collect()
+            }
+            Actors::Affected if !nodes.is_empty() => {
+                nodes.iter().filter(|node| self.observed.facts(node).is_some()).cloned().collect()
+            }
+            Actors::Affected if case.finding.cause == Cause::VirtualIpMissing => {
+                self.reachable(|role| role == Role::LoadBalancer)
+            }
+            Actors::Affected => {
+                self.reachable(|role| [Role::ControlPlane, Role::Worker].contains(&role))
+            }
         };
         (!found.is_empty()).then_some(found)
     }
@@ -223,8 +220,10 @@ impl Situation<'_> {
 
 #[cfg(test)]
 pub(super) mod tests {
+    use quorate_proto::goal::Component;
+
     use super::*;
-    use crate::doctor::Finding;
+    use crate::doctor::{Finding, Target};
     use crate::test_log::assert_logs;
     use crate::workflow::repair::curable::tests::{CHECKPOINT, exited};
 
@@ -240,12 +239,14 @@ spec:
   - {name: cp-1, address: 10.0.0.11, roles: [control-plane]}
   - {name: 'w-[1-2]', address: '10.0.0.[21-22]', roles: [worker]}
 ";
+    pub(in crate::workflow::commands::repair) const KUBELET: Target =
+        Target::Component(Component::Kubelet);
     const RESTARTED: &[&str] = &["w-1/kubelet/restart"];
 
     pub(in crate::workflow::commands::repair) fn case(
         cause: Cause,
         confidence: Confidence,
-        subject: &str,
+        target: Target,
         nodes: &[&str],
     ) -> Case {
         let finding = Finding {
@@ -261,7 +262,7 @@ spec:
         };
         Case {
             finding,
-            subject: subject.to_owned(),
+            target,
             by_hand: String::new(),
             about: String::new(),
             affected: BTreeSet::new(),
@@ -286,24 +287,43 @@ spec:
 
     #[test]
     fn remedy_is_not_repeated_under_another_cause() {
-        let fails = [case(Cause::ComponentFails, Confidence::Medium, "kubelet", &["w-1"])];
+        let fails = [case(Cause::ComponentFails, Confidence::Medium, KUBELET, &["w-1"])];
         assert_eq!(remedies(&fails, &[], true), [Remedy::Settings]);
         assert_eq!(remedies(&fails, RESTARTED, true), [Remedy::Settings, Remedy::Rejoin]);
-        let missing = [case(Cause::CredentialsMissing, Confidence::Medium, "kubelet", &["w-1"])];
+        let missing = [case(Cause::CredentialsMissing, Confidence::Medium, KUBELET, &["w-1"])];
         assert_eq!(remedies(&missing, &["w-1/kubelet/apply-settings"], true), [Remedy::Rejoin]);
     }
 
     #[test]
+    fn keys_are_those_of_stored_progress() {
+        for (target, key) in [
+            (Target::Whole, "w-1//put-back"),
+            (Target::Dns, "w-1/coredns/put-back"),
+            (Target::Authority, "w-1/the certificate authority/put-back"),
+            (Target::PodNetwork, "w-1/the pod network/put-back"),
+        ] {
+            let case = case(Cause::ComponentFails, Confidence::High, target, &["w-1"]);
+            let nodes = case.finding.nodes.iter().cloned().collect();
+            assert_eq!(keys(&case, Remedy::PutBack, &nodes), [key]);
+        }
+    }
+
+    #[test]
     fn skipped_remedy_is_logged_with_its_reason() {
-        let fails = [case(Cause::ComponentFails, Confidence::Medium, "kubelet", &["w-1"])];
+        let fails = [case(Cause::ComponentFails, Confidence::Medium, KUBELET, &["w-1"])];
         assert_logs(&["remedy=restart", "was tried"], || remedies(&fails, RESTARTED, true));
         assert_logs(&["remedy=rejoin", "no milder remedy"], || remedies(&fails, &[], true));
     }
 
     #[test]
     fn control_plane_is_never_reset() {
-        for subject in ["kubelet", "kube-scheduler", "containerd"] {
-            let fails = [case(Cause::ComponentFails, Confidence::Medium, subject, &["cp-1"])];
+        for subject in [Component::Kubelet, Component::Scheduler, Component::Containerd] {
+            let fails = [case(
+                Cause::ComponentFails,
+                Confidence::Medium,
+                Target::Component(subject),
+                &["cp-1"],
+            )];
             assert_eq!(
                 remedies(&fails, &[&format!("cp-1/{subject}/restart")], true),
                 [Remedy::Settings]
@@ -313,22 +333,23 @@ spec:
 
     #[test]
     fn node_is_not_rebuilt_for_what_may_be_an_effect() {
-        let fails = |nodes| case(Cause::ComponentFails, Confidence::Medium, "kubelet", nodes);
+        let fails = |nodes| case(Cause::ComponentFails, Confidence::Medium, KUBELET, nodes);
         assert_eq!(remedies(&[fails(&["w-1", "w-2"])], RESTARTED, true), [Remedy::Settings]);
-        let blocked = case(Cause::PortBlocked, Confidence::High, "6443", &["cp-1"]);
+        let blocked =
+            case(Cause::PortBlocked, Confidence::High, Target::Named("6443".to_owned()), &["cp-1"]);
         assert_eq!(remedies(&[fails(&["w-1"]), blocked], RESTARTED, true), [Remedy::Settings]);
     }
 
     #[test]
     fn unfinished_change_is_not_continued() {
-        let differs = [case(Cause::SettingsDiffer, Confidence::Medium, "", &["cp-1"])];
+        let differs = [case(Cause::SettingsDiffer, Confidence::Medium, Target::Whole, &["cp-1"])];
         assert_eq!(remedies(&differs, &[], true), [Remedy::Settings]);
         assert_eq!(remedies(&differs, &[], false), []);
     }
 
     #[test]
     fn certificates_are_renewed_during_an_unfinished_change() {
-        let expired = [case(Cause::CertificateExpired, Confidence::High, "", &["cp-1"])];
+        let expired = [case(Cause::CertificateExpired, Confidence::High, Target::Whole, &["cp-1"])];
         assert_eq!(remedies(&expired, &[], true), [Remedy::Settings]);
         assert_eq!(remedies(&expired, &[], false), [Remedy::Renew]);
     }
@@ -336,13 +357,14 @@ spec:
     #[test]
     fn component_restarts_once_its_disk_has_space() {
         let of = |subject| case(Cause::DiskFull, Confidence::Medium, subject, &["cp-1"]);
-        assert!(of("etcd").remedies().eq([Remedy::Restart]));
-        assert_eq!(of("").remedies().next(), None);
+        assert!(of(Target::Component(Component::Etcd)).remedies().eq([Remedy::Restart]));
+        assert_eq!(of(Target::Whole).remedies().next(), None);
     }
 
     #[test]
     fn pod_of_the_system_rebuilds_no_node() {
-        let fails = [case(Cause::CredentialsMissing, Confidence::High, "kube-system/a", &["w-1"])];
+        let pod = Target::Pod("kube-system/a".to_owned());
+        let fails = [case(Cause::CredentialsMissing, Confidence::High, pod, &["w-1"])];
         assert_eq!(remedies(&fails, &[], true), []);
     }
 }

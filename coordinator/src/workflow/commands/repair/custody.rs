@@ -114,9 +114,12 @@ fn give_back(node: &NodeName) -> String {
 
 #[cfg(test)]
 mod tests {
+    use quorate_proto::goal::Component;
+
     use super::*;
     use crate::doctor::Confidence::High;
-    use crate::workflow::repair::choice::tests::case;
+    use crate::doctor::Target;
+    use crate::workflow::repair::choice::tests::{KUBELET, case};
 
     fn cordon(name: &str, drained: bool, handed_over: bool) -> NodeFacts {
         NodeFacts {
@@ -136,22 +139,23 @@ mod tests {
 
     #[test]
     fn node_in_maintenance_is_left_alone() {
-        let lost = [case(Cause::EtcdDataMissing, High, "", &["cp-2", "cp-3"])];
+        let lost = [case(Cause::EtcdDataMissing, High, Target::Whole, &["cp-2", "cp-3"])];
         assert_eq!(free(&[cordon("cp-3", false, true)], &lost), ["cp-2"]);
         assert_eq!(free(&[cordon("cp-3", false, false)], &lost), ["cp-2", "cp-3"]);
     }
 
     #[test]
     fn stopped_service_of_a_cordoned_node_stays_stopped() {
-        let stopped = case(Cause::ServiceStopped, High, "kubelet", &["w-1"]);
-        let cases = [case(Cause::SettingsDiffer, High, "", &["w-1"]), stopped];
+        let stopped = case(Cause::ServiceStopped, High, KUBELET, &["w-1"]);
+        let cases = [case(Cause::SettingsDiffer, High, Target::Whole, &["w-1"]), stopped];
         assert_eq!(free(&[cordon("w-1", false, false)], &cases), [""; 0]);
         assert_eq!(free(&[cordon("w-1", true, false)], &cases), ["w-1"], "quorate has drained it");
     }
 
     #[test]
     fn backend_of_a_cordoned_node_stays_disabled() {
-        let disabled = case(Cause::BackendDisabled, High, "haproxy", &["lb-1"]);
+        let disabled =
+            case(Cause::BackendDisabled, High, Target::Component(Component::Haproxy), &["lb-1"]);
         let cases = [Case { about: "cp-2".to_owned(), ..disabled }];
         assert_eq!(free(&[cordon("cp-2", false, false)], &cases), [""; 0]);
         assert_eq!(free(&[cordon("cp-3", false, false)], &cases), ["lb-1"]);

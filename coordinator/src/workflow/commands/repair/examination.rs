@@ -14,9 +14,10 @@ use super::patience::{LASTS, Patience, SETTLES, booting};
 use super::preview::Preview;
 use super::rejoin::Progress;
 use super::treatment::{Treatment, Verdict, choose};
+use crate::compat::sentences;
 use crate::doctor::prescription::{Prescription, Referral, RepairReport, Trouble};
-use crate::doctor::{Case, Confidence, Report, gather_after, waiting};
-use crate::plan::{Blocked, Observed};
+use crate::doctor::{Case, Confidence, Gathered, Report, Target, gather_after, waiting};
+use crate::plan::Blocked;
 use crate::run::driver::{Survey, now_ms, survey};
 use crate::workflow::baseline::{Baseline, is_upgrading};
 use crate::workflow::{Session, WorkflowError};
@@ -91,7 +92,7 @@ impl Examination {
         let is_upgrading = !baseline.is_applied && is_upgrading(spec, observed);
         let faults = cases.iter().filter(|case| {
             let is_expected = is_upgrading && case.finding.cause == Cause::PlanBlocked;
-            let is_foreign = is_of_others(&case.subject, observed);
+            let is_foreign = is_of_others(&case.target, &gathered);
             let finding = &case.finding.text;
             if is_expected {
                 tracing::debug!(finding, "no remedy: an unfinished upgrade explains it");
@@ -224,12 +225,19 @@ impl Examination {
     }
 }
 
-/// Returns whether a subject is a pod of a Deployment that others have put into kube-system. `doctor`
+/// Returns whether a target is a pod of a Deployment that others have put into kube-system. `doctor`
 /// names it, but it is not quorate's to restart, and decides no run.
-fn is_of_others(subject: &str, observed: &Observed) -> bool {
-    let of_pod = subject.strip_prefix("kube-system/").and_then(|pod| pod.rsplitn(3, '-').nth(2));
-    let mut troubled = observed.all_facts().flat_map(|it| &it.kubernetes.troubled_workloads);
-    of_pod.is_some_and(|name| troubled.any(|it| it.starts_with(&format!("Deployment {name}:"))))
+fn is_of_others(target: &Target, gathered: &Gathered) -> bool {
+    let Target::Pod(pod) = target else { return false };
+    let deployment = pod.strip_prefix("kube-system/").and_then(|name| name.rsplitn(3, '-').nth(2));
+    let Some(deployment) = deployment else { return false };
+    gathered.survey.observed.all_facts().any(|facts| {
+        let evidence = gathered.evidence.get(&facts.node);
+        match evidence.and_then(|evidence| evidence.outcomes.troubled_deployments.as_ref()) {
+            Some(names) => names.iter().any(|name| name == deployment),
+            None => sentences::troubled_deployments(facts).any(|name| name == deployment),
+        }
+    })
 }
 
 /// Returns the part of a case that concerns these nodes.

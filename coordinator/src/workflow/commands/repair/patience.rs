@@ -100,11 +100,12 @@ mod tests {
     use quorate_proto::diagnosis::Remedy;
 
     use super::*;
+    use crate::doctor::Target;
     use crate::workflow::repair::choice::tests::case;
 
     #[tokio::test(start_paused = true)]
     async fn certain_finding_after_a_remedy_has_to_last() {
-        let lossy = case(Cause::PathMtu, Confidence::High, "", &["cp-3"]);
+        let lossy = case(Cause::PathMtu, Confidence::High, Target::Whole, &["cp-3"]);
         let mut patience = Patience::after(&BTreeSet::new());
         assert!(patience.confirms(&lossy));
         patience.begin(&Prescription::of(&lossy, Remedy::Restart, Vec::new()));

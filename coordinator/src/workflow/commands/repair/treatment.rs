@@ -1,5 +1,6 @@
 //! Selects the mildest remedy of a finding that has something to do, by asking the nodes.
 
+use quorate_proto::deviation::Change;
 use quorate_proto::diagnosis::{Cause, Remedy};
 use quorate_proto::{Drift, Finding, NodeName};
 use uuid::Uuid;
@@ -8,8 +9,8 @@ use super::choice::{Choice, Means, Situation, keys};
 use super::curable;
 use super::preview::{Preview, Spared};
 use super::rejoin::Options;
-use crate::doctor::Case;
 use crate::doctor::prescription::Referral;
+use crate::doctor::{Case, Target};
 use crate::plan::{Blocked, Observed, PendingStep, Plan};
 use crate::procedure::{BackUp, Defrag, Procedure, Renewal, RepairWork};
 use crate::run::driver::{Assessment, Survey, assess_as_data};
@@ -124,7 +125,7 @@ async fn try_out(
             let has_restarted = restarts.iter().all(|key| situation.tried.contains(key));
             let mut acting = plan.steps.iter().filter(|pending| acts(pending));
             // It would fail like the restart, and leave the kubelet's files marked as untested.
-            if has_restarted && acting.all(|pending| only_starts(&pending.finding, &case.subject)) {
+            if has_restarted && acting.all(|pending| only_starts(pending, &case.target)) {
                 return Ok(None);
             }
         }
@@ -185,9 +186,13 @@ fn acts(PendingStep { step, finding }: &PendingStep) -> bool {
 }
 
 /// Returns whether all that differs is that a service does not run.
-fn only_starts(finding: &Finding, unit: &str) -> bool {
-    let is_start =
-        |drift: &Drift| drift.what == format!("service {unit}") && drift.wanted == "active";
+fn only_starts(PendingStep { step, finding }: &PendingStep, target: &Target) -> bool {
+    let Target::Component(component) = target else { return false };
+    let is_start = |drift: &Drift| {
+        drift.deviation_in(step.goal.kind()).is_some_and(|deviation| {
+            deviation.service() == Some(component.id()) && deviation.change == Change::Stopped
+        })
+    };
     matches!(finding, Finding::Drifted(drifts) if drifts.iter().all(is_start))
 }
 
