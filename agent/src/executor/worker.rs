@@ -425,7 +425,11 @@ impl Worker {
         let mut failure = None;
         let mut rounds = if goal.is_awaited() { MAX_WAITS } else { 1 };
         let mut due = !finding.is_satisfied() || goal.is_of_one_run();
+        if !due {
+            tracing::debug!("not applying: the goal is satisfied");
+        }
         while due {
+            log_reason(&operation.redactor.finding(finding.without_secrets()));
             let (events, received) = mpsc::unbounded_channel();
             let progress = Progress::hiding(operation.redactor.clone(), events);
             let apply = async {
@@ -542,6 +546,20 @@ fn attachable(latest: Arc<Operation>, order: &OperationRequest) -> Result<Arc<Op
         return Err(Refusal::Invalid(why));
     }
     Ok(latest)
+}
+
+/// Logs why a goal is applied. `Progress` logs each action that its `apply` then decides on.
+fn log_reason(finding: &Finding) {
+    match finding {
+        Finding::Satisfied => tracing::debug!("applying: the goal belongs to one run"),
+        // The values may quote a file.
+        Finding::Drifted(drifts) => drifts.iter().for_each(|drift| {
+            tracing::debug!(what = drift.what, in_use = drift.in_use, "applying: it differs");
+        }),
+        Finding::Unknown { why } | Finding::Refused { why } => {
+            tracing::debug!(why, "applying: the check has found no differences to list");
+        }
+    }
 }
 
 #[cfg(test)]

@@ -43,6 +43,9 @@ impl Progress {
 
     fn send(&self, event: Event) {
         let event = self.lines.lock().unwrap_or_else(PoisonError::into_inner).event(event);
+        if let Event::Activity(Activity { kind, text }) = &event {
+            tracing::debug!(?kind, action = text, "decided");
+        }
         // The receiver is gone when the coordinator is: the operation continues.
         self.events.send(event).ok();
     }
