@@ -9,10 +9,11 @@ use serde_json::json;
 use super::{CliError, ClusterArgs, Exit};
 use crate::doctor::bundle::{self, Entry};
 use crate::doctor::pod_probe::PodProbe;
-use crate::doctor::{Report, gather};
+use crate::doctor::{Diagnosis, gather};
 use crate::run::driver::now_ms;
 use crate::site::replace_private;
 use crate::spec::plural;
+use crate::ui::hints::Hints;
 use crate::ui::{self, doctor_text};
 
 /// Enough for the election of the controllers, and a second attempt at a sandbox.
@@ -62,19 +63,20 @@ impl DoctorArgs {
             probed = probe.lines().join("\n") + "\n\n";
             further.push(("probe".to_owned(), json!(probe)));
         }
-        let report = Report::of(spec, &gathered, now_ms());
-        let (output, text) = (&self.cluster.output, doctor_text::text(&report));
+        let Diagnosis { report, remarks, .. } = Diagnosis::of(spec, &gathered, now_ms());
+        further.push(("young".to_owned(), json!(remarks.young)));
+        let output = &self.cluster.output;
+        let text =
+            |hints: &Hints| probed.clone() + &doctor_text::text_with(&report, &remarks, hints);
         let all = Vec::from_iter(report.findings.iter().map(Diagnose::diagnostic));
         let verdict = report.worst().map(Diagnose::diagnostic);
         let mut value = ui::json::diagnosed(json!(report), verdict.as_ref(), &all, &output.hints);
         if let Some(fields) = value.as_object_mut() {
             fields.extend(further);
         }
-        output
-            .format
-            .print_result(&value, || probed + &doctor_text::text_with(&report, &output.hints));
+        output.format.print_result(&value, || text(&output.hints));
         if let Some(path) = &self.bundle {
-            write(path, &bundle::entries(spec, &gathered, &report, &text))?;
+            write(path, &bundle::entries(spec, &gathered, &report, &text(&Hints::default())))?;
         }
         Ok(if report.is_healthy() { Exit::Success } else { Exit::Failed })
     }

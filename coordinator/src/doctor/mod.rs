@@ -23,8 +23,11 @@ mod survey;
 mod symptom;
 mod symptoms;
 mod target;
+#[cfg(test)]
+mod tests;
 pub(crate) mod verdict;
 pub(crate) mod waiting;
+pub(crate) mod young;
 
 use std::collections::BTreeMap;
 
@@ -41,6 +44,7 @@ pub use survey::{MeasuredPath, Measurements, PathState, Preflight, measure, pref
 pub use symptom::Confidence;
 pub(crate) use target::Target;
 
+use self::young::YoungSymptom;
 use crate::health::{Health, exists, has_cluster};
 use crate::plan::{Observed, Step};
 use crate::run::machine::Survey;
@@ -89,15 +93,31 @@ pub struct Report {
 impl Report {
     /// Diagnoses a cluster. `now_ms` is the time in milliseconds since 1970.
     pub fn of(spec: &ClusterSpec, gathered: &Gathered, now_ms: u64) -> Self {
-        Self::with_cases(spec, gathered, now_ms).0
+        Diagnosis::of(spec, gathered, now_ms).report
     }
 
-    /// Also returns what a repair needs to know of each finding.
-    pub(crate) fn with_cases(
-        spec: &ClusterSpec,
-        gathered: &Gathered,
-        now_ms: u64,
-    ) -> (Self, Vec<Case>) {
+    /// Returns whether all nodes were examined, and have no problem.
+    pub fn is_healthy(&self) -> bool {
+        self.is_complete && self.findings.is_empty()
+    }
+}
+
+/// A report, with all else that the evidence shows.
+pub(crate) struct Diagnosis {
+    pub(crate) report: Report,
+    /// What a repair needs to know of each finding.
+    pub(crate) cases: Vec<Case>,
+    pub(crate) remarks: Remarks,
+}
+
+/// What doctor has seen beside its findings. It changes no exit code.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Remarks {
+    pub(crate) young: Vec<YoungSymptom>,
+}
+
+impl Diagnosis {
+    pub(crate) fn of(spec: &ClusterSpec, gathered: &Gathered, now_ms: u64) -> Self {
         Self::ignoring(None, spec, gathered, now_ms)
     }
 
@@ -107,7 +127,7 @@ impl Report {
         spec: &ClusterSpec,
         gathered: &Gathered,
         now_ms: u64,
-    ) -> (Self, Vec<Case>) {
+    ) -> Self {
         let now_s = i64::try_from(now_ms / 1_000).unwrap_or(i64::MAX);
         let observed = &gathered.survey.observed;
         let health = &Health::of(spec, observed, now_ms);
@@ -123,11 +143,11 @@ impl Report {
             gathered.failed_calls.iter().chain(survey.into_iter().flat_map(|it| &it.failed_calls));
         let skipped = survey.into_iter().flat_map(|it| &it.skipped);
         let clues = |symptom: &_| clues::of(cluster, symptom);
-        let mut symptoms = symptoms::of(cluster);
+        let (mut symptoms, young) = symptoms::of(cluster);
         symptoms.retain(|symptom| Some(symptom.cause) != cause);
         let cases = findings::cases(spec, &symptoms, &clues);
         let cases = verdict::with_remedy_of_etcd(cases, cluster);
-        let report = Self {
+        let report = Report {
             cluster: spec.name.clone(),
             exists: cluster.exists(),
             is_complete: failed.clone().next().is_none() && !cluster.lacks_outcomes(),
@@ -137,12 +157,8 @@ impl Report {
             not_examined: failed.chain(skipped).cloned().chain(missing).collect(),
             survey: survey.cloned(),
         };
-        (report, cases)
-    }
-
-    /// Returns whether all nodes were examined, and have no problem.
-    pub fn is_healthy(&self) -> bool {
-        self.is_complete && self.findings.is_empty()
+        let young = young::unexplained(young, &symptoms, spec);
+        Self { report, cases, remarks: Remarks { young } }
     }
 }
 

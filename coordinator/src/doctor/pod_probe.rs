@@ -140,6 +140,7 @@ impl PodProbe {
                 .cluster
                 .iter_mut()
                 .for_each(|all| all.retain(|found| !is_refuted(found)));
+            evidence.outcomes.young.retain(|young| !is_refuted(&young.malfunction));
         }
         // Without the evidence of a control plane, the diagnosis is incomplete anyway.
         if let Some(evidence) = self.by.as_ref().and_then(|by| gathered.evidence.get_mut(by)) {

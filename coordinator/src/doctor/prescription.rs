@@ -5,6 +5,7 @@ use quorate_proto::diagnosis::{Cause, Remedy};
 use serde::Serialize;
 
 use super::Case;
+use super::young::YoungSymptom;
 
 /// The output of `quorate repair --output json`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
@@ -21,6 +22,8 @@ pub(crate) struct RepairReport {
     /// The problems that need a person.
     pub(crate) manual: Vec<Referral>,
     pub(crate) not_examined: Vec<String>,
+    /// The symptoms that are too young to judge.
+    pub(crate) young: Vec<YoungSymptom>,
     /// The differences between nodes with which nothing fails.
     pub(crate) tolerated: Vec<Trouble>,
     /// The number of problems outside of the scope that do not affect it.

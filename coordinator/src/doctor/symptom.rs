@@ -5,6 +5,7 @@ use quorate_proto::diagnosis::Cause;
 use serde::Serialize;
 
 use super::Target;
+use super::young::Youth;
 use crate::spec::{ClusterSpec, Role};
 
 /// Something that is wrong.
@@ -25,6 +26,8 @@ pub(super) struct Symptom {
     /// Whether it must not hide another fault, such as a pod on which no node depends: that may be
     /// broken for months.
     pub(super) explains_nothing: bool,
+    /// `None` if it is old enough to be a finding.
+    pub(super) youth: Option<Youth>,
 }
 
 /// How certain it is that a symptom is a cause, and not an effect.
@@ -119,6 +122,7 @@ impl Symptom {
             evidence: evidence.into(),
             remedy: None,
             explains_nothing: false,
+            youth: None,
         }
     }
 

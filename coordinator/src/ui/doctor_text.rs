@@ -7,9 +7,11 @@ use quorate_proto::plain;
 
 use super::hints::Hints;
 use super::{first_few, plural};
+use crate::doctor::young::{Onset, YoungSymptom};
 use crate::doctor::{
-    Confidence, Finding, Measurements, PathState, PracticeResult, Report, Verdict,
+    Confidence, Finding, Measurements, PathState, PracticeResult, Remarks, Report, Verdict,
 };
+use crate::elapsed::duration;
 
 /// Most lines of one kind below a finding or a practice. JSON has all.
 const LINES: usize = 4;
@@ -22,11 +24,12 @@ const FINDINGS: usize = 8;
 
 /// Returns the whole report; the last line is its result.
 pub fn text(report: &Report) -> String {
-    text_with(report, &Hints::default())
+    text_with(report, &Remarks::default(), &Hints::default())
 }
 
-pub(crate) fn text_with(report: &Report, hints: &Hints) -> String {
+pub(crate) fn text_with(report: &Report, remarks: &Remarks, hints: &Hints) -> String {
     let mut text = findings_with(&report.findings, hints);
+    text.extend(remarks.young.iter().take(FINDINGS).map(|symptom| young(symptom, hints) + "\n"));
     let open = report.practices.iter().filter(|it| it.verdict == Verdict::NotFollowed);
     // During an outage they would hide its cause.
     if report.findings.iter().all(|finding| finding.severity == Severity::Warning) {
@@ -46,7 +49,10 @@ pub(crate) fn text_with(report: &Report, hints: &Hints) -> String {
         (count > 0).then(|| format!("{count} {words}"))
     });
     let counts = counts.collect::<Vec<_>>().join(", ");
+    let too_young = format!("too early to judge {}", plural(remarks.young.len(), "symptom"));
     let result = match report.findings.len() {
+        0 if !remarks.young.is_empty() && report.is_complete => too_young,
+        0 if !remarks.young.is_empty() => format!("{too_young}, and not all was examined"),
         0 if !report.is_complete => "no problem found, but not all was examined".to_owned(),
         0 if report.exists => "no problem found".to_owned(),
         0 => "no problem found, and no cluster yet: `quorate apply` creates it".to_owned(),
@@ -95,6 +101,26 @@ fn finding(finding: &Finding, hints: &Hints) -> String {
         first_lines("  evidence", evidence, EVIDENCE),
         lines("  explains", explains),
         hints.text(&plain(remedy)),
+    )
+}
+
+/// Returns what was seen of a symptom, since when, and when it can be judged.
+pub(super) fn young(symptom: &YoungSymptom, hints: &Hints) -> String {
+    let YoungSymptom { cause, text, node, evidence, youth } = symptom;
+    let node = node.as_ref().map(|node| format!("{node}: ")).unwrap_or_default();
+    let onset = match youth.since {
+        Onset::Symptom => "it began",
+        Onset::Boot => "the node booted",
+        Onset::ApiServerStart => "the API servers started",
+    };
+    let [age, left] =
+        [youth.age_s, youth.judged_in_s].map(|time_s| duration(time_s.saturating_mul(1_000)));
+    let hint = format!("it may pass by itself: run `quorate doctor` again in {left}");
+    format!(
+        "too early to judge: {node}{} [{cause}]\n  evidence: {}\n  since:    {onset} {age} ago\n  hint:     {}\n",
+        plain(text),
+        cut(evidence),
+        hints.text(&hint),
     )
 }
 

@@ -2,7 +2,7 @@
 
 use quorate_proto::{NodeName, plain};
 
-use super::doctor_text::cut;
+use super::doctor_text::{cut, young};
 use super::hints::Hints;
 use super::{first_few, plural};
 use crate::doctor::prescription::{Difference, Prescription, RepairReport, Replaced, Trouble};
@@ -24,13 +24,18 @@ pub(crate) fn result(report: &RepairReport, hints: &Hints) -> String {
         let counts = counts.iter().filter(|(count, _)| *count > 0);
         let counts = counts.map(|(count, state)| format!("{} {state}", plural(*count, "problem")));
         let counts = Vec::from_iter(counts).join(", ");
-        if counts.is_empty() { "not verified".to_owned() } else { counts }
+        match (counts.is_empty(), report.young.len()) {
+            (true, 0) => "not verified".to_owned(),
+            (true, count) => format!("too early to judge {}", plural(count, "symptom")),
+            (false, _) => counts,
+        }
     };
     let unknown = not_examined.iter().take(4).map(|it| format!("not examined: {}\n", plain(it)));
     let mut text = proposal(report, hints);
     for trouble in &report.tolerated {
         text.extend([heading(trouble), "  left as it is: nothing fails with it\n".to_owned()]);
     }
+    text.extend(report.young.iter().take(4).map(|symptom| young(symptom, hints)));
     text.extend(unknown);
     if report.elsewhere > 0 {
         let problems = plural(report.elsewhere, "problem");

@@ -17,7 +17,7 @@ pub use evidence::{
 };
 pub use folders::RestrictedFolder;
 pub use objects::{Budget, NodeObject, Objects, PodObject, Resources};
-pub use outcomes::{Malfunction, Outcomes, ProbeResult};
+pub use outcomes::{Malfunction, Outcomes, ProbeResult, YoungMalfunction};
 pub use practices::{Practice, Recommendation};
 pub use remedies::{Remedy, Treatment};
 use serde::Serialize;

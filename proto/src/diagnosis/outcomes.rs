@@ -15,6 +15,9 @@ pub struct Outcomes {
     pub machine: Vec<Malfunction>,
     /// Of the whole cluster; `None` if the node has no API server that is ready.
     pub cluster: Option<Vec<Malfunction>>,
+    /// Of the whole cluster, and too recent to count as faults.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub young: Vec<YoungMalfunction>,
     /// Whether the API server has not answered some checks of the cluster.
     pub is_partial: bool,
     /// The rules of iptables that have dropped packets, which is no fault by itself.
@@ -57,6 +60,22 @@ impl Malfunction {
     /// Returns the same about a node.
     pub fn on(self, node: &str) -> Self {
         Self { node: Some(node.to_owned()), ..self }
+    }
+}
+
+/// A malfunction that a healthy cluster also has for a short time.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct YoungMalfunction {
+    pub malfunction: Malfunction,
+    pub age_s: u64,
+    /// The age from which it is a fault.
+    pub fault_from_s: u64,
+}
+
+impl YoungMalfunction {
+    pub fn new(malfunction: Malfunction, age_s: u64, fault_from_s: u64) -> Self {
+        Self { malfunction, age_s, fault_from_s }
     }
 }
 

@@ -21,8 +21,10 @@ pub(super) use self::survey::add_measured;
 use super::Cluster;
 use super::symptom::Symptom;
 
-pub(super) fn of(cluster: Cluster<'_>) -> Vec<Symptom> {
+/// Returns the symptoms that count, and those that are too young for that.
+pub(super) fn of(cluster: Cluster<'_>) -> (Vec<Symptom>, Vec<Symptom>) {
     let mut symptoms = Vec::new();
+    let mut young = Vec::new();
     machines::add(cluster, &mut symptoms);
     network::add(cluster, &mut symptoms);
     if cluster.exists() {
@@ -30,11 +32,12 @@ pub(super) fn of(cluster: Cluster<'_>) -> Vec<Symptom> {
             topic(cluster, &mut symptoms);
         }
         outcomes::add(cluster, &mut symptoms);
+        young.extend(symptoms.extract_if(.., |symptom| symptom.youth.is_some()));
         rotations::add(cluster, &mut symptoms);
     }
     settings::add(cluster, &mut symptoms);
     survey::add(cluster, &mut symptoms);
-    symptoms
+    (symptoms, young)
 }
 
 /// Returns few nodes that explain all of these failed connections from one node to another, each

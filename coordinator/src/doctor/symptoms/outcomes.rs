@@ -1,10 +1,11 @@
 //! Work that the cluster does not do, whether or not a cause is known.
 
-use quorate_proto::diagnosis::{Cause, DnsAnswer, Malfunction, RunState};
+use quorate_proto::diagnosis::{Cause, DnsAnswer, Malfunction, RunState, YoungMalfunction};
 
 use crate::doctor::symptom::Confidence::{High, Low, Medium};
 use crate::doctor::symptom::{Part, Symptom};
-use crate::doctor::{BOOT_MS, Cluster, dns_query};
+use crate::doctor::young::{Onset, Youth};
+use crate::doctor::{Cluster, dns_query};
 use crate::spec::{NodeSpec, Role};
 
 /// Messages about sandboxes, each with the work of a person.
@@ -43,17 +44,28 @@ pub(super) fn add(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
     all.sort_by_key(|malfunction| identity(malfunction));
     all.dedup_by_key(|malfunction| identity(malfunction));
     found.extend(all.into_iter().filter_map(|malfunction| of_cluster(cluster, malfunction)));
+    let young = cluster.examined().flat_map(|(_, evidence)| &evidence.outcomes.young);
+    found.extend(young.filter_map(|young| of_young(cluster, young)));
+}
+
+fn of_young(cluster: Cluster<'_>, young: &YoungMalfunction) -> Option<Symptom> {
+    let symptom = of_cluster(cluster, &young.malfunction)?;
+    // A boot may need longer than the symptom itself.
+    let after_start_s = symptom.youth.map_or(0, |youth| youth.judged_in_s);
+    let judged_in_s = young.fault_from_s.saturating_sub(young.age_s).max(after_start_s);
+    let youth = Youth { since: Onset::Symptom, age_s: young.age_s, judged_in_s };
+    Some(Symptom { youth: Some(youth), ..symptom })
 }
 
 fn identity(malfunction: &Malfunction) -> (&str, &str, Option<&str>) {
     (&malfunction.cause, &malfunction.subject, malfunction.node.as_deref())
 }
 
-fn is_booting(cluster: Cluster<'_>, node: &NodeSpec) -> bool {
-    cluster
-        .observed
-        .facts(&node.name)
-        .is_some_and(|facts| (1..BOOT_MS).contains(&facts.machine.up_ms))
+/// Returns the youth of the symptoms of a node that has just booted.
+fn booting(cluster: Cluster<'_>, node: &NodeSpec) -> Option<Youth> {
+    let up_ms = cluster.observed.facts(&node.name)?.machine.up_ms;
+    // The oldest agents report no uptime.
+    Youth::after(Onset::Boot, up_ms).filter(|_| up_ms > 0)
 }
 
 fn startup_taints(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
@@ -63,9 +75,12 @@ fn startup_taints(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
             continue;
         };
         let node = cluster.spec.nodes.iter().find(|node| node.name.as_str() == object.name);
-        if let Some(node) = node.filter(|node| !is_booting(cluster, node)) {
+        if let Some(node) = node {
             let symptom = Symptom::new(Cause::StartupTaintLeft, Part::Addons, High, "it is Ready");
-            found.push(Symptom { explains_nothing: true, ..symptom }.about(key).on(&node.name));
+            let youth = booting(cluster, node);
+            found.push(
+                Symptom { explains_nothing: true, youth, ..symptom }.about(key).on(&node.name),
+            );
         }
     }
 }
@@ -124,9 +139,7 @@ fn of_machines(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
                 Some(cause @ Cause::ServiceRouteMissing) if lacks_services => {
                     (cause, Part::Dns, High)
                 }
-                Some(cause @ Cause::PodResolverDown)
-                    if at_service == Some(&DnsAnswer::Always) && !is_booting(cluster, node) =>
-                {
+                Some(cause @ Cause::PodResolverDown) if at_service == Some(&DnsAnswer::Always) => {
                     (cause, Part::Dns, Low)
                 }
                 Some(cause @ Cause::IdentityIncomplete) => (cause, Part::Agent, High),
@@ -134,8 +147,10 @@ fn of_machines(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
                 _ => continue,
             };
             let symptom = Symptom::new(cause, part, confidence, message).about(subject);
-            found
-                .push(Symptom { explains_nothing: part == Part::Addons, ..symptom }.on(&node.name));
+            let youth = booting(cluster, node).filter(|_| cause == Cause::PodResolverDown);
+            found.push(
+                Symptom { explains_nothing: part == Part::Addons, youth, ..symptom }.on(&node.name),
+            );
         }
     }
 }
@@ -148,11 +163,14 @@ fn of_cluster(cluster: Cluster<'_>, malfunction: &Malfunction) -> Option<Symptom
         explains_nothing: true,
         ..Symptom::new(cause, part, confidence, message).about(subject)
     };
-    if [Cause::ControllerIdle, Cause::ControllerStalled].contains(&cause) {
-        let mut uptimes =
+    if cause == Cause::ControllerStalled {
+        return Some(symptom(Part::Controllers, Low));
+    }
+    if cause == Cause::ControllerIdle {
+        let uptimes =
             cluster.reachable().filter_map(|(_, facts)| facts.kubernetes.api_server_up_ms);
-        let is_certain = cause == Cause::ControllerStalled || uptimes.any(|up_ms| up_ms >= BOOT_MS);
-        return is_certain.then(|| symptom(Part::Controllers, Low));
+        let youth = Youth::after(Onset::ApiServerStart, uptimes.max()?);
+        return Some(Symptom { youth, ..symptom(Part::Controllers, Low) });
     }
     if [Cause::SystemPodsRejected, Cause::QuotaExceeded, Cause::DnsNotSelected].contains(&cause) {
         // Neither a restart nor more replicas help while no pod is admitted or selected.
@@ -167,11 +185,12 @@ fn of_cluster(cluster: Cluster<'_>, malfunction: &Malfunction) -> Option<Symptom
         return Some(symptom(Part::Dns, Low).on(&node.name));
     }
     // A probe has had its own time.
-    let is_booting = cause != Cause::ProbeNotStarted && is_booting(cluster, node);
+    let youth = booting(cluster, node).filter(|_| cause != Cause::ProbeNotStarted);
     let is_ready =
         cluster.object(node.name.as_str()).is_none_or(|object| object.not_ready.is_none());
     let confidence = if cause == Cause::LogsUnavailable { Low } else { Medium };
-    (is_ready && !is_booting).then(|| by_message(symptom(Part::Node, confidence)).on(&node.name))
+    is_ready
+        .then(|| by_message(Symptom { youth, ..symptom(Part::Node, confidence) }).on(&node.name))
 }
 
 /// Gives a failed sandbox the cause or the hint that its message shows.

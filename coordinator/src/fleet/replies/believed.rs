@@ -150,6 +150,7 @@ impl Reply for Evidence {
     fn believed(self, standing: Standing) -> Self {
         let mut outcomes = self.outcomes;
         outcomes.cluster = standing.of_cluster(outcomes.cluster);
+        outcomes.young = standing.of_cluster(outcomes.young);
         outcomes.troubled_deployments = standing.of_cluster(outcomes.troubled_deployments);
         Self {
             outcomes,

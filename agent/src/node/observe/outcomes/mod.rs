@@ -13,12 +13,14 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
-use k8s_openapi::api::coordination::v1::Lease;
+use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use k8s_openapi::kube_aggregator::pkg::apis::apiregistration::v1::APIService;
 use kube::ResourceExt as _;
 use kube::api::ListParams;
 use quorate_proto::Sha256;
-use quorate_proto::diagnosis::{Cause, DnsProbes, Malfunction, Outcomes, Readiness};
+use quorate_proto::diagnosis::{
+    Cause, DnsProbes, Malfunction, Outcomes, Readiness, YoungMalfunction,
+};
 
 use super::evidence::or_note;
 use super::servers::{Servers, behind_endpoint, readiness};
@@ -34,7 +36,8 @@ const ALL: Duration = Duration::from_millis(7_500);
 /// With a slower /readyz, a late admission does not show that a webhook hangs.
 const PROMPT: Duration = Duration::from_secs(1);
 /// A leader renews its Lease every 2 s, and loses it after 15 s.
-const LEADERLESS_S: i64 = 90;
+const LEADERLESS_S: u64 = 90;
+const LEASE_S: i32 = 15;
 
 /// Returns the readiness of the node's API server, and the work that the node and its cluster fail to
 /// do. `missing` receives what could not be examined.
@@ -91,6 +94,7 @@ async fn of_cluster(
 ) -> Outcomes {
     let now_s = host.clock_s().await;
     let deadline = ALL.saturating_sub(latency);
+    let (mut young_leases, mut young_pods) = (Vec::new(), Vec::new());
     let checks = [
         (
             "the admission of a pod",
@@ -98,8 +102,16 @@ async fn of_cluster(
             admission::dead_webhooks(host, latency > PROMPT).boxed(),
         ),
         ("the list of APIServices", Awaits::Api, discovery(host).boxed()),
-        ("the Leases of the controllers", Awaits::Api, leaders(host, now_s).boxed()),
-        ("the list of pending pods", Awaits::Api, sandboxes::failing(host, now_s).boxed()),
+        (
+            "the Leases of the controllers",
+            Awaits::Api,
+            old_ones(leaders(host, now_s), &mut young_leases).boxed(),
+        ),
+        (
+            "the list of pending pods",
+            Awaits::Api,
+            old_ones(sandboxes::failing(host, now_s), &mut young_pods).boxed(),
+        ),
         ("the list of system workloads", Awaits::Api, workloads::rejected(host).boxed()),
         ("the list of namespaces", Awaits::Api, admission::stuck_namespaces(host).boxed()),
         ("the Service kube-dns", Awaits::Api, resolver::unselected(host).boxed()),
@@ -131,7 +143,18 @@ async fn of_cluster(
         found.extend(or_note(result, missing));
     }
     outcomes.cluster = Some(found);
+    outcomes.young = [young_leases, young_pods].concat();
     outcomes
+}
+
+/// Returns the malfunctions of a check that have lasted long enough. `young` receives the others.
+async fn old_ones(
+    check: impl Future<Output = Result<Vec<YoungMalfunction>>>,
+    young: &mut Vec<YoungMalfunction>,
+) -> Result<Vec<Malfunction>> {
+    let mut all = check.await?;
+    young.extend(all.extract_if(.., |found| found.age_s < found.fault_from_s));
+    Ok(all.into_iter().map(|found| found.malfunction).collect())
 }
 
 /// The servers that can delay a check.
@@ -171,7 +194,7 @@ async fn discovery(host: &dyn Host) -> Result<Vec<Malfunction>> {
     list(all(host).await?, ListParams::default(), unavailable).await
 }
 
-async fn leaders(host: &dyn Host, now_s: i64) -> Result<Vec<Malfunction>> {
+async fn leaders(host: &dyn Host, now_s: i64) -> Result<Vec<YoungMalfunction>> {
     let (leases, mut found) = (namespaced::<Lease>(host, SYSTEM).await?, Vec::new());
     for name in ["kube-controller-manager", "kube-scheduler"] {
         // The Lease of an earlier election stays.
@@ -182,13 +205,38 @@ async fn leaders(host: &dyn Host, now_s: i64) -> Result<Vec<Malfunction>> {
         {
             continue;
         }
-        let renewed = leases.get_opt(name).await?.and_then(|lease| lease.spec?.renew_time);
-        if let Some(age_s) =
-            renewed.map(|time| now_s - time.0.as_second()).filter(|age_s| *age_s > LEADERLESS_S)
-        {
-            let message = format!("the Lease {SYSTEM}/{name} was last renewed {age_s} s ago");
-            found.push(Malfunction::new(Cause::ControllerIdle, name, message));
-        }
+        let lease = leases.get_opt(name).await?.and_then(|lease| lease.spec);
+        found.extend(lease.and_then(|lease| leaderless(name, &lease, now_s)));
     }
     Ok(found)
+}
+
+/// Reports a Lease whose renewal is overdue. A leader gives up after two thirds of its duration.
+fn leaderless(name: &str, lease: &LeaseSpec, now_s: i64) -> Option<YoungMalfunction> {
+    let age_s = u64::try_from(now_s - lease.renew_time.as_ref()?.0.as_second()).ok()?;
+    // A leader that resigns shortens its Lease to one second.
+    let duration_s = lease.lease_duration_seconds.unwrap_or(LEASE_S).max(LEASE_S).unsigned_abs();
+    let overdue_s = u64::from(duration_s) * 2 / 3;
+    let message = format!("the Lease {SYSTEM}/{name} was last renewed {age_s} s ago");
+    let idle = Malfunction::new(Cause::ControllerIdle, name, message);
+    (age_s > overdue_s.min(LEADERLESS_S)).then(|| YoungMalfunction::new(idle, age_s, LEADERLESS_S))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn overdue_lease_is_young_before_it_is_a_fault() {
+        let lease = json!({"renewTime": "1970-01-01T00:00:00.000000Z", "leaseDurationSeconds": 15});
+        let lease: LeaseSpec = serde_json::from_value(lease).unwrap();
+        for (now_s, expected) in [(-5, (0, 0)), (4, (0, 0)), (20, (1, 0)), (100, (0, 1))] {
+            let found = Vec::from_iter(leaderless("kube-scheduler", &lease, now_s));
+            let mut young = Vec::new();
+            let old = old_ones(std::future::ready(Ok(found)), &mut young).await.unwrap();
+            assert_eq!((young.len(), old.len()), expected, "{now_s}");
+        }
+    }
 }

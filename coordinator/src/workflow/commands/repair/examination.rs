@@ -10,13 +10,14 @@ use quorate_proto::goal::Vacated;
 use super::RepairRequest;
 use super::choice::{Choice, Means, Situation, keys};
 use super::custody::{self, Custody};
-use super::patience::{LASTS, Patience, SETTLES, booting};
+use super::patience::{self, LASTS, Patience, SETTLES, booting};
 use super::preview::Preview;
 use super::rejoin::Progress;
 use super::treatment::{Treatment, Verdict, choose};
 use crate::compat::sentences;
 use crate::doctor::prescription::{Prescription, Referral, RepairReport, Trouble};
-use crate::doctor::{Case, Confidence, Gathered, Report, Target, gather_after, waiting};
+use crate::doctor::young::YoungSymptom;
+use crate::doctor::{Case, Confidence, Diagnosis, Gathered, Target, gather_after, waiting};
 use crate::plan::Blocked;
 use crate::run::driver::{Survey, now_ms, survey};
 use crate::workflow::baseline::{Baseline, is_upgrading};
@@ -48,7 +49,8 @@ impl Examination {
         let Session { fleet, loaded, .. } = &baseline.session;
         let spec = &loaded.spec;
         let gathered = Box::pin(gather_after(survey(fleet, spec, None).await, fleet, spec)).await;
-        let (diagnosis, cases) = Report::with_cases(spec, &gathered, now_ms());
+        let Diagnosis { report: diagnosis, cases, remarks } =
+            Diagnosis::of(spec, &gathered, now_ms());
         let observed = &gathered.survey.observed;
         if !diagnosis.exists && observed.unreachable().next().is_none() {
             return Err(Blocked::NoCluster.into());
@@ -111,8 +113,31 @@ impl Examination {
                 Box::pin(this.consider(case, request, &situation, baseline, patience)).await;
             is_open |= concerns && !case.finding.cause.is_of_others();
         }
+        is_open |= this.await_young(remarks.young, &custody, waited);
         this.report.verified = diagnosis.is_complete && !is_open && this.next.is_none();
         Ok(this)
+    }
+
+    /// Reports the young symptoms of the selected nodes. Returns whether one of them is awaited.
+    fn await_young(
+        &mut self,
+        mut young: Vec<YoungSymptom>,
+        custody: &Custody,
+        waited: Duration,
+    ) -> bool {
+        let scope = &self.report.scope;
+        let is_selected =
+            |node: &NodeName| (scope.is_empty() || scope.contains(node)) && !custody.holds(node);
+        young.retain(|symptom| symptom.node.as_ref().is_none_or(is_selected));
+        let awaited =
+            patience::awaited(&young, waited).map(|YoungSymptom { node, text, .. }| {
+                let node = node.as_ref().map(|node| format!("{node}: ")).unwrap_or_default();
+                format!("{node}{text}, which is too young to judge")
+            });
+        self.report.young = young;
+        let is_awaited = awaited.is_some();
+        self.awaited = self.awaited.take().or(awaited);
+        is_awaited
     }
 
     /// Decides what becomes of a finding. Returns whether it is a problem of the selected nodes.

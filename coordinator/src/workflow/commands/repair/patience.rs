@@ -8,6 +8,7 @@ use quorate_proto::diagnosis::Cause;
 use tokio::time::Instant;
 
 use crate::doctor::prescription::Prescription;
+use crate::doctor::young::YoungSymptom;
 use crate::doctor::{BOOT_MS, Case, Confidence};
 use crate::plan::{Observed, runs_control_plane};
 
@@ -78,6 +79,12 @@ impl Patience {
     }
 }
 
+/// Returns a symptom to wait for, until it has gone or is a finding. Each is old enough within
+/// `LASTS`, so those that are left then are new ones, which must not keep a repair waiting.
+pub(super) fn awaited(young: &[YoungSymptom], waited: Duration) -> Option<&YoungSymptom> {
+    young.iter().find(|symptom| waited < LASTS && !symptom.cause.is_of_others())
+}
+
 /// Returns a node that has just booted, if a finding may only say that its components are starting.
 pub(super) fn booting<'a>(case: &Case, observed: &'a Observed) -> Option<&'a NodeName> {
     let finding = &case.finding;
@@ -101,7 +108,20 @@ mod tests {
 
     use super::*;
     use crate::doctor::Target;
+    use crate::doctor::young::{Onset, Youth};
     use crate::workflow::repair::choice::tests::case;
+
+    #[test]
+    fn young_symptom_is_awaited_for_a_limited_time() {
+        let youth = Youth { since: Onset::Symptom, age_s: 5, judged_in_s: 40 };
+        let is_awaited = |cause, waited| {
+            let (text, evidence) = Default::default();
+            awaited(&[YoungSymptom { cause, text, node: None, evidence, youth }], waited).is_some()
+        };
+        assert!(is_awaited(Cause::PodsDoNotStart, Duration::from_millis(BOOT_MS)));
+        assert!(!is_awaited(Cause::PodsDoNotStart, LASTS));
+        assert!(!is_awaited(Cause::StartupTaintLeft, Duration::ZERO));
+    }
 
     #[tokio::test(start_paused = true)]
     async fn certain_finding_after_a_remedy_has_to_last() {
