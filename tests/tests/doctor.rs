@@ -87,7 +87,7 @@ pub(crate) fn objects_of(spec: &ClusterSpec) -> Objects {
         ..PodObject::default()
     };
     let (nodes, pods) = (spec.kubernetes_nodes().map(node).collect(), DNS.map(pod).into());
-    Objects { nodes, pods, budgets: Vec::new(), is_complete: true }
+    Objects { nodes, pods, budgets: Vec::new(), is_complete: true, stuck: Some(Vec::new()) }
 }
 
 #[test]

@@ -24,7 +24,7 @@ const PROBE_S: u16 = 30;
 /// It reads the logs and state of all nodes, and has them probe each other. Without --probe it changes nothing. It
 /// also works while the API or nodes are down. On machines that have not joined yet it measures the
 /// ports that the cluster will need, the path MTU, and etcd's disk. The exit code is 1 if it finds
-/// a problem; best practices do not count.
+/// a problem; best practices and notices about workloads do not count.
 #[derive(Debug, clap::Args)]
 pub(super) struct DoctorArgs {
     #[command(flatten)]
@@ -65,6 +65,7 @@ impl DoctorArgs {
         }
         let Diagnosis { report, remarks, .. } = Diagnosis::of(spec, &gathered, now_ms());
         further.push(("young".to_owned(), json!(remarks.young)));
+        further.push(("notices".to_owned(), json!(remarks.notices)));
         let output = &self.cluster.output;
         let text =
             |hints: &Hints| probed.clone() + &doctor_text::text_with(&report, &remarks, hints);

@@ -41,6 +41,11 @@ pub(super) fn homeless<'a>(
     workers.into_iter().take(TRIED).filter_map(without).collect()
 }
 
+/// Returns whether a node could take a pod if it had no other pods.
+pub(super) fn fits_an_empty_node(objects: &Objects, pod: &PodObject) -> bool {
+    place(pod, &mut Vec::from_iter(objects.nodes.iter().map(|node| (node, node.allocatable))))
+}
+
 /// Orders by one number. A core counts as 4 GiB, the ratio of usual machines.
 fn size(resources: Resources) -> u64 {
     resources.millicores.saturating_mul(4).saturating_add(resources.memory_bytes >> 20)

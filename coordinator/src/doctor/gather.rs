@@ -68,7 +68,8 @@ async fn examine(
     failed: &mut Vec<String>,
 ) -> (Option<Objects>, BTreeMap<NodeName, Evidence>) {
     let mut objects = None;
-    if let Some(facts) = observed.all_facts().find(|facts| facts.nodes.is_some()) {
+    let reader = observed.all_facts().find(|facts| facts.nodes.is_some());
+    if let Some(facts) = reader {
         match fleet.objects(&facts.node).await {
             Ok(found) => objects = Some(found),
             Err(error) => failed.push(format!("{}: nodes and pods: {}", facts.node, error.why())),
@@ -76,7 +77,7 @@ async fn examine(
     }
     let all = probes::of(spec, observed, objects.as_ref());
     let calls = all.iter().map(async |(node, probes)| (*node, fleet.examine(node, probes).await));
-    let mut evidence = BTreeMap::new();
+    let mut evidence = BTreeMap::<NodeName, Evidence>::new();
     for (node, answer) in join_all(calls).await {
         match answer {
             Ok(mut found) => {
@@ -90,6 +91,12 @@ async fn examine(
             }
             Err(error) => failed.push(format!("{node}: logs and probes: {}", error.why())),
         }
+    }
+    if objects.as_ref().is_some_and(|objects| objects.stuck.is_none())
+        && let Some(evidence) = reader.and_then(|facts| evidence.get_mut(&facts.node))
+    {
+        let why = "whether workloads are stuck: run `quorate agent upgrade`";
+        evidence.missing.push(why.to_owned());
     }
     let is_ready = |it: &Evidence| it.api_server.as_ref().is_some_and(|it| it.problem.is_none());
     if observed.all_facts().all(|facts| facts.nodes.is_none())

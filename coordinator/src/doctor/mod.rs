@@ -13,6 +13,7 @@ mod fake;
 mod findings;
 mod gather;
 mod log_line;
+pub(crate) mod notices;
 mod package_keys;
 pub(crate) mod pod_probe;
 mod practices;
@@ -44,6 +45,7 @@ pub use survey::{MeasuredPath, Measurements, PathState, Preflight, measure, pref
 pub use symptom::Confidence;
 pub(crate) use target::Target;
 
+use self::notices::TenantNotice;
 use self::young::YoungSymptom;
 use crate::health::{Health, exists, has_cluster};
 use crate::plan::{Observed, Step};
@@ -114,6 +116,7 @@ pub(crate) struct Diagnosis {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Remarks {
     pub(crate) young: Vec<YoungSymptom>,
+    pub(crate) notices: Vec<TenantNotice>,
 }
 
 impl Diagnosis {
@@ -158,7 +161,8 @@ impl Diagnosis {
             survey: survey.cloned(),
         };
         let young = young::unexplained(young, &symptoms, spec);
-        Self { report, cases, remarks: Remarks { young } }
+        let notices = notices::of(cluster, &cases, &young);
+        Self { report, cases, remarks: Remarks { young, notices } }
     }
 }
 

@@ -24,6 +24,8 @@ pub(crate) struct RepairReport {
     pub(crate) not_examined: Vec<String>,
     /// The symptoms that are too young to judge.
     pub(crate) young: Vec<YoungSymptom>,
+    /// The number of doctor's notices about workloads, for which there is no remedy.
+    pub(crate) notices: usize,
     /// The differences between nodes with which nothing fails.
     pub(crate) tolerated: Vec<Trouble>,
     /// The number of problems outside of the scope that do not affect it.

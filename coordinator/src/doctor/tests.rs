@@ -1,7 +1,9 @@
 //! Diagnoses whose results the public report does not have.
 
 use insta::assert_snapshot;
-use quorate_proto::diagnosis::{Malfunction, PodObject, Resources, YoungMalfunction};
+use quorate_proto::diagnosis::{
+    Malfunction, Obstacle, PodObject, Resources, Stuck, YoungMalfunction,
+};
 
 use super::*;
 use crate::status::tests::{NOW, Site};
@@ -55,6 +57,29 @@ impl Examined {
         self.gathered.objects.as_mut().unwrap()
     }
 
+    /// Adds stuck pods on these nodes or, for an example without a slash, a stuck namespace.
+    fn stick(&mut self, example: &str, obstacle: Obstacle, nodes: &[&str], millicores: u64) {
+        let mut stuck = Stuck::default();
+        stuck.obstacle = obstacle;
+        stuck.namespace = example.split('/').next().unwrap().to_owned();
+        stuck.pods = if example.contains('/') { 2 } else { 0 };
+        stuck.nodes = nodes.iter().map(|&node| node.to_owned()).collect();
+        stuck.example = example.to_owned();
+        stuck.message = "the message of Kubernetes".to_owned();
+        stuck.age_s = 300;
+        let requests = Resources { millicores, ..Resources::default() };
+        self.objects().pods.push(PodObject {
+            name: example.to_owned(),
+            requests,
+            ..PodObject::default()
+        });
+        self.objects().stuck.get_or_insert_default().push(stuck);
+    }
+
+    fn notices(&self) -> Vec<&'static str> {
+        self.diagnosis().remarks.notices.iter().map(|notice| notice.cause).collect()
+    }
+
     fn diagnosis(&self) -> Diagnosis {
         let gathered = Gathered { survey: self.site.survey.clone(), ..self.gathered.clone() };
         Diagnosis::of(&self.site.spec, &gathered, NOW)
@@ -106,4 +131,47 @@ fn symptom_of_a_booting_node_is_young() {
     let youth = young::Youth { since: young::Onset::Boot, age_s: 50, judged_in_s: 70 };
     assert_eq!(Vec::from_iter(remarks.young.iter().map(|symptom| symptom.youth)), [youth]);
     assert_eq!(report.findings, []);
+}
+
+fn lack_of_cpu() -> Obstacle {
+    Obstacle::Capacity { resources: ["cpu".to_owned()].into() }
+}
+
+fn registry(is_in_use: bool) -> Obstacle {
+    Obstacle::Registry { host: "images.example".to_owned(), is_in_use }
+}
+
+#[test]
+fn notices_are_counted_and_fail_nothing() {
+    let mut cluster = Examined::healthy();
+    cluster.stick("shop/web-1", lack_of_cpu(), &[], 100);
+    cluster.stick("blog/web-1", lack_of_cpu(), &[], 100);
+    cluster.stick("shop/db-0", registry(true), &["worker-1", "worker-2"], 0);
+    cluster.stick("old", Obstacle::Finalizer { name: "example.org/cleanup".to_owned() }, &[], 0);
+    cluster.stick("blog/typo-1", Obstacle::Image, &["worker-1"], 0);
+    cluster.stick("shop/typo-1", Obstacle::Image, &["worker-1"], 0);
+    assert!(cluster.diagnosis().report.is_healthy());
+    assert_snapshot!(cluster.text());
+}
+
+#[test]
+fn typo_of_one_tenant_is_no_shared_cause() {
+    let mut cluster = Examined::healthy();
+    let healthy = cluster.text().lines().count();
+    cluster.stick("shop/web-1", lack_of_cpu(), &[], 100_000);
+    cluster.stick("shop/db-0", registry(false), &["worker-1", "worker-2"], 0);
+    assert_eq!(cluster.notices(), ["image-not-pulled", "requests-too-large"]);
+    assert_eq!(cluster.text().lines().count(), healthy + 3, "two lines, and an empty one");
+    cluster.stick("blog/db-0", registry(false), &["worker-1"], 0);
+    assert_eq!(cluster.notices(), ["registry-unusable", "requests-too-large"]);
+}
+
+#[test]
+fn effect_of_a_finding_is_no_notice() {
+    let mut cluster = Examined::healthy();
+    cluster.stick("shop/web-1", Obstacle::Start, &["worker-1"], 0);
+    cluster.stick("shop/typo-1", Obstacle::Image, &["worker-1"], 0);
+    assert_eq!(cluster.notices(), ["image-not-pulled", "not-started"]);
+    cluster.node("cp-1").outcomes.cluster = Some(vec![without_sandbox()]);
+    assert_eq!(cluster.notices(), ["image-not-pulled"]);
 }

@@ -7,6 +7,7 @@ use quorate_proto::plain;
 
 use super::hints::Hints;
 use super::{first_few, plural};
+use crate::doctor::notices::TenantNotice;
 use crate::doctor::young::{Onset, YoungSymptom};
 use crate::doctor::{
     Confidence, Finding, Measurements, PathState, PracticeResult, Remarks, Report, Verdict,
@@ -30,6 +31,7 @@ pub fn text(report: &Report) -> String {
 pub(crate) fn text_with(report: &Report, remarks: &Remarks, hints: &Hints) -> String {
     let mut text = findings_with(&report.findings, hints);
     text.extend(remarks.young.iter().take(FINDINGS).map(|symptom| young(symptom, hints) + "\n"));
+    text += &notices(&remarks.notices, hints);
     let open = report.practices.iter().filter(|it| it.verdict == Verdict::NotFollowed);
     // During an outage they would hide its cause.
     if report.findings.iter().all(|finding| finding.severity == Severity::Warning) {
@@ -57,6 +59,10 @@ pub(crate) fn text_with(report: &Report, remarks: &Remarks, hints: &Hints) -> St
         0 if report.exists => "no problem found".to_owned(),
         0 => "no problem found, and no cluster yet: `quorate apply` creates it".to_owned(),
         count => format!("{} found", plural(count, "problem")),
+    };
+    let result = match remarks.notices.len() {
+        0 => result,
+        count => format!("{result}; {} about workloads", plural(count, "notice")),
     };
     let result = hints.text(&result);
     format!("{text}best practices: {counts}\ncluster {}: {result}\n", report.cluster)
@@ -122,6 +128,31 @@ pub(super) fn young(symptom: &YoungSymptom, hints: &Hints) -> String {
         cut(evidence),
         hints.text(&hint),
     )
+}
+
+/// Returns a paragraph for each shared cause, and one line for each other one.
+fn notices(notices: &[TenantNotice], hints: &Hints) -> String {
+    let (mut paragraphs, mut single) = (Vec::new(), String::new());
+    for TenantNotice { cause, text, evidence, remedy, .. } in notices {
+        let heading = format!("notice: {} [{cause}]", plain(text));
+        match remedy {
+            Some(remedy) => paragraphs.push(format!(
+                "{heading}\n{}  hint:     {}\n\n",
+                lines("  evidence", evidence),
+                hints.text(remedy)
+            )),
+            None => {
+                single.extend(evidence.first().map(|first| format!("{heading}: {}\n", cut(first))));
+            }
+        }
+    }
+    let more = paragraphs.len().saturating_sub(FINDINGS);
+    paragraphs.truncate(FINDINGS);
+    paragraphs.extend(
+        (more > 0).then(|| format!("and {more} more notices: `--output json` lists all\n\n")),
+    );
+    paragraphs.extend((!single.is_empty()).then(|| single + "\n"));
+    paragraphs.concat()
 }
 
 /// Returns a line for each port, for the MTU, and for each disk.

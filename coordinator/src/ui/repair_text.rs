@@ -42,6 +42,10 @@ pub(crate) fn result(report: &RepairReport, hints: &Hints) -> String {
         let line = format!("the rest of the cluster has {problems}: run `quorate repair`\n");
         text += &hints.text(&line);
     }
+    if report.notices > 0 {
+        let notices = plural(report.notices, "notice");
+        text += &hints.text(&format!("workloads are stuck: `quorate doctor` prints {notices}\n"));
+    }
     text.extend(report.replaced.iter().map(|file| replaced(file) + "\n"));
     let scope = if report.scope.is_empty() { String::new() } else { names(&report.scope) + " of " };
     text + &format!("{scope}cluster {cluster}: {result}\n")

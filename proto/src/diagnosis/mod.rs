@@ -8,6 +8,7 @@ mod objects;
 mod outcomes;
 mod practices;
 mod remedies;
+mod stuck;
 mod survey;
 
 pub use causes::{Cause, Signature};
@@ -21,6 +22,7 @@ pub use outcomes::{Malfunction, Outcomes, ProbeResult, YoungMalfunction};
 pub use practices::{Practice, Recommendation};
 pub use remedies::{Remedy, Treatment};
 use serde::Serialize;
+pub use stuck::{Obstacle, Stuck};
 pub use survey::{Connection, Fsync, PathMtu, Port, Protocol, SurveyReply, SurveyStep};
 
 /// How much a cause harms a cluster.

@@ -14,6 +14,7 @@ mod package_keys;
 mod packets;
 mod runtime;
 mod servers;
+mod stuck;
 #[cfg(test)]
 mod tests;
 mod updaters;

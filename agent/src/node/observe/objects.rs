@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
-use k8s_openapi::api::core::v1::{Container, Node, Pod};
+use k8s_openapi::api::core::v1::{Container, Namespace, Node, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::ResourceExt as _;
@@ -13,9 +13,10 @@ use quorate_proto::wire::MESSAGE_BYTES;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::stuck::Census;
 use crate::host::{Host, Result};
 use crate::kubernetes::events::line;
-use crate::kubernetes::{Pages, SYSTEM, all, budgets, full_name, namespaced, nodes, pods};
+use crate::kubernetes::{Pages, SYSTEM, all, budgets, full_name, list, namespaced, nodes, pods};
 
 /// No further page is requested after this time.
 const READING_MS: u64 = 24_000;
@@ -46,14 +47,24 @@ pub(crate) async fn objects(host: &dyn Host) -> Result<Objects> {
             _ => budgets.push(budget),
         }
     }
+    let mut census = Census::at(host.clock_s().await);
+    let terminating = ListParams::default().fields("status.phase=Terminating");
+    let namespaces = list(all(host).await?, terminating, Some::<Namespace>).await?;
+    namespaces.iter().for_each(|namespace| census.add_namespace(namespace));
     let others = Pages::of(all(host).await?, ListParams::default());
-    let (others, has_pods) = reader.read(others, |one| pod(one).filter(|it| !it.is_dns)).await?;
+    let keep = |one: &Pod| {
+        let object = pod(one);
+        census.add_pod(one, object.as_ref().map(|object| object.requests).unwrap_or_default());
+        object.filter(|object| !object.is_dns)
+    };
+    let (others, has_pods) = reader.read(others, keep).await?;
     pods.extend(others);
     Ok(Objects {
         nodes,
         pods,
         budgets,
         is_complete: has_dns && has_nodes && has_budgets && has_pods,
+        stuck: Some(census.finish(host).await),
     })
 }
 
@@ -68,11 +79,11 @@ impl Reader<'_> {
     async fn read<K: Clone + Debug + DeserializeOwned, T: Serialize>(
         &mut self,
         mut pages: Pages<K>,
-        keep: impl Fn(&K) -> Option<T>,
+        mut keep: impl FnMut(&K) -> Option<T>,
     ) -> Result<(Vec<T>, bool)> {
         let mut kept = Vec::new();
         while let Some(page) = pages.next().await? {
-            let page: Vec<T> = page.iter().filter_map(&keep).collect();
+            let page: Vec<T> = page.iter().filter_map(&mut keep).collect();
             self.bytes += serde_json::to_vec(&page).map_or(0, |text| text.len());
             kept.extend(page);
             if self.host.uptime_ms() > self.until_ms || self.bytes > REPLY_BYTES {

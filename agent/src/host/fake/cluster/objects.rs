@@ -135,6 +135,7 @@ pub(in crate::host::fake) fn merge(object: &mut Value, patch: &Value) {
 fn is_list(path: &str) -> bool {
     let lists = [
         "certificatesigningrequests",
+        "namespaces",
         "nodes",
         "pods",
         "volumeattachments",

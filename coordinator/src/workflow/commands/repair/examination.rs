@@ -59,6 +59,7 @@ impl Examination {
             cluster: spec.name.clone(),
             scope: request.nodes.iter().cloned().collect(),
             not_examined: diagnosis.not_examined,
+            notices: remarks.notices.len(),
             ..RepairReport::default()
         };
         let texts = cases.iter().map(|case| case.finding.text.clone()).collect();
