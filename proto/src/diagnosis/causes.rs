@@ -751,4 +751,10 @@ table! {
             "run `quorate {}`")
             .severity(Warning)
             .manual("a person may have paused it, to give others the new keys");
+    HostNameChanged "host-name-changed"
+        => row("the host name has changed, so the kubelet no longer reports as this node",
+            "run `hostnamectl set-hostname NODE && systemctl restart kubelet` on the node, and keep \
+             DHCP or cloud-init from changing it; or run `quorate apply`, which gives the kubelet its \
+             name by --hostname-override")
+            .repaired(&[Settings]);
 }

@@ -150,3 +150,12 @@ fn lost_authority_is_named() {
     facts_mut(&mut examined.gathered.survey.observed, "worker-1").kubernetes.ca = None;
     assert_eq!(examined.findings(), ["foreign-authority worker-1"]);
 }
+
+#[test]
+fn changed_host_name_explains_a_node_that_is_not_ready() {
+    let mut examined = Examined::healthy();
+    examined.node("worker-1").outcomes.machine = reported(Cause::HostNameChanged, "");
+    assert_eq!(examined.findings(), [""; 0], "its kubelet has not restarted yet");
+    examined.set_not_ready("worker-1");
+    assert_eq!(examined.findings(), ["host-name-changed worker-1"]);
+}

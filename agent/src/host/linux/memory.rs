@@ -2,6 +2,7 @@
 //! again and again, and kubeadm starts slowly.
 
 use std::collections::HashMap;
+use std::ffi::OsString;
 use std::fs::Metadata;
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt as _;
@@ -39,6 +40,8 @@ pub(super) struct Stamp {
     database: Vec<Option<FileVersion>>,
     /// Only a digest, because the input may be secret.
     stdin: Option<Sha256>,
+    /// kubeadm gives the kubelet `--hostname-override` only if this differs from the node's name.
+    host_name: Option<OsString>,
 }
 
 /// The latest outputs by environment and command line.
@@ -93,5 +96,10 @@ pub(super) fn stamp(command: &Command, path: &str, database: &[PathBuf]) -> Opti
         return None;
     }
     let stdin = command.stdin.as_ref().map(|text| Sha256::of(text.expose().as_bytes()));
-    Some(Stamp { program: FileVersion::of(&meta), database, stdin })
+    Some(Stamp {
+        program: FileVersion::of(&meta),
+        database,
+        stdin,
+        host_name: nix::unistd::gethostname().ok(),
+    })
 }

@@ -2,6 +2,7 @@
 
 mod etcd;
 mod evidence;
+mod host_name;
 mod host_ports;
 mod identity;
 mod logs;

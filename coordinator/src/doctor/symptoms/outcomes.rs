@@ -133,6 +133,10 @@ fn of_machines(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
                 Some(cause @ (Cause::CheckpointDamaged | Cause::PinningDamaged)) => {
                     (cause, Part::Kubelet, High)
                 }
+                // Until its next start, a kubelet keeps the previous name.
+                Some(cause @ Cause::HostNameChanged) if is_not_ready || ends_kubelet => {
+                    (cause, Part::Kubelet, High)
+                }
                 // The only node of a cluster needs none.
                 Some(cause @ Cause::RoutesMissing) if is_blocked => (cause, Part::PodNetwork, High),
                 // With eBPF or IPVS, Services work without a route.

@@ -24,7 +24,7 @@ use quorate_proto::diagnosis::{
 
 use super::evidence::or_note;
 use super::servers::{Servers, behind_endpoint, readiness};
-use super::{host_ports, identity, packets, runtime};
+use super::{host_name, host_ports, identity, packets, runtime};
 use crate::host::{Host, HostError, Result, within};
 use crate::kubeadm::{PKI, manifest, pki};
 use crate::kubernetes::events::quoted;
@@ -76,6 +76,7 @@ pub(super) async fn of(
     outcomes.machine = or_note(of_runtime, missing);
     outcomes.machine.extend(or_note(of_ports, missing));
     outcomes.machine.extend(or_note(identity::lost(host).await, missing));
+    outcomes.machine.extend(or_note(host_name::changed(host).await, missing));
     outcomes.machine.extend(or_note(of_resolver, missing));
     outcomes.machine.extend(routes.into_iter().chain(to_services));
     outcomes.shared_keys = or_note(shared_keys(host).await, missing);
