@@ -12,6 +12,7 @@ mod clues;
 mod fake;
 mod findings;
 mod gather;
+mod held_pods;
 mod log_line;
 pub(crate) mod notices;
 mod package_keys;
@@ -149,7 +150,10 @@ impl Diagnosis {
         let (mut symptoms, young) = symptoms::of(cluster);
         symptoms.retain(|symptom| Some(symptom.cause) != cause);
         let cases = findings::cases(spec, &symptoms, &clues);
-        let cases = verdict::with_remedy_of_etcd(cases, cluster);
+        let mut cases = verdict::with_remedy_of_etcd(cases, cluster);
+        if let Some(objects) = &gathered.objects {
+            held_pods::add_to(&mut cases, objects);
+        }
         let report = Report {
             cluster: spec.name.clone(),
             exists: cluster.exists(),

@@ -175,3 +175,21 @@ fn effect_of_a_finding_is_no_notice() {
     cluster.node("cp-1").outcomes.cluster = Some(vec![without_sandbox()]);
     assert_eq!(cluster.notices(), ["image-not-pulled"]);
 }
+
+#[test]
+fn lost_machine_with_a_stateful_pod_gets_its_release() {
+    let mut cluster = Examined::healthy();
+    cluster.site.set_unreachable("worker-2");
+    let advises = |cluster: &Examined| {
+        let case = cluster.diagnosis().cases.remove(0);
+        [case.finding.remedy, case.by_hand]
+            .map(|hint| hint.contains("repair --powered-off worker-2"))
+    };
+    let [name, node, owner] = ["shop/db-0", "worker-2", "ReplicaSet"].map(str::to_owned);
+    cluster.objects().pods.insert(0, PodObject { name, node, owner, ..PodObject::default() });
+    assert_eq!(advises(&cluster), [false; 2]);
+    cluster.objects().pods[0].owner = "StatefulSet".to_owned();
+    assert_eq!(advises(&cluster), [true; 2]);
+    cluster.objects().nodes[4].taints.push(symptoms::OUT_OF_SERVICE.to_owned());
+    assert_eq!(advises(&cluster), [false; 2], "it is released already");
+}

@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 use quorate_proto::NodeName;
 
 pub(super) use self::components::services;
+pub(super) use self::pods::OUT_OF_SERVICE;
 pub(super) use self::survey::add_measured;
 use super::Cluster;
 use super::symptom::Symptom;

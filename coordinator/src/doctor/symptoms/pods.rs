@@ -12,7 +12,7 @@ use crate::doctor::symptom::{Part, Symptom};
 use crate::doctor::{Cluster, Target, dns_query, majority};
 use crate::spec::first_few;
 
-const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
+pub(in crate::doctor) const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
 pub(super) fn add(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
     network_plugin(cluster, found);
