@@ -80,6 +80,13 @@ pub enum Command {
     ///
     /// quorate-fence.service runs it, from before keepalived starts.
     Fence,
+    /// Listen or connect in the network of a probe's pod
+    ///
+    /// `quorate doctor --probe` runs it, with the pod's resolv.conf on standard input.
+    Probe {
+        /// What to do, as JSON
+        task: String,
+    },
     /// Check the settings and print them
     CheckConfig,
 }

@@ -19,7 +19,7 @@ use quorate_agent::frontend::serve::{self, ServeError};
 use quorate_agent::host::linux::user::{self, UserError};
 use quorate_agent::host::linux::{self, LinuxHost};
 use quorate_agent::host::{Host, HostError};
-use quorate_agent::node::fence;
+use quorate_agent::node::{fence, pod_network};
 use quorate_agent::settings::{LogLevel, Settings, SettingsError};
 use quorate_agent::socket::{self, OverSocket};
 use quorate_proto::log::{self, LevelFilter};
@@ -132,7 +132,12 @@ fn run(cli: &Cli) -> Result<(), CommandError> {
 
 async fn command(cli: &Cli) -> Result<(), CommandError> {
     let host: Arc<dyn Host> = Arc::new(LinuxHost::new());
-    let settings = Settings::load(&*host, &cli.settings).await?;
+    // A probe runs as a user that may be unable to read the file.
+    let settings = if matches!(cli.command, Command::Probe { .. }) {
+        Settings::default()
+    } else {
+        Settings::load(&*host, &cli.settings).await?
+    };
     match &cli.command {
         Command::Serve => {
             log(settings.log_level);
@@ -195,6 +200,12 @@ async fn command(cli: &Cli) -> Result<(), CommandError> {
             log(settings.log_level);
             let node = trusted::node(&*host, &settings.state_folder).await?;
             Ok(fence::run(&*host, &node).await?)
+        }
+        Command::Probe { task } => {
+            let resolver =
+                std::io::read_to_string(std::io::stdin()).map_err(CommandError::Stdin)?;
+            say(&pod_network::run(&*host, task, &resolver).await?);
+            Ok(())
         }
         Command::CheckConfig => {
             monitor::tls(&*host, &settings.metrics).await?;

@@ -116,8 +116,11 @@ impl Capability {
     /// Its probe has a PriorityClass that forbids preemption.
     pub const HARMLESS_PROBE: Self =
         Self::new("harmless-probe", "0.5.0", "a probe that preempts no pod");
+    /// Holds the pods of a probe, and enters their networks.
+    pub const POD_PATHS: Self = Self::new("pod-paths", "0.5.0", "the paths of a probe's pods");
 
     const ALL: &[Self] = &[
+        Self::POD_PATHS,
         Self::HARMLESS_PROBE,
         Self::KEY_ROTATION,
         Self::METRICS_ADDRESS,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::diagnosis::ProbeResult;
+use crate::diagnosis::{PathReport, PathTests, PodPath, ProbePod, ProbeResult};
 use crate::facts::NodeFacts;
 use crate::goal::{Gate, Goal, NodeFile, Vacating};
 use crate::id::NodeName;
@@ -44,6 +44,16 @@ pub enum Inquiry {
     AppliedFiles,
     /// Whether a pod of this image starts on each of these nodes in time. The pods are deleted again.
     Probe { nodes: Vec<NodeName>, image: String, timeout_s: u16 },
+    /// The same with two pods on each node, which stay until `EndProbe` or for half a minute.
+    StartProbe { id: String, nodes: Vec<NodeName>, image: String, timeout_s: u16 },
+    /// Has a process listen in the network of a pod on this node, until that pod is deleted.
+    ListenInPod(ProbePod),
+    /// What a process in the network of a pod on this node reaches.
+    TestFromPod(Box<PathTests>),
+    /// The network policies that can forbid a path of the probe with this ID.
+    ProbePolicies(String),
+    /// Deletes the pods of the probe with this ID.
+    EndProbe(String),
     /// What depends on the service account key, and does not follow its rotation by itself.
     TokenUsers,
 }
@@ -58,6 +68,8 @@ impl Inquiry {
                 | Self::Replaced(_)
                 | Self::Obstacles(_)
                 | Self::AppliedFiles
+                | Self::ListenInPod(_)
+                | Self::TestFromPod(_)
         )
     }
 }
@@ -108,6 +120,10 @@ pub enum Item {
     /// One item, unless the node has no complete `quorate apply` on record.
     AppliedFiles(Vec<NodeFile>),
     Probed(NodeName, ProbeResult),
+    ProbePod(NodeName, ProbePod),
+    Paths(PathReport),
+    /// A policy as `KIND NAME`, with the paths that it can forbid.
+    Policy(String, Vec<PodPath>),
     /// A Secret with a service account token that never expires, as `NAMESPACE/NAME`.
     LegacyToken(String),
     /// A sign that a system outside the API servers verifies tokens.

@@ -3,6 +3,7 @@
 
 mod cri;
 mod dns;
+pub(crate) mod echo;
 mod etcd;
 mod etcd_snapshot;
 mod kube;

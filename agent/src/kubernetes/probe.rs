@@ -12,7 +12,7 @@ use k8s_openapi::api::scheduling::v1::PriorityClass;
 use kube::ResourceExt as _;
 use kube::api::{DeleteParams, ListParams, PostParams};
 use quorate_proto::NodeName;
-use quorate_proto::diagnosis::{Cause, Malfunction, ProbeResult};
+use quorate_proto::diagnosis::{Cause, Malfunction, ProbePod, ProbeResult};
 use serde_json::{Value, json};
 
 use super::events::{self, line, quoted};
@@ -28,6 +28,18 @@ const NEVER: &str = "Never";
 const PAUSE: Duration = Duration::from_millis(200);
 /// How long a Job outlives its probe, and how long the end of the pods is awaited.
 const MARGIN_S: u64 = 10;
+/// How long the Jobs stay for the tests of their networks.
+const HELD_S: u64 = 25;
+
+/// The Jobs of one probe.
+struct Order<'a> {
+    id: &'a str,
+    nodes: &'a [NodeName],
+    image: &'a str,
+    timeout_s: u64,
+    /// Whether each has two pods, whose networks are tested.
+    is_held: bool,
+}
 
 /// The result of a pod, or what the timeout would make of it.
 enum Progress {
@@ -41,16 +53,74 @@ pub(crate) async fn run(
     image: &str,
     timeout_s: u64,
 ) -> Result<BTreeMap<NodeName, ProbeResult>> {
+    let id = &format!("{:x}", host.clock_ms().await);
+    let results = start(host, &Order { id, nodes, image, timeout_s, is_held: false }).await;
+    if let Err(error) = remove(host, id).await {
+        tracing::warn!(error = %redacted(&error), "the Jobs of a probe stay until their deadline");
+    }
+    results
+}
+
+/// Starts two pods on each node, and also returns those that run. They stay until [`remove`].
+pub(crate) async fn hold(
+    host: &dyn Host,
+    id: &str,
+    nodes: &[NodeName],
+    image: &str,
+    timeout_s: u64,
+) -> Result<(BTreeMap<NodeName, ProbeResult>, Vec<(NodeName, ProbePod)>)> {
+    let results = start(host, &Order { id, nodes, image, timeout_s, is_held: true }).await?;
+    let started = results.iter().filter(|(_, result)| **result == ProbeResult::Started);
+    let started = Vec::from_iter(started.map(|(node, _)| node.clone()));
+    let end_ms = host.uptime_ms() + MARGIN_S * 1_000;
+    loop {
+        let found = list(namespaced::<Pod>(host, SYSTEM).await?, own(id), Some).await?;
+        let mut held = Vec::new();
+        for node in &started {
+            let of_node = found.iter().filter(|pod| pods::node(pod) == Some(node.as_str()));
+            held.extend(of_node.filter_map(running).map(|pod| (node.clone(), pod)));
+        }
+        // The second pod of a node follows within a moment, unless it has no room.
+        let is_starting = |pod: &Pod| {
+            let is_wanted =
+                pods::node(pod).is_none_or(|name| started.iter().any(|node| node.as_str() == name));
+            is_wanted
+                && running(pod).is_none()
+                && pods::unmet(pod, "PodScheduled").is_none()
+                && !pods::has_ended(pod)
+        };
+        if started.is_empty() || !found.iter().any(is_starting) || host.uptime_ms() >= end_ms {
+            return Ok((results, held));
+        }
+        host.pause(PAUSE).await;
+    }
+}
+
+fn running(pod: &Pod) -> Option<ProbePod> {
+    let own = pods::containers(pod).find(|container| container.name == CONTAINER)?;
+    own.state.as_ref()?.running.as_ref()?;
+    let container = own.container_id.as_deref()?.strip_prefix("containerd://")?;
+    Some(ProbePod::new(container.to_owned(), *pods::own_addresses(pod).first()?))
+}
+
+/// Returns the labels that quorate gives to the pods of a probe.
+pub(crate) fn labels(id: &str) -> BTreeMap<String, String> {
+    BTreeMap::from([(LABEL.to_owned(), id.to_owned())])
+}
+
+fn own(id: &str) -> ListParams {
+    ListParams::default().labels(&format!("{LABEL}={id}"))
+}
+
+async fn start(host: &dyn Host, order: &Order<'_>) -> Result<BTreeMap<NodeName, ProbeResult>> {
     let api = namespaced::<Job>(host, SYSTEM).await?;
-    let id = format!("{:x}", host.clock_ms().await);
-    let own = ListParams::default().labels(&format!("{LABEL}={id}"));
     let mut results = BTreeMap::new();
     let mut jobs = Vec::new();
     let mut rejection = create_class(host).await.err().map(|error| redacted(&error));
-    for (number, node) in nodes.iter().take(ProbeResult::MOST).enumerate() {
+    for (number, node) in order.nodes.iter().take(ProbeResult::MOST).enumerate() {
         // A webhook that hangs would cost its timeout for each node.
         if rejection.is_none() {
-            let job = job(&id, number, node, image, timeout_s);
+            let job = job(order, number, node);
             match api.create(&PostParams::default(), &job).await {
                 Ok(job) => jobs.push((node, job)),
                 Err(kube::Error::Api(status)) => rejection = Some(quoted(&status.message)),
@@ -59,11 +129,7 @@ pub(crate) async fn run(
         }
         results.extend(rejection.clone().map(|why| (node.clone(), ProbeResult::Skipped { why })));
     }
-    let followed = follow(host, &jobs, &own, timeout_s).await;
-    if let Err(error) = remove(host, &jobs, &own).await {
-        tracing::warn!(error = %redacted(&error), "the Jobs of a probe stay until their deadline");
-    }
-    results.extend(followed?);
+    results.extend(follow(host, &jobs, &own(order.id), order.timeout_s).await?);
     Ok(results)
 }
 
@@ -103,7 +169,9 @@ fn container(image: &str) -> Value {
     json!({"name": CONTAINER, "image": image, "imagePullPolicy": "IfNotPresent", "securityContext": security})
 }
 
-fn job(id: &str, number: usize, node: &NodeName, image: &str, timeout_s: u64) -> Job {
+fn job(order: &Order<'_>, number: usize, node: &NodeName) -> Job {
+    let Order { id, image, timeout_s, is_held, .. } = *order;
+    let (pods, held_s) = if is_held { (2, HELD_S) } else { (1, 0) };
     let term =
         json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": [node]}]});
     let pod = json!({
@@ -121,7 +189,8 @@ fn job(id: &str, number: usize, node: &NodeName, image: &str, timeout_s: u64) ->
         "spec": {
             "template": {"metadata": {"labels": {LABEL: id}}, "spec": pod},
             "backoffLimit": 0,
-            "activeDeadlineSeconds": timeout_s + MARGIN_S,
+            "parallelism": pods,
+            "activeDeadlineSeconds": timeout_s + MARGIN_S + held_s,
             "ttlSecondsAfterFinished": MARGIN_S,
         },
     });
@@ -163,7 +232,11 @@ async fn decide(
         }
         let is_own =
             |pod: &&Pod| pod.owner_references().iter().any(|owner| owner.name == job.name_any());
-        let progress = match found.iter().find(is_own) {
+        // A node with room for one pod starts one of two.
+        let furthest = found.iter().filter(is_own).max_by_key(|pod| {
+            (pods::phase(pod) == Some("Running"), pods::unmet(pod, "PodScheduled").is_none())
+        });
+        let progress = match furthest {
             Some(pod) if is_last => of_pod(pod, &events::about(host, pod).await?),
             Some(pod) => of_pod(pod, &[]),
             None => without_pod(&events::about(host, job).await?, is_last),
@@ -268,9 +341,10 @@ fn last_warning(events: &[Event]) -> Option<String> {
 }
 
 /// Deletes the Jobs, and waits until the garbage collector has deleted their pods.
-async fn remove(host: &dyn Host, jobs: &[(&NodeName, Job)], own: &ListParams) -> Result<()> {
+pub(crate) async fn remove(host: &dyn Host, id: &str) -> Result<()> {
     let api = namespaced::<Job>(host, SYSTEM).await?;
-    for (_, job) in jobs {
+    let own = &own(id);
+    for job in list(api.clone(), own.clone(), Some).await? {
         unless_gone(api.delete(&job.name_any(), &DeleteParams::background()).await)?;
     }
     let pods = namespaced::<Pod>(host, SYSTEM).await?;
@@ -293,6 +367,22 @@ mod tests {
         let result = json!(result);
         let word = result["cause"].as_str().or_else(|| result["result"].as_str()).unwrap();
         (matches!(progress, Progress::Decided(_)), word.to_owned())
+    }
+
+    #[test]
+    fn only_a_running_pod_with_its_own_address_is_entered() {
+        let entered = |host_network: bool, state: Value| {
+            let container =
+                json!({"name": CONTAINER, "containerID": "containerd://c1", "state": state});
+            let status =
+                json!({"podIPs": [{"ip": "10.244.1.2"}], "containerStatuses": [container]});
+            let pod = json!({"spec": {"hostNetwork": host_network}, "status": status});
+            running(&serde_json::from_value(pod).unwrap())
+        };
+        let expected = ProbePod::new("c1".to_owned(), [10, 244, 1, 2].into());
+        assert_eq!(entered(false, json!({"running": {}})), Some(expected));
+        assert_eq!(entered(true, json!({"running": {}})), None);
+        assert_eq!(entered(false, json!({"waiting": {}})), None);
     }
 
     #[test]

@@ -14,6 +14,7 @@ pub mod keepalived;
 pub(crate) mod layout;
 pub(crate) mod logs;
 pub(crate) mod observe;
+pub mod pod_network;
 pub(crate) mod settings;
 pub(crate) mod updates;
 

@@ -16,9 +16,6 @@ use crate::spec::plural;
 use crate::ui::hints::Hints;
 use crate::ui::{self, doctor_text};
 
-/// Enough for the election of the controllers, and a second attempt at a sandbox.
-const PROBE_S: u16 = 30;
-
 /// Find the causes of failures, and check best practices
 ///
 /// It reads the logs and state of all nodes, and has them probe each other. Without --probe it changes nothing. It
@@ -32,7 +29,7 @@ pub(super) struct DoctorArgs {
     /// Also write the report, the logs and all other evidence to this .tar.gz file, without secrets
     #[arg(long, value_name = "FILE")]
     bundle: Option<PathBuf>,
-    /// Also start a short-lived pod on each node, or on a sample of 20, and delete it again
+    /// Also start short-lived pods on each node, or on a sample of 20, and test their network and DNS
     #[arg(long)]
     probe: bool,
 }
@@ -52,18 +49,20 @@ impl DoctorArgs {
         }
         let mut further = vec![("behind_endpoint".to_owned(), json!(behind_endpoint))];
         let mut probed = String::new();
-        if self.probe {
+        let Diagnosis { report, remarks, .. } = if self.probe {
             if !self.cluster.output.is_structured() {
-                ui::print_error(&format!("starting pods, for up to {PROBE_S} s\n"));
+                ui::print_error(&format!("starting pods, for up to {} s\n", PodProbe::DIAGNOSIS_S));
             }
             let nodes = spec.kubernetes_nodes().map(|node| node.name.clone()).collect();
             let observed = &gathered.survey.observed;
-            let probe = PodProbe::of(&*session.fleet, observed, spec, &nodes, PROBE_S).await;
-            probe.add_to(&mut gathered);
+            let probe =
+                Box::pin(PodProbe::with_paths(&*session.fleet, observed, spec, &nodes)).await;
             probed = probe.lines().join("\n") + "\n\n";
             further.push(("probe".to_owned(), json!(probe)));
-        }
-        let Diagnosis { report, remarks, .. } = Diagnosis::of(spec, &gathered, now_ms());
+            Diagnosis::with_probe(spec, &mut gathered, &probe, now_ms())
+        } else {
+            Diagnosis::of(spec, &gathered, now_ms())
+        };
         further.push(("young".to_owned(), json!(remarks.young)));
         further.push(("notices".to_owned(), json!(remarks.notices)));
         let output = &self.cluster.output;

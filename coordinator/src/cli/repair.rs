@@ -29,7 +29,8 @@ use crate::workflow::{Problem, Session};
 /// diagnoses again. If a remedy has not helped, it offers the next one. It shows what it replaces,
 /// keeps a copy, and leaves nodes in maintenance alone. It restores the last applied specification,
 /// and ignores pending edits of cluster.yaml. It never restores a backup or chooses between two
-/// histories of etcd: it prints the command for that. The exit code is 1 if a problem remains.
+/// histories of etcd: it prints the command for that. Before it reports a healthy cluster, it
+/// probes like `quorate doctor --probe`, except in a dry run. The exit code is 1 if a problem remains.
 #[derive(Debug, clap::Args)]
 pub(super) struct RepairArgs {
     /// Repair only the problems of these nodes [default: all, and those of the cluster]

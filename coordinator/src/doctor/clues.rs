@@ -39,15 +39,22 @@ const PROGRAMS: [(&[&str], &[Cause]); 7] = [
     (&["etcd"], &[Cause::MemberUnhealthy]),
     (&["kube-apiserver"], &[Cause::ApiServerNotReady]),
     (&["coredns"], &[Cause::DnsDown, Cause::NamesUnresolved, Cause::OutsideNamesUnresolved]),
-    (&["kube-proxy"], &[Cause::ServicesUnreachable]),
+    (&["kube-proxy"], &[Cause::ServicesUnreachable, Cause::PodPathBlocked]),
     (
         &["kube-flannel", "calico-node", "cilium-agent"],
-        &[Cause::PodNetworkBlocked, Cause::CniMissing, Cause::CniNotInitialised],
+        &[
+            Cause::PodNetworkBlocked,
+            Cause::PodPathBlocked,
+            Cause::CniMissing,
+            Cause::CniNotInitialised,
+        ],
     ),
     (&["containerd"], &[Cause::CniNotInitialised, Cause::CriDisabled]),
 ];
 
-const OF_LOST_PACKETS: [Cause; 7] = [
+const OF_LOST_PACKETS: [Cause; 9] = [
+    Cause::PodPathBlocked,
+    Cause::PodNamesUnresolved,
     Cause::PortBlocked,
     Cause::PodNetworkBlocked,
     Cause::ServicesUnreachable,

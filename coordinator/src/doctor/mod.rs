@@ -16,6 +16,7 @@ mod held_pods;
 mod log_line;
 pub(crate) mod notices;
 mod package_keys;
+mod pod_paths;
 pub(crate) mod pod_probe;
 mod practices;
 pub(crate) mod prescription;
@@ -47,6 +48,8 @@ pub use symptom::Confidence;
 pub(crate) use target::Target;
 
 use self::notices::TenantNotice;
+use self::pod_paths::PodPaths;
+use self::pod_probe::PodProbe;
 use self::young::YoungSymptom;
 use crate::health::{Health, exists, has_cluster};
 use crate::plan::{Observed, Step};
@@ -122,7 +125,18 @@ pub(crate) struct Remarks {
 
 impl Diagnosis {
     pub(crate) fn of(spec: &ClusterSpec, gathered: &Gathered, now_ms: u64) -> Self {
-        Self::ignoring(None, spec, gathered, now_ms)
+        Self::ignoring(None, spec, gathered, None, now_ms)
+    }
+
+    /// Diagnoses a cluster with the results of a probe, which become a part of its evidence.
+    pub(crate) fn with_probe(
+        spec: &ClusterSpec,
+        gathered: &mut Gathered,
+        probe: &PodProbe,
+        now_ms: u64,
+    ) -> Self {
+        probe.add_to(gathered);
+        Self::ignoring(None, spec, gathered, probe.paths(), now_ms)
     }
 
     /// Leaves out the symptoms of a cause, so that they explain no others.
@@ -130,12 +144,13 @@ impl Diagnosis {
         cause: Option<Cause>,
         spec: &ClusterSpec,
         gathered: &Gathered,
+        paths: Option<&PodPaths>,
         now_ms: u64,
     ) -> Self {
         let now_s = i64::try_from(now_ms / 1_000).unwrap_or(i64::MAX);
         let observed = &gathered.survey.observed;
         let health = &Health::of(spec, observed, now_ms);
-        let cluster = Cluster { spec, gathered, observed, health, now_s };
+        let cluster = Cluster { spec, gathered, observed, health, paths, now_s };
         let operations = cluster.observed.all_facts().filter_map(|facts| {
             Some(format!("{}: {}", facts.node, facts.under_way.as_ref()?.goal.doing()))
         });
@@ -177,6 +192,8 @@ struct Cluster<'a> {
     gathered: &'a Gathered,
     observed: &'a Observed,
     health: &'a Health,
+    /// `None` without a probe.
+    paths: Option<&'a PodPaths>,
     /// Seconds since 1970.
     now_s: i64,
 }

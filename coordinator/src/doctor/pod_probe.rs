@@ -3,12 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_proto::diagnosis::{Cause, Malfunction, ProbeResult};
+use quorate_proto::diagnosis::{Cause, Malfunction, ProbePod, ProbeResult};
 use quorate_proto::inquiry::{Inquiry, Item};
 use quorate_proto::{Capability, NodeName};
 use serde::Serialize;
+use uuid::Uuid;
 
 use super::Gathered;
+use super::pod_paths::{Held, PodPaths};
 use crate::fleet::Fleet;
 use crate::plan::Observed;
 use crate::spec::{ClusterSpec, first_few, plural};
@@ -19,13 +21,19 @@ pub(crate) struct PodProbe {
     nodes: BTreeMap<NodeName, ProbeResult>,
     /// The number of further nodes, which the sample has left out.
     not_sampled: usize,
+    /// `None` if only the start of the pods was asked for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    paths: Option<PodPaths>,
     /// The control plane that has started the pods.
     #[serde(skip)]
     by: Option<NodeName>,
 }
 
 impl PodProbe {
-    /// Probes these nodes, or a sample of many.
+    /// Enough for the election of the controllers, and a second attempt at a sandbox.
+    pub(crate) const DIAGNOSIS_S: u16 = 30;
+
+    /// Starts a pod on these nodes, or on a sample of many.
     pub(crate) async fn of(
         fleet: &dyn Fleet,
         observed: &Observed,
@@ -35,29 +43,88 @@ impl PodProbe {
     ) -> Self {
         let mut probe = Self::default();
         let nodes = probe.select(wanted, observed);
-        let mut planes = observed.all_facts().filter(|facts| facts.nodes.is_some());
-        let plane = planes.find(|facts| facts.supports(Capability::HARMLESS_PROBE));
-        let Some(plane) = plane.filter(|_| !nodes.is_empty()) else {
-            probe.skip(&nodes, "the control planes need `quorate agent upgrade`");
+        let Some(by) = &probe.starter(observed, Capability::HARMLESS_PROBE, &nodes) else {
             return probe;
         };
-        probe.by = Some(plane.node.clone());
         let image = spec.containerd.sandbox_image.clone();
-        match fleet
-            .inquire(&plane.node, Inquiry::Probe { nodes: nodes.clone(), image, timeout_s })
-            .await
-        {
+        let inquiry = Inquiry::Probe { nodes: nodes.clone(), image, timeout_s };
+        probe.start(fleet, by, inquiry, &nodes).await;
+        probe
+    }
+
+    /// Does the same, and tests the paths that a pod needs.
+    pub(crate) async fn with_paths(
+        fleet: &dyn Fleet,
+        observed: &Observed,
+        spec: &ClusterSpec,
+        wanted: &BTreeSet<NodeName>,
+    ) -> Self {
+        let mut probe = Self::default();
+        let nodes = probe.select(wanted, observed);
+        let Some(by) = &probe.starter(observed, Capability::POD_PATHS, &nodes) else {
+            return probe;
+        };
+        let timeout_s = Self::DIAGNOSIS_S;
+        let id = format!("{:.12}", Uuid::new_v4().simple().to_string());
+        let image = spec.containerd.sandbox_image.clone();
+        let inquiry =
+            Inquiry::StartProbe { id: id.clone(), nodes: nodes.clone(), image, timeout_s };
+        let pods = probe.start(fleet, by, inquiry, &nodes).await;
+        let mut paths = Held { fleet, spec, observed, id: &id, by, pods }.test().await;
+        if let Err(error) = fleet.inquire(by, Inquiry::EndProbe(id)).await {
+            tracing::warn!(
+                "the pods of the probe stay until their deadline: {by}: {}",
+                error.why()
+            );
+        }
+        let started = probe.nodes.keys().filter(|node| probe.has_started(node));
+        paths.add_untested(started, "its pod has no address of its own");
+        Self { paths: Some(paths), ..probe }
+    }
+
+    /// Selects the control plane that starts the pods. Without one, the nodes are skipped.
+    fn starter(
+        &mut self,
+        observed: &Observed,
+        needed: Capability,
+        nodes: &[NodeName],
+    ) -> Option<NodeName> {
+        let mut planes = observed.all_facts().filter(|facts| facts.nodes.is_some());
+        let plane = planes.find(|facts| facts.supports(needed)).filter(|_| !nodes.is_empty());
+        if plane.is_none() {
+            self.skip(nodes, "the control planes need `quorate agent upgrade`");
+        }
+        self.by = plane.map(|facts| facts.node.clone());
+        self.by.clone()
+    }
+
+    /// Takes the results of the pods' start, and returns those pods that keep running.
+    async fn start(
+        &mut self,
+        fleet: &dyn Fleet,
+        plane: &NodeName,
+        inquiry: Inquiry,
+        nodes: &[NodeName],
+    ) -> BTreeMap<NodeName, Vec<ProbePod>> {
+        let mut pods = BTreeMap::<NodeName, Vec<ProbePod>>::new();
+        self.skip(nodes, "it has no result");
+        match fleet.inquire(plane, inquiry).await {
             Ok(items) => {
-                probe.skip(&nodes, "it has no result");
                 for item in items {
                     if let Item::Probed(node, result) = item {
-                        probe.nodes.insert(node, result);
+                        self.nodes.insert(node, result);
+                    } else if let Item::ProbePod(node, pod) = item {
+                        pods.entry(node).or_default().push(pod);
                     }
                 }
             }
-            Err(error) => probe.skip(&nodes, &format!("{}: {}", plane.node, error.why())),
+            Err(error) => self.skip(nodes, &format!("{plane}: {}", error.why())),
         }
-        probe
+        pods
+    }
+
+    pub(super) fn paths(&self) -> Option<&PodPaths> {
+        self.paths.as_ref()
     }
 
     /// Returns the nodes that get a pod, and notes why the others do not.
@@ -124,11 +191,15 @@ impl PodProbe {
         let reasons = skipped.iter().map(|(why, nodes)| {
             format!("probe: skipped on {}: {}", first_few(nodes, 4), quorate_proto::plain(why))
         });
-        [line].into_iter().chain(reasons).collect()
+        [line]
+            .into_iter()
+            .chain(reasons)
+            .chain(self.paths.iter().flat_map(PodPaths::lines))
+            .collect()
     }
 
     /// Adds the failures to a diagnosis. A node that starts this pod is not to blame for another one.
-    pub(crate) fn add_to(&self, gathered: &mut Gathered) {
+    pub(super) fn add_to(&self, gathered: &mut Gathered) {
         let is_refuted = |found: &Malfunction| {
             let node = found.node.as_deref().and_then(|node| node.parse::<NodeName>().ok());
             found.cause == Cause::PodsDoNotStart.id()

@@ -1,5 +1,7 @@
 //! Diagnoses whose results the public report does not have.
 
+mod pod_paths;
+
 use insta::assert_snapshot;
 use quorate_proto::diagnosis::{
     Malfunction, Obstacle, PodObject, Resources, Stuck, YoungMalfunction,
@@ -85,22 +87,26 @@ impl Examined {
         Diagnosis::of(&self.site.spec, &gathered, NOW)
     }
 
-    /// Returns each finding as its cause and its nodes.
     fn findings(&self) -> Vec<String> {
-        let line = |finding: &Finding| {
-            finding
-                .nodes
-                .iter()
-                .fold(finding.cause.to_string(), |all, node| format!("{all} {node}"))
-        };
-        self.diagnosis().report.findings.iter().map(line).collect()
+        findings(&self.diagnosis())
     }
 
     fn text(&self) -> String {
-        let Diagnosis { mut report, remarks, .. } = self.diagnosis();
-        report.practices.retain(|practice| practice.verdict != Verdict::NotFollowed);
-        doctor_text::text_with(&report, &remarks, &Hints::default())
+        text(self.diagnosis())
     }
+}
+
+fn text(Diagnosis { mut report, remarks, .. }: Diagnosis) -> String {
+    report.practices.retain(|practice| practice.verdict != Verdict::NotFollowed);
+    doctor_text::text_with(&report, &remarks, &Hints::default())
+}
+
+/// Returns each finding as its cause and its nodes.
+fn findings(diagnosis: &Diagnosis) -> Vec<String> {
+    let line = |finding: &Finding| {
+        finding.nodes.iter().fold(finding.cause.to_string(), |all, node| format!("{all} {node}"))
+    };
+    diagnosis.report.findings.iter().map(line).collect()
 }
 
 fn without_sandbox() -> Malfunction {

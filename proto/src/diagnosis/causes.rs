@@ -757,4 +757,24 @@ table! {
              DHCP or cloud-init from changing it; or run `quorate apply`, which gives the kubelet its \
              name by --hostname-override")
             .repaired(&[Settings]);
+    PodTrafficFiltered "pod-traffic-filtered"
+        => row("a firewall on the node keeps its pods from {}",
+            "let the node forward packets from and to the pod subnet: `nft list ruleset` and \
+             `iptables-save` there show all its rules")
+            .manual(NETWORK);
+    PodPathBlocked "pod-path-blocked"
+        => row("pods on the node do not reach {}",
+            "read the logs of kube-proxy and of the network plugin on this node, and check that it \
+             forwards and masquerades the packets of pods")
+            .manual(NETWORK);
+    PodMtu "pod-mtu"
+        => row("large packets are lost between pods on the node and {}",
+            "give the network plugin an MTU that leaves room for its tunnel in that of the nodes, \
+             50 bytes for VXLAN over IPv4; then restart its pods, and those that keep the previous MTU")
+            .manual(NETWORK);
+    PodNamesUnresolved "pod-names-unresolved"
+        => row("pods on the node do not resolve {}",
+            "compare clusterDNS and clusterDomain of the node's kubelet with the Service kube-dns and \
+             the Corefile, and check that UDP and TCP port 53 pass from its pods to that server")
+            .manual(NETWORK);
 }

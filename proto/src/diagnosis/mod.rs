@@ -6,6 +6,7 @@ mod evidence;
 mod folders;
 mod objects;
 mod outcomes;
+mod pod_paths;
 mod practices;
 mod remedies;
 mod stuck;
@@ -19,6 +20,7 @@ pub use evidence::{
 pub use folders::RestrictedFolder;
 pub use objects::{Budget, NodeObject, Objects, PodObject, Resources};
 pub use outcomes::{Malfunction, Outcomes, ProbeResult, YoungMalfunction};
+pub use pod_paths::{PathReport, PathResult, PathTests, PodPath, ProbePod};
 pub use practices::{Practice, Recommendation};
 pub use remedies::{Remedy, Treatment};
 use serde::Serialize;

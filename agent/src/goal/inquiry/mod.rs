@@ -2,6 +2,7 @@
 
 mod clients;
 mod placement;
+mod policies;
 mod token_users;
 
 use std::collections::BTreeMap;
@@ -19,7 +20,7 @@ use super::repair::{cordons, obstacles, replaced};
 use crate::host::{Host, HostError, Result};
 use crate::kubernetes::gates::{Reader, Reading};
 use crate::kubernetes::{all, budgets, full_name, list, probe};
-use crate::node::drift;
+use crate::node::{drift, pod_network};
 
 pub(crate) async fn answer(host: &dyn Host, inquiry: &Inquiry) -> Result<Vec<Item>> {
     match inquiry {
@@ -57,6 +58,18 @@ pub(crate) async fn answer(host: &dyn Host, inquiry: &Inquiry) -> Result<Vec<Ite
             let results = Box::pin(probe::run(host, nodes, image, (*timeout_s).into())).await?;
             Ok(results.into_iter().map(|(node, result)| Item::Probed(node, result)).collect())
         }
+        Inquiry::StartProbe { id, nodes, image, timeout_s } => {
+            let (results, pods) =
+                Box::pin(probe::hold(host, id, nodes, image, (*timeout_s).into())).await?;
+            let results = results.into_iter().map(|(node, result)| Item::Probed(node, result));
+            Ok(results
+                .chain(pods.into_iter().map(|(node, pod)| Item::ProbePod(node, pod)))
+                .collect())
+        }
+        Inquiry::ListenInPod(pod) => pod_network::listen(host, pod).await.map(|()| Vec::new()),
+        Inquiry::TestFromPod(tests) => Ok(vec![Item::Paths(pod_network::test(host, tests).await?)]),
+        Inquiry::ProbePolicies(id) => policies::of_probe(host, id).await,
+        Inquiry::EndProbe(id) => Box::pin(probe::remove(host, id)).await.map(|()| Vec::new()),
         _ => Err(HostError::Refused("this agent does not know the question".to_owned())),
     }
 }

@@ -12,7 +12,7 @@ mod needrestart;
 mod objects;
 mod outcomes;
 mod package_keys;
-mod packets;
+pub(super) mod packets;
 mod runtime;
 mod servers;
 mod stuck;

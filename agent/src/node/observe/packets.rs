@@ -15,20 +15,29 @@ const WINDOW: Duration = Duration::from_millis(1_500);
 /// Most rules that are returned.
 const RULES: usize = 32;
 /// These chains enforce NetworkPolicies, and reject Services without endpoints.
-const OF_KUBERNETES: [&str; 4] = ["KUBE-", "cali", "CILIUM", "WEAVE"];
+pub(in crate::node) const OF_KUBERNETES: [&str; 4] = ["KUBE-", "cali", "CILIUM", "WEAVE"];
 const FLANNEL_LEASE: &str = "/run/flannel/subnet.env";
 
 /// Returns the rules and policies of iptables that have dropped packets, first those that do so now.
 ///
 /// There are none without iptables, or with its legacy backend, which needs `CAP_NET_RAW`.
 pub(super) async fn dropping_rules(host: &dyn Host) -> Vec<String> {
-    let save = Command::new("iptables-save", &["--counters", "--table", "filter"]).within(DEADLINE);
-    let before = drops(&host.output_of(&save).await.unwrap_or_default());
+    let before = saved_drops(host).await;
     if before.is_empty() {
         return Vec::new();
     }
     host.pause(WINDOW).await;
-    by_growth(&before, drops(&host.output_of(&save).await.unwrap_or_default()))
+    by_growth(&before, saved_drops(host).await)
+}
+
+/// Returns the same without waiting for further packets.
+pub(in crate::node) async fn counted_drops(host: &dyn Host) -> Vec<String> {
+    by_growth(&BTreeMap::new(), saved_drops(host).await)
+}
+
+async fn saved_drops(host: &dyn Host) -> BTreeMap<String, u64> {
+    let save = Command::new("iptables-save", &["--counters", "--table", "filter"]).within(DEADLINE);
+    drops(&host.output_of(&save).await.unwrap_or_default())
 }
 
 /// Returns the number of packets of each rule that drops them, from the output of `iptables-save`.

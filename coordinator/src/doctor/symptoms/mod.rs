@@ -6,6 +6,7 @@ mod etcd;
 mod machines;
 mod network;
 mod outcomes;
+mod pod_paths;
 mod pods;
 mod rotations;
 mod settings;
@@ -34,6 +35,7 @@ pub(super) fn of(cluster: Cluster<'_>) -> (Vec<Symptom>, Vec<Symptom>) {
         }
         outcomes::add(cluster, &mut symptoms);
         young.extend(symptoms.extract_if(.., |symptom| symptom.youth.is_some()));
+        pod_paths::add(cluster, &mut symptoms);
         rotations::add(cluster, &mut symptoms);
     }
     settings::add(cluster, &mut symptoms);

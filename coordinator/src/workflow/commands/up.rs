@@ -62,11 +62,7 @@ pub(crate) async fn run_with<E: From<WorkflowError>>(
     let outcome = flow.run(Procedure::BringUp).await;
     flow.release_lease().await;
     let outcome = outcome?;
-    Ok(if outcome == Outcome::Satisfied {
-        flow.probe_changed(session, None, None).await?
-    } else {
-        outcome
-    })
+    Ok(if outcome == Outcome::Satisfied { flow.probe_changed(session).await? } else { outcome })
 }
 
 async fn survey(session: &Session, observer: &dyn Observer) -> Result<(), WorkflowError> {

@@ -112,7 +112,7 @@ impl Workflow for UpgradeRequest {
             }
         }
         flow.complete()?;
-        flow.probe_changed(flow.session, None, None).await
+        flow.probe_changed(flow.session).await
     }
 }
 

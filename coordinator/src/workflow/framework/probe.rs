@@ -18,21 +18,31 @@ const TIMEOUT_S: u16 = 120;
 
 impl<P: Default + Serialize + Send + Sync> Flow<'_, P> {
     /// Probes the nodes that the runs of this workflow have changed, and those that an earlier one
-    /// has left without a pod. Of the latter, a `scope` selects some. `observed` has the facts, if
-    /// they were read after the last run.
+    /// has left without a pod.
     ///
     /// # Errors
     /// If a pod does not start. One that is skipped or rejected is only reported.
-    pub(crate) async fn probe_changed(
+    pub(crate) async fn probe_changed(&self, session: &Session) -> Result<Outcome, WorkflowError> {
+        self.probe_changed_except(session, None, None, &BTreeSet::new()).await
+    }
+
+    /// Does the same, except for the nodes on which a pod has `started` since the last change. Of
+    /// those of an earlier workflow, a `scope` selects some. `observed` has the facts, if they were
+    /// read after the last run.
+    pub(crate) async fn probe_changed_except(
         &self,
         session: &Session,
         scope: Option<&BTreeSet<NodeName>>,
         observed: Option<&Observed>,
+        started: &BTreeSet<NodeName>,
     ) -> Result<Outcome, WorkflowError> {
         let mut nodes = unprobed::read(session)?;
+        if !nodes.is_disjoint(started) {
+            unprobed::write(session, &(&nodes - started))?;
+        }
         nodes.retain(|node| scope.is_none_or(|scope| scope.contains(node)));
         nodes.extend(self.changed_nodes()?);
-        self.probe(session, &nodes, observed).await
+        self.probe(session, &(&nodes - started), observed).await
     }
 
     /// Does the same for these nodes.

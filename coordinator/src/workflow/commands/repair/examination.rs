@@ -1,6 +1,7 @@
 //! One diagnosis of a repair, and what follows from it: a remedy, a wait, or the end.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_proto::NodeName;
@@ -15,20 +16,23 @@ use super::preview::Preview;
 use super::rejoin::Progress;
 use super::treatment::{Treatment, Verdict, choose};
 use crate::compat::sentences;
+use crate::doctor::pod_probe::PodProbe;
 use crate::doctor::prescription::{Prescription, Referral, RepairReport, Trouble};
 use crate::doctor::young::YoungSymptom;
 use crate::doctor::{Case, Confidence, Diagnosis, Gathered, Target, gather_after, waiting};
 use crate::plan::Blocked;
-use crate::run::driver::{Survey, now_ms, survey};
+use crate::run::driver::{now_ms, survey};
 use crate::workflow::baseline::{Baseline, is_upgrading};
-use crate::workflow::{Session, WorkflowError};
+use crate::workflow::{Flow, Notice, Session, WorkflowError};
 
 /// How long the operations of another run are awaited.
 const OPERATIONS: Duration = Duration::from_mins(10);
 
 pub(super) struct Examination {
     pub(super) report: RepairReport,
-    pub(super) survey: Survey,
+    pub(super) gathered: Arc<Gathered>,
+    /// The nodes on which its probe has started a pod.
+    pub(super) started: BTreeSet<NodeName>,
     /// The remedy to carry out now, and what the progress records of it.
     pub(super) next: Option<(Prescription, Treatment, Vec<String>)>,
     /// What may still change by itself.
@@ -49,8 +53,65 @@ impl Examination {
         let Session { fleet, loaded, .. } = &baseline.session;
         let spec = &loaded.spec;
         let gathered = Box::pin(gather_after(survey(fleet, spec, None).await, fleet, spec)).await;
-        let Diagnosis { report: diagnosis, cases, remarks } =
-            Diagnosis::of(spec, &gathered, now_ms());
+        let diagnosis = Diagnosis::of(spec, &gathered, now_ms());
+        Box::pin(Self::judge(diagnosis, gathered, request, file, baseline, progress, patience))
+            .await
+    }
+
+    /// Probes the selected nodes if nothing else is left to do, and judges them again. A person
+    /// starts a repair because something fails, which may show only in a pod.
+    pub(super) async fn with_probe(
+        self,
+        request: &RepairRequest,
+        baseline: &Baseline,
+        flow: &Flow<'_, Progress>,
+        patience: Option<&Patience>,
+    ) -> Result<Self, WorkflowError> {
+        if !self.report.verified || self.awaited.is_some() {
+            return Ok(self);
+        }
+        let Session { fleet, loaded, .. } = &baseline.session;
+        let spec = &loaded.spec;
+        let nodes = spec.kubernetes_nodes().map(|node| node.name.clone());
+        let nodes = BTreeSet::from_iter(
+            nodes.filter(|node| request.nodes.is_empty() || request.nodes.contains(node)),
+        );
+        if nodes.is_empty() {
+            return Ok(self);
+        }
+        let note =
+            format!("probe: starting short-lived pods, for up to {} s", PodProbe::DIAGNOSIS_S);
+        flow.notify(Notice::Note(&note));
+        let mut gathered = Arc::unwrap_or_clone(self.gathered);
+        let probe =
+            Box::pin(PodProbe::with_paths(&**fleet, &gathered.survey.observed, spec, &nodes)).await;
+        probe.lines().iter().for_each(|line| flow.notify(Notice::Note(line)));
+        let diagnosis = Diagnosis::with_probe(spec, &mut gathered, &probe, now_ms());
+        let judged = Self::judge(
+            diagnosis,
+            gathered,
+            request,
+            flow.session,
+            baseline,
+            &flow.progress,
+            patience,
+        );
+        let started = nodes.into_iter().filter(|node| probe.has_started(node)).collect();
+        Ok(Self { started, ..Box::pin(judged).await? })
+    }
+
+    async fn judge(
+        Diagnosis { report: diagnosis, cases, remarks }: Diagnosis,
+        gathered: Gathered,
+        request: &RepairRequest,
+        file: &Session,
+        baseline: &Baseline,
+        progress: &Progress,
+        patience: Option<&Patience>,
+    ) -> Result<Self, WorkflowError> {
+        let Session { fleet, loaded, .. } = &baseline.session;
+        let spec = &loaded.spec;
+        let gathered = Arc::new(gathered);
         let observed = &gathered.survey.observed;
         if !diagnosis.exists && observed.unreachable().next().is_none() {
             return Err(Blocked::NoCluster.into());
@@ -63,8 +124,14 @@ impl Examination {
             ..RepairReport::default()
         };
         let texts = cases.iter().map(|case| case.finding.text.clone()).collect();
-        let mut this =
-            Self { report, survey: gathered.survey.clone(), next: None, awaited: None, texts };
+        let mut this = Self {
+            report,
+            gathered: Arc::clone(&gathered),
+            started: BTreeSet::new(),
+            next: None,
+            awaited: None,
+            texts,
+        };
         let waited = patience.map_or(Duration::ZERO, Patience::waited);
         // The wait of an interrupted run may be one for this very repair.
         let is_changing = !waiting::only_waits(observed);
@@ -183,7 +250,9 @@ impl Examination {
             self.awaited.get_or_insert_with(|| headline(&case));
             return true;
         }
-        match choose(&case, situation, &self.survey, &baseline.session, &request.options()).await {
+        match choose(&case, situation, &self.gathered.survey, &baseline.session, &request.options())
+            .await
+        {
             Verdict::Treat(treatment) => self.prescribe(&case, treatment, patience),
             Verdict::Refer(referral) => self.refer(&case, referral, patience),
             Verdict::Tolerate => {

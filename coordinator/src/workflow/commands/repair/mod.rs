@@ -31,7 +31,7 @@ use crate::doctor::prescription::{Prescription, RepairReport, Replaced};
 use crate::plan::{Observed, Plan};
 use crate::procedure::{Procedure, RepairWork};
 use crate::run::Outcome;
-use crate::run::driver::{Survey, watch_as_observed};
+use crate::run::driver::watch_as_observed;
 use crate::workflow::baseline::Baseline;
 use crate::workflow::install::InstallRequest;
 use crate::workflow::storage::unprobed;
@@ -195,12 +195,17 @@ impl RepairRequest {
     /// Carries out remedies until none is left. Returns no report after an interruption.
     async fn treat(
         &self,
-        mut now: Examination,
+        first: Examination,
         baseline: &Baseline,
         flow: &mut Flow<'_, Progress>,
         attendant: &dyn Attendant,
     ) -> Result<(Outcome, Option<RepairReport>), WorkflowError> {
         let (mut applied, mut consented) = (Vec::new(), Vec::<Prescription>::new());
+        let probed = Box::pin(first.with_probe(self, baseline, flow, None));
+        let Some(probed) = flow.caller.unless_interrupted(probed).await else {
+            return Ok((flow.interrupted(), None));
+        };
+        let mut now = probed?;
         let mut patience = Patience::after(&now.texts);
         let mut awaited = None;
         loop {
@@ -243,8 +248,11 @@ impl RepairRequest {
             } else {
                 break;
             }
-            let examined =
-                Examination::of(self, flow.session, baseline, &flow.progress, Some(&patience));
+            let examined = async {
+                let patience = Some(&patience);
+                let next = Examination::of(self, flow.session, baseline, &flow.progress, patience);
+                next.await?.with_probe(self, baseline, flow, patience).await
+            };
             let Some(examined) = flow.caller.unless_interrupted(Box::pin(examined)).await else {
                 return Ok((flow.interrupted(), None));
             };
@@ -253,8 +261,7 @@ impl RepairRequest {
         let mut outcome = Outcome::Failed { pending: Vec::new() };
         if now.report.verified {
             outcome =
-                Box::pin(self.verify(baseline, &now.survey, flow, attendant, !applied.is_empty()))
-                    .await?;
+                Box::pin(self.verify(baseline, &now, flow, attendant, !applied.is_empty())).await?;
         }
         let verified = outcome == Outcome::Satisfied;
         Ok((outcome, Some(RepairReport { verified, applied, ..now.report })))
@@ -303,11 +310,13 @@ impl RepairRequest {
         }
         if let Means::Rebuild(node, part) = &choice.means {
             if flow.progress.rebuild.as_ref().is_none_or(|it| it.node != *node) {
-                flow.progress.rebuild = Some(Rebuild::new(node, *part, &now.survey.observed));
+                flow.progress.rebuild =
+                    Some(Rebuild::new(node, *part, &now.gathered.survey.observed));
             }
             return rebuild(flow, session, &self.options()).await;
         }
-        let Some(procedure) = treatment.procedure(&id, &self.options(), &now.survey.observed)
+        let Some(procedure) =
+            treatment.procedure(&id, &self.options(), &now.gathered.survey.observed)
         else {
             let nodes = Vec::from_iter(choice.nodes.iter().cloned());
             let (install, spec) =
@@ -322,17 +331,18 @@ impl RepairRequest {
         flow.run_in(session, procedure).await
     }
 
-    /// Ends a repair whose last diagnosis, with the facts of `survey`, has found no problem.
+    /// Ends a repair whose last diagnosis has found no problem.
     async fn verify(
         &self,
         baseline: &Baseline,
-        survey: &Survey,
+        last: &Examination,
         flow: &mut Flow<'_, Progress>,
         attendant: &dyn Attendant,
         has_acted: bool,
     ) -> Result<Outcome, WorkflowError> {
         let session = &baseline.session;
-        let checked = Box::pin(session.assess_for(&self.checks(), None, Some(survey))).await?;
+        let checked =
+            Box::pin(session.assess_for(&self.checks(), None, Some(&last.gathered.survey))).await?;
         let observed = if checked.plan.is_complete() {
             checked.observed
         } else {
@@ -345,7 +355,8 @@ impl RepairRequest {
             session.reopened()?.observe().await
         };
         let scope = Some(&self.nodes).filter(|nodes| !nodes.is_empty());
-        let probed = flow.probe_changed(session, scope, Some(&observed)).await;
+        let probed =
+            flow.probe_changed_except(session, scope, Some(&observed), &last.started).await;
         let outcome = probed.unwrap_or_else(|error| {
             flow.notify(Notice::Error(&error));
             Outcome::Failed { pending: Vec::new() }
