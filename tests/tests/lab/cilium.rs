@@ -12,6 +12,9 @@ const OF_THE_MACHINE: &str = "kernel/unprivileged_bpf_disabled kernel/timer_migr
 /// Those of the chart, without `SYS_RESOURCE`, which nodes may lack, and `SYS_MODULE`.
 const CAPABILITIES: &str = "[CHOWN, KILL, NET_ADMIN, NET_RAW, IPC_LOCK, SYS_ADMIN, DAC_OVERRIDE, FOWNER, \
                             SETGID, SETUID, SYSLOG]";
+const DENY_PROBES: &str = "{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, \
+    metadata: {name: probes, namespace: kube-system}, spec: {policyTypes: [Egress], \
+    podSelector: {matchExpressions: [{key: quorate.dev/probe, operator: Exists}]}}}";
 const LIMIT: Duration = Duration::from_mins(2);
 
 #[test]
@@ -22,6 +25,13 @@ fn network_policy_blocks() {
     cluster.is_as_specified();
     cluster.lab.write_kubeconfig(&cluster.spec());
     assert!(!cluster.typed("get daemonset --all-namespaces").contains("kube-proxy"));
+
+    assert!(cluster.must(&["doctor", "--probe"]).contains("10 of 10 paths"));
+    let deny = cluster.lab.site.join("deny.yaml");
+    fs::write(&deny, DENY_PROBES).unwrap();
+    cluster.kubectl(&["create", "-f", deny.to_str().unwrap()]);
+    assert!(cluster.must(&["doctor", "--probe"]).contains("NetworkPolicy probes may forbid it"));
+    cluster.kubectl(&["delete", "-f", deny.to_str().unwrap()]);
 
     for name in ["allowed", "denied"] {
         cluster.typed(&format!("run {name} --image={IMAGE} --command -- sleep 3600"));

@@ -82,4 +82,5 @@ mod upgrade_chain;
 mod upkeep;
 mod waves;
 mod web;
+mod workloads;
 mod wrong_data;

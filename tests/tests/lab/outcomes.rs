@@ -29,8 +29,8 @@ const PARTS: [Part; 17] = [
     ("database", damaged_database_is_moved_aside),
     ("plane", control_plane_gets_a_new_database),
 ];
-const NODE: &str = "worker-2";
-const FAILING_PLUGIN: &str = r#"mv /opt/cni/bin/portmap /root; printf '#!/bin/sh\necho {\\"msg\\":\\"unheard-of\\"}; exit 1\n' | install /dev/stdin /opt/cni/bin/portmap"#;
+pub(crate) const NODE: &str = "worker-2";
+pub(crate) const FAILING_PLUGIN: &str = r#"mv /opt/cni/bin/portmap /root; printf '#!/bin/sh\necho {\\"msg\\":\\"unheard-of\\"}; exit 1\n' | install /dev/stdin /opt/cni/bin/portmap"#;
 const OF_OTHERS: &str = "---
 {apiVersion: apiregistration.k8s.io/v1, kind: APIService, metadata: {name: v1beta1.metrics.k8s.io}, spec: {group: metrics.k8s.io,
  version: v1beta1, groupPriorityMinimum: 100, versionPriority: 100, insecureSkipTLSVerify: true, service: {namespace: default, name: gone}}}
@@ -49,13 +49,13 @@ fn doctor_judges_by_outcomes() {
 }
 
 /// Waits until doctor prints all of these texts, and returns its output.
-fn named(cluster: &Cluster, texts: &[&str]) -> String {
+pub(crate) fn named(cluster: &Cluster, texts: &[&str]) -> String {
     let has_all = |output: &String| texts.iter().all(|text| output.contains(text));
     let look = || Some(text(&cluster.quorate(&["doctor"]))).filter(has_all);
     until(Duration::from_mins(2), look).unwrap()
 }
 
-fn create_pod(cluster: &Cluster, name: &str, image: &str) {
+pub(crate) fn create_pod(cluster: &Cluster, name: &str, image: &str) {
     let spec = format!(r#"{{"spec":{{"nodeName":"{NODE}","terminationGracePeriodSeconds":1}}}}"#);
     cluster.typed(&format!("run {name} --image={image} --overrides={spec}"));
 }
