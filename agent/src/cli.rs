@@ -56,6 +56,14 @@ pub enum Command {
     ///
     /// `quorate upgrade --rehearse` runs it, with a description on standard input.
     Rehearse,
+    /// Print objects of a backup, or their differences from the cluster
+    ///
+    /// `quorate backup get` and `quorate backup diff` run it, with a query on standard input.
+    ReadBackup {
+        /// Only remove the temporary servers and files that a killed command has left
+        #[arg(long)]
+        clean_up: bool,
+    },
     /// Read all data in the repository of backups
     ///
     /// `quorate backup check` runs it, with a description on standard input.

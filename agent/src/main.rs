@@ -174,6 +174,14 @@ async fn command(cli: &Cli) -> Result<(), CommandError> {
         }
         Command::Drill => with_plan(async |plan| backup::drill::run(&*host, plan).await).await,
         Command::Rehearse => with_plan(async |it| backup::rehearsal::run(&*host, it).await).await,
+        Command::ReadBackup { clean_up: true } => {
+            exclusively(backup::objects::clean_up(&*host)).await
+        }
+        Command::ReadBackup { clean_up: false } => {
+            let output = |line: &str| writeln!(std::io::stdout(), "{line}");
+            with_plan(async |query| Box::pin(backup::objects::run(&*host, query, &output)).await)
+                .await
+        }
         Command::CheckBackups => with_plan(async |plan| backup::check(&*host, plan).await).await,
         Command::MoveBackups => {
             with_plan(async |order| backup::relocation::run(&*host, order).await).await

@@ -118,10 +118,13 @@ impl Capability {
         Self::new("harmless-probe", "0.5.0", "a probe that preempts no pod");
     /// Holds the pods of a probe, and enters their networks.
     pub const POD_PATHS: Self = Self::new("pod-paths", "0.5.0", "the paths of a probe's pods");
+    pub const BACKUP_OBJECTS: Self =
+        Self::new("backup-objects", "0.5.0", "`quorate backup diff` and `quorate backup get`");
 
     const ALL: &[Self] = &[
         Self::POD_PATHS,
         Self::HARMLESS_PROBE,
+        Self::BACKUP_OBJECTS,
         Self::KEY_ROTATION,
         Self::METRICS_ADDRESS,
         Self::TRAFFIC,

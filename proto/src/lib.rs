@@ -6,6 +6,7 @@
 mod agent_package;
 pub mod audit;
 mod backup;
+pub mod backup_objects;
 mod capability;
 mod causes;
 pub mod compat;

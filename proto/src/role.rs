@@ -124,6 +124,8 @@ impl Right {
     pub const TEAM_READ: Self = Self::Describe;
     /// The right for `Team/Change`.
     pub const TEAM_CHANGE: Self = Self::Claim;
+    /// The least right for `BackupObjects/Read`. The signed query can need a higher one.
+    pub const BACKUP_OBJECTS: Self = Self::Objects;
 
     /// Returns the method, as `package.Service/Method`, and the least role with this right.
     fn rule(self) -> (&'static str, Role) {
@@ -220,8 +222,12 @@ mod tests {
         let described: BTreeSet<&str> =
             METHODS.lines().filter(|method| !method.starts_with(ENROLMENT)).collect();
         assert!(described.len() >= 5, "{METHODS}");
-        let of_team = ["quorate.node.v1.Team/Read", "quorate.node.v1.Team/Change"];
-        let ruled = BTreeSet::from_iter(Right::ALL.into_iter().map(Right::method).chain(of_team));
+        let aliased = [
+            "quorate.node.v1.Team/Read",
+            "quorate.node.v1.Team/Change",
+            "quorate.node.v1.BackupObjects/Read",
+        ];
+        let ruled = BTreeSet::from_iter(Right::ALL.into_iter().map(Right::method).chain(aliased));
         assert_eq!(described, ruled);
     }
 

@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::backup_objects::Query;
 use crate::event::Event;
 use crate::finding::Finding;
 pub use crate::generated::node;
@@ -63,6 +64,8 @@ pub enum Command {
     PutPackage { offset: u64, part: Sha256 },
     /// Changes what the operators of the cluster share.
     Team(Box<crate::team::Change>),
+    /// Returns objects of a backup, or their differences from the cluster.
+    ReadBackup(Box<Query>),
 }
 
 impl Command {
@@ -88,6 +91,7 @@ impl Command {
                 Goal::validate_count(goals.len())?;
                 goals.iter().try_for_each(Goal::validate)
             }
+            Self::ReadBackup(query) => query.validate(),
             Self::Kubeconfig
             | Self::ListRepository
             | Self::ReadRepository { .. }
@@ -111,6 +115,7 @@ impl Command {
             Self::AgentPackage => Right::AgentPackage,
             Self::PutPackage { .. } => Right::PutPackage,
             Self::Team(_) => Right::TEAM_CHANGE,
+            Self::ReadBackup(query) => query.right(),
         }
     }
 }

@@ -66,14 +66,23 @@ pub(super) async fn serve_newest(host: &dyn Host, plan: &BackupPlan) -> Result<(
     let backups = repository.backups().await?;
     let newest = Backup::select(backups.iter(), None);
     let newest = newest.ok_or_else(|| repository.lacks("backup of etcd"))?;
-    suitability::check_not_empty(newest)?;
-    repository.restore(&newest.id, RESTORED).await?;
-    if newest.kubernetes.is_none() {
+    Ok((newest.clone(), serve(host, &repository, newest).await?))
+}
+
+/// Reads a backup from its repository, and starts a temporary etcd with it.
+pub(super) async fn serve(
+    host: &dyn Host,
+    repository: &Repository<'_>,
+    backup: &Backup,
+) -> Result<Programs> {
+    suitability::check_not_empty(backup)?;
+    repository.restore(&backup.id, RESTORED).await?;
+    if backup.kubernetes.is_none() {
         repository.restore_control_plane(RESTORED).await?;
     }
     let programs = Programs::of_backup(host).await?;
     temporary_etcd::serve(host, &programs, &format!("{RESTORED}{SNAPSHOT}")).await?;
-    Ok((newest.clone(), programs))
+    Ok(programs)
 }
 
 /// One of the two API servers that a check compares.
@@ -102,7 +111,7 @@ async fn drill(host: &dyn Host, plan: &BackupPlan) -> Result<Drill> {
     let began_ms = host.uptime_ms();
     let (newest, _) = serve_newest(host, plan).await?;
     let since_s = host.clock_s().await;
-    start_api_server(host).await?;
+    start_api_server(host, &saved_api_server(host).await?, &[]).await?;
     let started_ms = host.uptime_ms();
     let objects = loop {
         let waited = Duration::from_millis(host.uptime_ms().saturating_sub(started_ms));
@@ -120,13 +129,20 @@ async fn drill(host: &dyn Host, plan: &BackupPlan) -> Result<Drill> {
     Ok(Drill { backup, at_s, took_ms, bytes, objects, in_cluster })
 }
 
-/// Starts the API server of the backup on the loopback interface.
-async fn start_api_server(host: &dyn Host) -> Result<()> {
+/// Returns the API server of the backup that was read.
+pub(super) async fn saved_api_server(host: &dyn Host) -> Result<StaticPod> {
     let path = format!("{RESTORED}{}", manifest::path("kube-apiserver"));
     let pod = host.read(&path).await?.and_then(|text| StaticPod::parse(&text));
-    let pod = pod.ok_or_else(|| {
-        HostError::Refused("the backup has no manifest of an API server".to_owned())
-    })?;
+    pod.ok_or_else(|| HostError::Refused("the backup has no manifest of an API server".to_owned()))
+}
+
+/// Starts an API server with the files of the backup and further arguments, on the loopback
+/// interface.
+pub(super) async fn start_api_server(
+    host: &dyn Host,
+    pod: &StaticPod,
+    further: &[&str],
+) -> Result<()> {
     let name = |_: &[String]| ["kube-apiserver".to_owned()];
     let [program] = image::programs(host, &pod.image, name).await?;
     let needed = pod.args.iter().filter(|(name, _)| NEEDED.contains(&name.as_str()));
@@ -143,7 +159,7 @@ async fn start_api_server(host: &dyn Host) -> Result<()> {
     // Webhooks are Services of the real cluster.
     args.push("--disable-admission-plugins=MutatingAdmissionWebhook,ValidatingAdmissionWebhook");
     args.push("--authorization-mode=RBAC");
-    args.extend(needed.iter().map(String::as_str));
+    args.extend(needed.iter().map(String::as_str).chain(further.iter().copied()));
     service::start_confined(host, UNIT, &[], &args).await
 }
 

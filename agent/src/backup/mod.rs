@@ -11,6 +11,7 @@ pub mod drill;
 pub(crate) mod fetch;
 pub(crate) mod image;
 pub(crate) mod membership;
+pub mod objects;
 pub mod rehearsal;
 pub mod relocation;
 mod repository;

@@ -8,6 +8,7 @@ mod etcd;
 mod etcd_snapshot;
 mod kube;
 mod kube_connections;
+pub(crate) mod kube_socket;
 pub(crate) mod survey;
 mod tcp;
 mod tls;

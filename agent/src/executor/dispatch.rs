@@ -206,6 +206,12 @@ impl Dispatcher {
                 let part = backup::fetch::part(&**worker.host(), &file, offset).await;
                 reply(part.map(|part| Reply::RepositoryPart(BASE64_STANDARD.encode(part))))
             }
+            Command::ReadBackup(query) => match worker.read_backup(&caller, &query).await {
+                Ok(portions) => portions
+                    .map(|parts| Ok(parts.map_or_else(explained, Reply::BackupParts)))
+                    .boxed(),
+                Err(error) => one(rejected(error)),
+            },
             Command::Watch(goals) => {
                 let host = &**worker.host();
                 let noted = team::note_apply(host, &operator.to_string()).await;

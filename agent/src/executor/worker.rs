@@ -219,6 +219,21 @@ impl Worker {
         Ok(files)
     }
 
+    /// Records a query for objects of a backup, and returns the parts of its answer.
+    pub(super) async fn read_backup(
+        &self,
+        caller: &Caller,
+        query: &quorate_proto::backup_objects::Query,
+    ) -> Result<crate::backup::objects::Portions, RequestError> {
+        // Coordinators reject an audit log with very long lines.
+        let event = AuditEvent::BackupRead {
+            by: caller.into(),
+            query: format!("{:.2000}", query.to_string()),
+        };
+        self.state.lock().await.audit.record(&*self.host, event).await?;
+        Ok(crate::backup::objects::start(&*self.host, query).await?)
+    }
+
     /// Returns the machine, for calls that only read it.
     pub fn host(&self) -> &Arc<dyn Host> {
         &self.host

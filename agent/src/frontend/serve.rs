@@ -90,9 +90,14 @@ pub async fn serve(
     }
     tokio::spawn(monitor.serve_metrics(settings.metrics.clone()));
     let team = server::team_service(Arc::clone(&executor), node.clone(), trust.access());
+    let objects =
+        server::backup_objects_service(Arc::clone(&executor), node.clone(), trust.access());
     let service = server::service(executor, node, trust.access());
     let incoming = incoming(listener, trust.config());
-    let services = Routes::new(service).add_service(team).add_service(trust::service(trust));
+    let services = Routes::new(service)
+        .add_service(team)
+        .add_service(objects)
+        .add_service(trust::service(trust));
     serve_until(stop, services, incoming, &*host).await
 }
 

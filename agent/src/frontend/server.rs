@@ -1,6 +1,7 @@
 //! The service of node.proto at the front end. It checks who may call, and forwards calls to the
 //! executor, which verifies commands again.
 
+mod backup_objects;
 mod survey;
 mod team;
 
@@ -19,6 +20,7 @@ use quorate_trust::{Peer, Right};
 use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Response, Status};
 
+pub(crate) use self::backup_objects::backup_objects_service;
 pub use self::team::team_service;
 use crate::frontend::access::Access;
 use crate::host::redacted;

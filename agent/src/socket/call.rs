@@ -1,5 +1,6 @@
 //! The requests of the front end to the executor, and its replies.
 
+use quorate_proto::backup_objects::Part;
 use quorate_proto::diagnosis::{Evidence, Fsync, Objects, Probes};
 use quorate_proto::drill::{Measurement, Sample};
 use quorate_proto::goal::Invalid;
@@ -76,7 +77,8 @@ impl Call {
     }
 }
 
-/// A reply of the executor. All but lines of logs, samples and most events end their call.
+/// A reply of the executor. All but lines of logs, samples, and most events and parts of backups
+/// end their call.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Reply {
@@ -103,6 +105,7 @@ pub enum Reply {
     AgentPackage(InstalledAgent),
     /// A document of [`quorate_proto::team`].
     Team(String),
+    BackupParts(Vec<Part>),
     /// The call has had its effect, and has no result.
     Recorded,
     Refused(Refusal),
@@ -117,6 +120,7 @@ impl Reply {
     pub fn is_last(&self) -> bool {
         match self {
             Self::Event(event) => matches!(event, Event::Ended { .. }),
+            Self::BackupParts(parts) => matches!(parts.last(), Some(Part::Ended { .. })),
             Self::AuditLines(_) | Self::LogLines(_) | Self::Sample(_) => false,
             Self::Facts(_)
             | Self::Findings(_)

@@ -3,6 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use quorate_proto::audit::{AuditEvent, Entry};
+use quorate_proto::backup_objects::{Query, Wanted};
 use quorate_proto::goal::{AddonContent, ClusterGoal, HostGoal, NodeRemoval, Sysctls};
 use quorate_proto::wire::{OperationRequest, Statement};
 use quorate_proto::{Goal, NodeName, OperationId, RunId, Term};
@@ -234,4 +235,23 @@ async fn only_an_operator_gets_a_preview() {
     assert!(matches!(denied[..], [Reply::Refused(Refusal::Denied(_))]), "{denied:?}");
     let answered = node.command(&signed(Role::Operator)).await;
     assert!(matches!(answered[..], [Reply::Event(Event::Ended { .. })]), "{answered:?}");
+}
+
+#[tokio::test]
+async fn objects_of_a_backup_need_an_admin() {
+    let node = Node::new().await;
+    for (role, wanted, is_permitted) in [
+        (Role::Viewer, Wanted::Changes, false),
+        (Role::Operator, Wanted::Changes, true),
+        (Role::Operator, Wanted::Objects, false),
+        (Role::Admin, Wanted::Objects, true),
+    ] {
+        let mut query = Query::default();
+        query.wanted = wanted;
+        let command = Command::ReadBackup(Box::new(query));
+        let replies = node.command(&fake::sign(&fake::alice(&node.roots, role), command)).await;
+        let is_recorded = matches!(node.recorded().await, AuditEvent::BackupRead { .. });
+        let is_answered = matches!(replies.first(), Some(Reply::BackupParts(_)));
+        assert_eq!([is_recorded, is_answered], [is_permitted; 2], "{role} {wanted:?}");
+    }
 }

@@ -1,0 +1,242 @@
+//! Prints the objects of a backup in an order and a form in which `kubectl apply` can create them.
+
+use std::collections::BTreeSet;
+
+use quorate_proto::backup_objects::{Part, Query};
+use serde_json::Value;
+
+use super::api::{Api, is_terminating, items, text};
+use super::catalogue::{Catalogue, DEFINITIONS, Gap, Resource};
+use super::changes::REPORTED_EVERY;
+use super::cleaning::{clean, remove, set};
+use super::notes::Note;
+use super::selection::{self, Selected};
+use super::volumes::{CLAIMS, Fate, VOLUMES};
+use super::{Sink, explained, noise};
+use crate::host::{HostError, Result};
+
+/// The resources that others depend on. Policies and claims precede the workloads, which would
+/// otherwise start unprotected, or create empty claims.
+const FIRST: [&str; 16] = [
+    "customresourcedefinitions.apiextensions.k8s.io",
+    "namespaces",
+    "priorityclasses.scheduling.k8s.io",
+    "storageclasses.storage.k8s.io",
+    "serviceaccounts",
+    "clusterroles.rbac.authorization.k8s.io",
+    "clusterrolebindings.rbac.authorization.k8s.io",
+    "roles.rbac.authorization.k8s.io",
+    "rolebindings.rbac.authorization.k8s.io",
+    "secrets",
+    "configmaps",
+    "networkpolicies.networking.k8s.io",
+    "persistentvolumes",
+    "persistentvolumeclaims",
+    "limitranges",
+    "services",
+];
+/// The resources that make the API server reject other objects until their controllers work.
+const LAST: [&str; 3] = [
+    "resourcequotas",
+    "mutatingwebhookconfigurations.admissionregistration.k8s.io",
+    "validatingwebhookconfigurations.admissionregistration.k8s.io",
+];
+const JOBS: &str = "jobs.batch";
+
+/// Sends the objects that a query selects. `live` is `None` while the cluster's API is down.
+///
+/// # Errors
+/// Also if the backup lacks an object that the query names.
+pub(super) async fn print(
+    saved: &Api,
+    live: Option<&Api>,
+    query: &Query,
+    sink: Sink<'_>,
+) -> Result<()> {
+    sink.progress("reading the objects")?;
+    let catalogue = Catalogue::of(saved).await?;
+    let mut selected = selection::resolve(query, &Vec::from_iter(&catalogue.resources))?;
+    selected.sort_by_key(|one| rank(one.resource));
+    let mut export = Export { saved, live, query, sink, volumes: BTreeSet::new(), read: 0 };
+    let mut missing = Vec::new();
+    for one in selected {
+        match (export.resource(one).await, one.name) {
+            (Ok(0), Some(name)) => missing.push(format!("{} {name:?}", one.resource.name)),
+            (Ok(_), _) => {}
+            (Err(error), _) => sink.unread(&one.resource.name, &explained(&error))?,
+        }
+    }
+    if !missing.is_empty() {
+        let within = query.namespace.as_ref().filter(|_| !query.targets.is_empty());
+        let within =
+            within.map(|namespace| format!(" with --namespace {namespace}")).unwrap_or_default();
+        return Err(HostError::Refused(format!(
+            "{} not found in the backup{within}",
+            missing.join(", ")
+        )));
+    }
+    for (group, gap) in catalogue.gaps.iter().filter(|_| query.targets.is_empty()) {
+        match gap {
+            Gap::Aggregated => sink.note(group.clone(), Note::Aggregated)?,
+            Gap::Failed(why) => sink.unread(group, why)?,
+        }
+    }
+    Ok(())
+}
+
+/// Custom resources follow the built-in ones, so that an operator finds its Secrets and claims.
+fn rank(resource: &Resource) -> (usize, bool) {
+    let name = resource.name.as_str();
+    let after_first = FIRST.len() + usize::from(LAST.contains(&name));
+    (FIRST.iter().position(|first| *first == name).unwrap_or(after_first), resource.is_custom)
+}
+
+struct Export<'a> {
+    saved: &'a Api,
+    live: Option<&'a Api>,
+    query: &'a Query,
+    sink: Sink<'a>,
+    /// The volumes that were handled. A query can select one both by itself and by its claim.
+    volumes: BTreeSet<String>,
+    read: u64,
+}
+
+impl Export<'_> {
+    /// Prints the selected objects of a resource, and returns how many the backup has.
+    async fn resource(&mut self, selected: Selected<'_>) -> Result<u64> {
+        let Selected { resource, namespace, name, is_explicit } = selected;
+        let mut objects = self.saved.list(resource.collection(), namespace, name);
+        let mut count = 0;
+        while let Some(object) = objects.next().await? {
+            if noise::is_transient(resource) && !is_explicit {
+                self.sink.note(resource.name.clone(), Note::Transient)?;
+                break;
+            }
+            if count == 0 && resource.is_custom {
+                self.check_definition(resource).await?;
+            }
+            count += 1;
+            self.read += 1;
+            if self.read.is_multiple_of(REPORTED_EVERY) {
+                self.sink.progress(format!("read {} objects", self.read))?;
+            }
+            Box::pin(self.object(selected, object)).await?;
+        }
+        Ok(count)
+    }
+
+    async fn check_definition(&self, resource: &Resource) -> Result<()> {
+        if let Some(live) = self.live
+            && live.find(DEFINITIONS, None, &resource.name).await?.is_none()
+        {
+            self.sink.note(resource.name.clone(), Note::DefinitionMissing)?;
+        }
+        Ok(())
+    }
+
+    async fn object(&mut self, selected: Selected<'_>, mut object: Value) -> Result<()> {
+        let resource = selected.resource;
+        let (about, sink) = (self.describe(resource, &object), self.sink);
+        let note = |note| sink.note(about.clone(), note);
+        if let Some(reason) = reason_to_omit(resource, &object) {
+            if selected.name.is_none() {
+                return note(reason);
+            }
+            if reason == Note::Terminating {
+                note(reason)?;
+            }
+        }
+        if resource.name == VOLUMES.plural {
+            return self.volume(object).await.map(drop);
+        }
+        match self.obstacle(resource, &object).await? {
+            // The other objects of the namespace are printed, and are of no use without it.
+            Some(obstacle) if resource.name == "namespaces" => note(obstacle)?,
+            Some(obstacle) => return note(obstacle),
+            None => {}
+        }
+        if resource.name == CLAIMS.plural {
+            self.volume_of_claim(&mut object).await?;
+        }
+        clean(&resource.name, &mut object).into_iter().try_for_each(note)?;
+        sink.send(&Part::object(&object))
+    }
+
+    /// Returns why applying an object would harm its counterpart in the cluster, or fail.
+    async fn obstacle(&self, resource: &Resource, saved: &Value) -> Result<Option<Note>> {
+        let is_checked = ["namespaces", CLAIMS.plural, JOBS].contains(&resource.name.as_str());
+        let Some(live) = self.live.filter(|_| is_checked) else { return Ok(None) };
+        let name = resource.name_of(saved);
+        let found = live.find(resource.collection(), name.namespace.as_deref(), &name.name).await?;
+        let Some(found) = found else { return Ok(None) };
+        let volume = text(saved, "/spec/volumeName");
+        Ok(if is_terminating(&found) {
+            Some(Note::StillTerminating)
+        } else if !volume.is_empty() && volume != text(&found, "/spec/volumeName") {
+            Some(Note::OtherVolume)
+        } else {
+            // The spec of a bound claim is immutable, and suspending a Job would delete its pods.
+            resource.is_namespaced.then_some(Note::Exists)
+        })
+    }
+
+    /// Prints the volume of a claim, or lets the claim request a new one.
+    async fn volume_of_claim(&mut self, claim: &mut Value) -> Result<()> {
+        let name = text(claim, "/spec/volumeName");
+        if name.is_empty() {
+            return Ok(());
+        }
+        let Some(volume) = self.saved.find(VOLUMES, None, name).await? else { return Ok(()) };
+        let class = text(&volume, "/spec/storageClassName").to_owned();
+        if !self.volume(volume).await? {
+            remove(claim, "/spec/volumeName");
+        } else if claim.pointer("/spec/storageClassName").is_none() {
+            // The claim would get the default class, and no longer match its volume.
+            set(claim, "/spec/storageClassName", class.into());
+        }
+        Ok(())
+    }
+
+    /// Prints a volume if that is safe, and returns whether its claim can bind it.
+    async fn volume(&mut self, saved: Value) -> Result<bool> {
+        let name = text(&saved, "/metadata/name").to_owned();
+        let fate = Fate::of(&saved, self.live).await?;
+        let keeps_data = fate.keeps_data();
+        let about = format!("persistentvolume/{name}");
+        if self.volumes.insert(name) {
+            let (volume, notes) = fate.prepare(saved);
+            notes.into_iter().try_for_each(|note| self.sink.note(about.clone(), note))?;
+            volume.iter().try_for_each(|volume| self.sink.send(&Part::object(volume)))?;
+        }
+        Ok(keeps_data)
+    }
+
+    /// Names an object, with its namespace if the query has several.
+    fn describe(&self, resource: &Resource, object: &Value) -> String {
+        let name = resource.name_of(object);
+        match name.namespace.as_ref().filter(|_| self.query.namespace.is_none()) {
+            Some(namespace) => format!("{name} in {namespace}"),
+            None => name.to_string(),
+        }
+    }
+}
+
+/// Returns why an object is printed only if the query names it.
+fn reason_to_omit(resource: &Resource, object: &Value) -> Option<Note> {
+    let ends_job = |condition: &Value| {
+        let ends = ["Complete", "Failed", "SuccessCriteriaMet", "FailureTarget"];
+        ends.contains(&text(condition, "/type")) && text(condition, "/status") == "True"
+    };
+    let has_finished = match resource.name.as_str() {
+        JOBS => items(object, "/status/conditions").iter().any(ends_job),
+        "pods" => ["Succeeded", "Failed"].contains(&text(object, "/status/phase")),
+        _ => false,
+    };
+    if noise::is_generated(resource, object) {
+        Some(Note::Generated)
+    } else if is_terminating(object) {
+        Some(Note::Terminating)
+    } else {
+        has_finished.then_some(Note::Finished)
+    }
+}

@@ -1,0 +1,103 @@
+//! The remarks of `quorate backup get`: what it leaves out, and what needs a manual step.
+
+use quorate_proto::backup_objects::Part;
+
+/// A remark about an object or a resource.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Note {
+    ClusterUnknown,
+    Aggregated,
+    Transient,
+    Generated,
+    Finished,
+    Terminating,
+    Exists,
+    StillTerminating,
+    DefinitionMissing,
+    OwnerRemoved,
+    Suspended,
+    NewToken,
+    OtherVolume,
+    VolumeSurvived,
+    VolumeRecreated,
+    VolumeUnknown,
+    VolumeErased,
+    VolumeTaken,
+    Retained,
+}
+
+impl Note {
+    /// Returns the part of an answer with this remark about an object.
+    pub(super) fn about(self, about: String) -> Part {
+        let (needs_action, text) = match self {
+            Self::Aggregated => (false, "left out, because an aggregated API server stores them"),
+            Self::Transient => (false, "left out, because they only record a past state"),
+            Self::Generated => (false, "left out, because their controllers create them"),
+            Self::Finished => (false, "left out, because they had finished and would run again"),
+            Self::Exists => (false, "left out, because they exist and are in use"),
+            Self::VolumeSurvived => {
+                (false, "these volumes have survived, and their claims bind them again")
+            }
+            Self::Retained => (
+                false,
+                "these volumes get the reclaim policy Retain, so that no mistake erases them",
+            ),
+            Self::ClusterUnknown => (
+                true,
+                "the cluster's API does not answer, so the output does not consider the objects that \
+                 exist; print it again before you apply it to this cluster",
+            ),
+            Self::Terminating => (
+                true,
+                "these objects were already being deleted, and are left out unless you name them; an \
+                 earlier --snapshot may have more",
+            ),
+            Self::StillTerminating => (
+                true,
+                "these objects are still being deleted; wait until they are gone, then print the \
+                 output again",
+            ),
+            Self::DefinitionMissing => (
+                true,
+                "the cluster lacks these CustomResourceDefinitions; first apply the output of \
+                 `quorate backup get crd NAME`, or install their operator",
+            ),
+            Self::OwnerRemoved => (
+                true,
+                "these objects are printed without their owners, because a stale owner would get them \
+                 deleted; check that their operator adopts them",
+            ),
+            Self::Suspended => (
+                true,
+                "these Jobs are suspended, because they may have finished; to run one, set \
+                 spec.suspend to false",
+            ),
+            Self::NewToken => (true, "these Secrets get new tokens; give them to their clients"),
+            Self::OtherVolume => (
+                true,
+                "these claims are left out, because they exist with another volume than in the backup; \
+                 to get the previous one, delete the claim and print the output again",
+            ),
+            Self::VolumeRecreated => (
+                true,
+                "these PersistentVolumes are created again; check that their storage still exists",
+            ),
+            Self::VolumeUnknown => (
+                true,
+                "it is unknown whether these volumes have survived; a claim stays Pending while its \
+                 volume is Released",
+            ),
+            Self::VolumeErased => (
+                true,
+                "these volumes were deleted with their data, so their claims get empty ones; restore \
+                 the data from a backup of the volumes",
+            ),
+            Self::VolumeTaken => (
+                true,
+                "these volumes are left out, because they now belong to other claims; their previous \
+                 claims get other volumes",
+            ),
+        };
+        Part::Note { about, text: text.to_owned(), needs_action }
+    }
+}
