@@ -2,6 +2,7 @@
 //! agents.
 
 pub mod agent_package;
+mod backup_reader;
 mod bundle;
 pub mod cli;
 mod compat;

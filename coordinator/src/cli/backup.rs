@@ -8,6 +8,8 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use super::args::StrictArgs;
+use super::backup_diff::DiffArgs;
+use super::backup_get::GetArgs;
 use super::fetch::FetchArgs;
 use super::keep_safe;
 use super::procedure::show_or_carry_out;
@@ -30,6 +32,8 @@ pub(super) enum BackupCommand {
     Now(NowArgs),
     #[command(visible_alias = "ls")]
     List(ListArgs),
+    Diff(DiffArgs),
+    Get(GetArgs),
     Check(CheckArgs),
     Drill(DrillArgs),
     Fetch(FetchArgs),
@@ -115,6 +119,8 @@ impl BackupCommand {
             Self::Check(args) => request(&args.cluster, args.dry_run, BackUp::check).await,
             Self::Fetch(args) => args.run().await,
             Self::List(args) => args.run().await,
+            Self::Diff(args) => args.run().await,
+            Self::Get(args) => args.run().await,
             Self::Drill(args) => args.run().await,
             Self::Key(args) => args.run(),
             Self::RotateKey(args) => args.run().await,

@@ -123,7 +123,9 @@ mod tests {
     const WITHOUT_YES: &[&str] = &[
         "adopt",
         "audit",
+        "backup diff",
         "backup fetch",
+        "backup get",
         "backup key",
         "backup list",
         "bundle",

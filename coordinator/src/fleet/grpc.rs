@@ -10,12 +10,14 @@ use std::time::{Duration, Instant, SystemTime};
 
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
+use quorate_proto::backup_objects::{Part, Query};
 use quorate_proto::diagnosis::{Evidence, Objects, Probes, SurveyReply, SurveyStep};
 use quorate_proto::drill::{Measurement, Sample};
 use quorate_proto::goal::{Addon, AddonContent};
 use quorate_proto::inquiry::{Inquiry, Item};
 use quorate_proto::team::{Answer, Change, Reading, TeamState};
 use quorate_proto::wire::node::Document;
+use quorate_proto::wire::node::backup_objects_client::BackupObjectsClient;
 use quorate_proto::wire::node::node_client::NodeClient;
 use quorate_proto::wire::node::team_client::TeamClient;
 use quorate_proto::wire::{Command, MESSAGE_BYTES, OperationRequest, Statement, WireError, node};
@@ -278,6 +280,27 @@ impl Fleet for GrpcFleet {
         let mut client = self.client_of(node, Knowledge::Etcd)?;
         let request = self.sign(node, Command::ReadRepository { file: file.clone(), offset })?;
         Ok(within(node, "repository-part", CHECK, client.repository(request)).await?.part)
+    }
+
+    async fn read_backup(
+        &self,
+        node: &NodeName,
+        query: Query,
+        parts: Sender<Vec<Part>>,
+    ) -> Result<(), FleetError> {
+        let client = BackupObjectsClient::new(self.channels.of(node)?);
+        let mut client = client.max_decoding_message_size(MESSAGE_BYTES);
+        self.channels.standing(node)?.require(node, Knowledge::Cluster)?;
+        let request = self.sign(node, Command::ReadBackup(Box::new(query)))?;
+        let mut stream = within(node, "read-backup", CHECK, client.read(request)).await?;
+        while let Some(portion) = stream.message().await.map_err(|status| meaning(node, &status))? {
+            let portion: Vec<Part> = self.read(node, DOCUMENT, &portion.json)?;
+            let is_last = matches!(portion.last(), Some(Part::Ended { .. }));
+            if parts.send(portion).await.is_err() || is_last {
+                return Ok(());
+            }
+        }
+        Err(unreachable(node, "the answer is incomplete"))
     }
 
     async fn settings(&self, node: &NodeName) -> Result<ClusterSettings, FleetError> {

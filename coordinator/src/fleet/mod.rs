@@ -14,6 +14,7 @@ use async_trait::async_trait;
 pub use channels::Channels;
 pub use grpc::GrpcFleet;
 pub use known::KnownKeys;
+use quorate_proto::backup_objects::{Part, Query};
 use quorate_proto::diagnosis::{Evidence, Objects, Probes, SurveyReply, SurveyStep};
 use quorate_proto::drill::{Measurement, Sample};
 use quorate_proto::goal::{Addon, AddonContent};
@@ -70,6 +71,16 @@ pub trait Fleet: Send + Sync {
         _file: &RepositoryFile,
         _offset: u64,
     ) -> Result<Vec<u8>, FleetError> {
+        Err(unsupported(node))
+    }
+    /// Sends the parts of a control plane's answer about a backup, until it ends or the receiver is
+    /// dropped.
+    async fn read_backup(
+        &self,
+        node: &NodeName,
+        _query: Query,
+        _parts: Sender<Vec<Part>>,
+    ) -> Result<(), FleetError> {
         Err(unsupported(node))
     }
     /// Returns the settings with which kubeadm manages the cluster, from a control plane.

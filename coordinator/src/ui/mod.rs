@@ -19,6 +19,7 @@ pub(crate) mod lists;
 mod live;
 mod node_table;
 pub mod nodes_text;
+pub(crate) mod objects_text;
 mod output;
 pub(crate) mod plain;
 pub mod plan_text;

@@ -69,6 +69,8 @@ const LINES: &[(&str, i32)] = &[
     ("backup list", 0),
     ("backup check --dry-run", 4),
     ("backup drill --dry-run", 4),
+    ("backup diff", 4),
+    ("backup get --namespace shop", 4),
     ("backup fetch ../fetched", 1),
     ("backup key", 0),
     ("restore --dry-run", 0),

@@ -4,6 +4,7 @@
 //! it has its line here. A node is always believed about what is on its own machine: that only
 //! ever counts against itself, as when a control plane is listed as a worker.
 
+use quorate_proto::backup_objects::Part;
 use quorate_proto::diagnosis::{Evidence, Objects, SurveyReply};
 use quorate_proto::drill::Sample;
 use quorate_proto::inquiry::Item;
@@ -215,4 +216,4 @@ macro_rules! believed_whole {
 }
 
 believed_whole!(Finding, Event, SurveyReply, Vec<LogLine>, InstalledAgent, Objects, Sample);
-believed_whole!(TeamState, Answer, Item);
+believed_whole!(TeamState, Answer, Item, Vec<Part>);
