@@ -4,6 +4,7 @@ use quorate_proto::NodeName;
 use quorate_proto::goal::Backups;
 
 use super::args::BackupArgs;
+use super::backup_diff;
 use super::confirm::Consent;
 use super::procedure::{judge, print_plan, run};
 use super::{CliError, ClusterArgs, Exit};
@@ -35,6 +36,9 @@ pub(super) struct RestoreArgs {
     /// Roll back an interrupted restore, if etcd does not have the restored data yet
     #[arg(long, conflicts_with_all = ["snapshot", "from_survivor", "replace"])]
     abort: bool,
+    /// First count the objects that the restore would recreate, revert and delete, then ask
+    #[arg(long, conflicts_with_all = ["from_survivor", "abort"])]
+    diff: bool,
     /// Show the plan without changing anything
     #[arg(long)]
     dry_run: bool,
@@ -52,12 +56,22 @@ impl RestoreArgs {
         let hint =
             "the restore may apply them; `quorate spec get` prints the specification without them";
         self.cluster.show_edits(&session, hint).await;
+        if self.diff {
+            let summary =
+                backup_diff::summarise(&self.cluster, &session, self.snapshot.clone()).await;
+            summary.map_err(|error| {
+                error.hint("no changes were made; to restore without the summary, omit --diff")
+            })?;
+        }
         if !self.dry_run {
             let name = &session.loaded.spec.name;
             if self.abort {
                 self.consent.confirm(&self.cluster, name, "give etcd its former data again")?;
-            } else if self.consent.is_needed(&self.cluster) {
-                self.name_backup(&session, &request).await;
+            } else if self.diff || self.consent.is_needed(&self.cluster) {
+                // The summary has named the backup, and is of no use without a question.
+                if !self.diff {
+                    self.name_backup(&session, &request).await;
+                }
                 let warning = format!(
                     "This replaces the data of etcd. The API of cluster {name} is unavailable meanwhile."
                 );

@@ -9,6 +9,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use futures_util::StreamExt as _;
 use quorate::driver::now_ms;
 use quorate_agent::socket::{Call, Execute, Replies, Reply, Request};
+use quorate_proto::backup_objects::{Part, Query};
 use quorate_proto::diagnosis::{Evidence, Objects};
 use quorate_proto::wire::{Command, OperationRequest, Statement};
 use quorate_proto::{Capability, Event, Facts, Finding, Goal, RepositoryFile, Sha256};
@@ -40,6 +41,9 @@ pub(super) struct Node {
     pub(super) orders: Vec<OperationRequest>,
     /// Its answers to a diagnosis; `None` lets these calls fail.
     pub(super) examined: Option<(Evidence, Objects)>,
+    /// Its answer to a query about a backup, and the queries that it has got.
+    pub(super) parts: Vec<Part>,
+    pub(super) queries: Vec<Query>,
     files: Vec<(RepositoryFile, String)>,
 }
 
@@ -82,6 +86,8 @@ impl Cluster {
                 finding: |_| Finding::Satisfied,
                 orders: Vec::new(),
                 examined: None,
+                parts: Vec::new(),
+                queries: Vec::new(),
                 files: Vec::new(),
             };
             let executor = Arc::new(Executor(Mutex::new(node)));
@@ -219,6 +225,10 @@ impl Node {
             Command::ReadRepository { file, offset } => {
                 let content = self.files.iter().find(|(it, _)| *it == file && offset == 0);
                 Reply::RepositoryPart(BASE64_STANDARD.encode(content.map_or("", |it| &it.1)))
+            }
+            Command::ReadBackup(query) => {
+                self.queries.push(*query);
+                Reply::BackupParts(self.parts.clone())
             }
             Command::Ensure(order) => {
                 self.orders.push(*order);
