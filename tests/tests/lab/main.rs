@@ -46,6 +46,7 @@ mod maintain;
 mod missing_parts;
 mod monitoring;
 mod node_local;
+mod objects;
 mod observer;
 mod offline;
 mod outcomes;

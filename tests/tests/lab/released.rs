@@ -101,6 +101,8 @@ fn continues(commit: &str, restarts: &[&str], upgrade_agents: impl FnOnce(&Clust
     assert_eq!(processes(), before, "servers were restarted");
     operate(&old);
 
+    assert!(new.must(&["backup", "diff", "--snapshot", backup]).contains("configmap/kept"));
+    new.must(&["backup", "get", "configmap/kept", "--snapshot", backup]);
     new.must(&["restore", "--snapshot", backup, "--replace"]);
     new.kubectl(&["get", "configmap", "kept"]);
     new.is_as_specified();

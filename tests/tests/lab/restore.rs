@@ -30,19 +30,17 @@ fn backup_replaces_later_changes(cluster: &Cluster) {
     cluster.kubectl(&["rollout", "status", "deployment/ghost", "--timeout=2m"]);
 
     let page = Runbook::of("objects-deleted");
-    page.be_sure(cluster);
     let refused = cluster.quorate(&["restore"]);
     assert_eq!(refused.status.code(), Some(4), "it discards data without --replace");
     let writes = Watcher::start(&cluster.lab, "writes");
     writes.expect(5, "before the restore");
     let began = Instant::now();
-    page.run(cluster, "Repair");
+    page.run(cluster, "Revert the whole cluster");
     writes.expect(5, "after the restore");
     let gap = writes.longest_gap(began, Instant::now());
     println!("longest gap between writes {:.3} s", gap.as_secs_f64());
     assert!(gap < WRITE_GAP, "no write for {gap:?}");
     drop(writes);
-    page.run(cluster, "Check");
     cluster.is_as_specified();
     cluster.backup_before("restore");
 

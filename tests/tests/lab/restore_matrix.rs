@@ -127,6 +127,8 @@ impl Topology {
         cluster.must(&["backup", "check"]);
         cluster.must(&["backup", "drill"]);
         cluster.kubectl(&["create", "configmap", "later"]);
+        assert!(cluster.must(&["backup", "diff"]).contains("configmap/later"));
+        cluster.must(&["backup", "get", "configmap/kept"]);
         cluster.replace_machines(&["cp-1"]);
         cluster.must(&["restore"]);
         cluster.is_as_specified();

@@ -1,0 +1,2 @@
+# An image with a shell.
+image: ""
