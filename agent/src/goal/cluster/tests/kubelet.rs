@@ -34,7 +34,12 @@ async fn young_setting_is_spared_unless_the_kubelet_exits() {
                 tokio::task::yield_now().await;
             }
         };
-        let (_, noted) = tokio::select! { judged = judged => judged, never = crash_loop => never };
+        // In this order, the kubelet restarts during each pause of the check.
+        let (_, noted) = tokio::select! {
+            biased;
+            never = crash_loop => never,
+            judged = judged => judged,
+        };
         assert_eq!(noted[0].is_working_addition, is_spared, "{verb} {exits}: {:?}", noted[0].lines);
     }
 }
