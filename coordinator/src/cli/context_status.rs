@@ -6,7 +6,7 @@ use serde_json::json;
 use super::args::OutputArgs;
 use super::{CliError, Exit};
 use crate::context::{Context, Contexts, Ports};
-use crate::health::{Health, State};
+use crate::health::Health;
 use crate::run::driver::{last_survey, now_ms};
 use crate::service::Ledger;
 use crate::spec::{self, Variant};
@@ -62,10 +62,8 @@ async fn complete(status: &mut ContextStatus, context: &Context) -> Result<(), C
     let session = Session::open(loaded, paths)?;
     let spec = &session.loaded.spec;
     let observed = last_survey(&session.fleet, spec).await.observed;
-    let health = Health::of(spec, &observed, now_ms());
-    // Unreachable control planes would cost another timeout.
-    let is_begun = health.state == State::Healthy && session.has_begun_rotation(&observed).await;
-    let health = health.with_begun_rotation(is_begun);
+    let is_begun = session.has_begun_rotation(&observed).await;
+    let health = Health::of(spec, &observed, now_ms()).with_begun_rotation(is_begun);
     status.cluster = Some(ClusterLine {
         health: health.summary(None),
         unprotected: health.lost_protection().map(ToString::to_string).collect(),

@@ -49,7 +49,7 @@ impl DoctorArgs {
         }
         let mut further = vec![("behind_endpoint".to_owned(), json!(behind_endpoint))];
         let mut probed = String::new();
-        let Diagnosis { report, remarks, .. } = if self.probe {
+        let probe = if self.probe {
             if !self.cluster.output.is_structured() {
                 ui::print_error(&format!("starting pods, for up to {} s\n", PodProbe::DIAGNOSIS_S));
             }
@@ -59,10 +59,18 @@ impl DoctorArgs {
                 Box::pin(PodProbe::with_paths(&*session.fleet, observed, spec, &nodes)).await;
             probed = probe.lines().join("\n") + "\n\n";
             further.push(("probe".to_owned(), json!(probe)));
-            Diagnosis::with_probe(spec, &mut gathered, &probe, now_ms())
+            Some(probe)
         } else {
-            Diagnosis::of(spec, &gathered, now_ms())
+            None
         };
+        let has_begun_rotation = session.has_begun_rotation(&gathered.survey.observed).await;
+        let Diagnosis { report, remarks, .. } = Diagnosis::with_record(
+            spec,
+            &mut gathered,
+            probe.as_ref(),
+            has_begun_rotation,
+            now_ms(),
+        );
         further.push(("young".to_owned(), json!(remarks.young)));
         further.push(("notices".to_owned(), json!(remarks.notices)));
         let output = &self.cluster.output;

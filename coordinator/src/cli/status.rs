@@ -13,10 +13,10 @@ use super::args::StrictArgs;
 use super::cluster::also_as;
 use super::{CliError, ClusterArgs, Exit};
 use crate::doctor::{Finding, verdict};
-use crate::health::{Health, State, Summary};
+use crate::health::{Health, Summary};
 use crate::kubeconfig;
 use crate::run::driver::{RunLock, last_survey, now_ms, survey};
-use crate::status::{self, Runs, Status};
+use crate::status::{self, Runs, Status, Unsettled};
 use crate::store::Store;
 use crate::ui::{self, Output, status_text};
 use crate::workflow::Session;
@@ -95,13 +95,9 @@ impl StatusArgs {
         };
         let runs = session.store()?.as_ref().map(recorded).unwrap_or_default();
         let output = &self.cluster.output;
-        let health = Health::of(spec, &survey.observed, now_ms());
-        // Any fault comes first, and unreachable control planes would cost another timeout.
-        let of_record = if health.state == State::Healthy {
-            Box::pin(session.shared(Some(&survey.observed))).await.unsettled()
-        } else {
-            None
-        };
+        let of_record = session.unsettled(&survey.observed).await;
+        let health = Health::of(spec, &survey.observed, now_ms())
+            .with_begun_rotation(of_record == Some(Unsettled::Password));
         let status = Status::with_health(spec, &survey, &health, &runs, of_record, now_ms());
         let worst = if runs.holder.is_none() && session.require_role(Right::Examine.least()).is_ok()
         {

@@ -123,9 +123,16 @@ pub(crate) struct Remarks {
     pub(crate) notices: Vec<TenantNotice>,
 }
 
+/// What only some commands know of a cluster, beside what is gathered.
+#[derive(Clone, Copy, Default)]
+struct Known<'a> {
+    paths: Option<&'a PodPaths>,
+    has_begun_rotation: bool,
+}
+
 impl Diagnosis {
     pub(crate) fn of(spec: &ClusterSpec, gathered: &Gathered, now_ms: u64) -> Self {
-        Self::ignoring(None, spec, gathered, None, now_ms)
+        Self::ignoring(None, spec, gathered, Known::default(), now_ms)
     }
 
     /// Diagnoses a cluster with the results of a probe, which become a part of its evidence.
@@ -135,8 +142,22 @@ impl Diagnosis {
         probe: &PodProbe,
         now_ms: u64,
     ) -> Self {
-        probe.add_to(gathered);
-        Self::ignoring(None, spec, gathered, probe.paths(), now_ms)
+        Self::with_record(spec, gathered, Some(probe), false, now_ms)
+    }
+
+    /// Does the same, and knows whether the record has an unfinished rotation of the backup password.
+    pub(crate) fn with_record(
+        spec: &ClusterSpec,
+        gathered: &mut Gathered,
+        probe: Option<&PodProbe>,
+        has_begun_rotation: bool,
+        now_ms: u64,
+    ) -> Self {
+        if let Some(probe) = probe {
+            probe.add_to(gathered);
+        }
+        let known = Known { paths: probe.and_then(PodProbe::paths), has_begun_rotation };
+        Self::ignoring(None, spec, gathered, known, now_ms)
     }
 
     /// Leaves out the symptoms of a cause, so that they explain no others.
@@ -144,12 +165,12 @@ impl Diagnosis {
         cause: Option<Cause>,
         spec: &ClusterSpec,
         gathered: &Gathered,
-        paths: Option<&PodPaths>,
+        Known { paths, has_begun_rotation }: Known<'_>,
         now_ms: u64,
     ) -> Self {
         let now_s = i64::try_from(now_ms / 1_000).unwrap_or(i64::MAX);
         let observed = &gathered.survey.observed;
-        let health = &Health::of(spec, observed, now_ms);
+        let health = &Health::of(spec, observed, now_ms).with_begun_rotation(has_begun_rotation);
         let cluster = Cluster { spec, gathered, observed, health, paths, now_s };
         let operations = cluster.observed.all_facts().filter_map(|facts| {
             Some(format!("{}: {}", facts.node, facts.under_way.as_ref()?.goal.doing()))

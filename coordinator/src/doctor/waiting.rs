@@ -18,8 +18,14 @@ pub(crate) async fn verdict(fleet: &Arc<dyn Fleet>, spec: &ClusterSpec) -> Optio
     let health = Health::of(spec, &survey.observed, now_ms());
     let gathered = verdict::examine(fleet, spec, &survey, &health, true).await?;
     // These are the pending steps of the run itself.
-    let report =
-        Diagnosis::ignoring(Some(Cause::SettingsDiffer), spec, &gathered, None, now_ms()).report;
+    let report = Diagnosis::ignoring(
+        Some(Cause::SettingsDiffer),
+        spec,
+        &gathered,
+        super::Known::default(),
+        now_ms(),
+    )
+    .report;
     let worst = report.worst().filter(|worst| worst.confidence > Confidence::Low)?;
     let worst = verdict::unless_maintained(worst, &survey.observed)?;
     let nodes = Vec::from_iter(worst.nodes.iter().map(ToString::to_string));

@@ -86,7 +86,10 @@ pub(super) fn of(
             "run `quorate apply` {how}; unreachable nodes are skipped: {}; {IF_LOST}",
             names(unreachable)
         )
-    } else if busy && up && health.faults.contains(&Fault::RotatingPassword) {
+    } else if health.faults.contains(&Fault::RotatingPassword)
+        && nodes.iter().all(|node| node.is_up() || blank(node))
+    {
+        // An apply is refused until then, also for a new node.
         Unsettled::Password.next()
     } else if busy || !up {
         format!("run `quorate apply` {how}")
@@ -99,8 +102,6 @@ pub(super) fn of(
         "run `quorate certs rotate-ca`, which was interrupted".to_owned()
     } else if health.faults.contains(&Fault::RotatingKeys) {
         "run `quorate certs rotate-keys`, which is not complete".to_owned()
-    } else if health.faults.contains(&Fault::RotatingPassword) {
-        Unsettled::Password.next()
     } else if let Some(unsettled) = unsettled.filter(|_| health.failures().next().is_none()) {
         unsettled.next()
     } else if nodes.iter().any(|node| node.drift().is_some()) {

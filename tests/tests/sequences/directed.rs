@@ -105,6 +105,9 @@ async fn rotation_that_has_moved_no_node_is_visible() {
     scene.edit(Edit::Repository).await;
     scene.exits(1, Command::RotatePassword).await;
     assert!(overview(&scene, 1).await.contains("quorate backup rotate-key"));
+    assert!(scene.fleet.attempt("doctor", None).await.1.contains("rotation-unfinished"));
+    scene.edit(Edit::NewWorker).await;
+    assert!(next_step(&scene).await.contains("quorate backup rotate-key"));
     scene.exits(4, Command::Apply).await;
     scene.fleet.edit("/var/backups/r1", "/var/backups/r0");
     scene.exits(0, Command::Apply).await;

@@ -14,7 +14,7 @@ use quorate_proto::{Diagnostic, in_one_line};
 
 use crate::plan::{Observed, backup_password};
 use crate::run::driver::now_ms;
-use crate::spec::ClusterSpec;
+use crate::spec::{ClusterSpec, NodeSpec, Role};
 use crate::status::Unsettled;
 use crate::store::StoredRun;
 use crate::workflow::{Applied, Notice, Observer, Problem, Session, WorkflowError};
@@ -195,9 +195,20 @@ impl Session {
         Shared::of(local, &states, verify)
     }
 
+    /// Returns the change that the record shows as incomplete. The record is read only while all API
+    /// servers answer: any fault of theirs comes first, and would cost another timeout.
+    pub(crate) async fn unsettled(&self, observed: &Observed) -> Option<Unsettled> {
+        let serves =
+            |node: &NodeSpec| observed.facts(&node.name).is_some_and(|facts| facts.nodes.is_some());
+        if !self.loaded.spec.with_role(Role::ControlPlane).all(serves) {
+            return None;
+        }
+        Box::pin(self.shared(Some(observed))).await.unsettled()
+    }
+
     /// Returns whether the record has an unfinished `quorate backup rotate-key`.
     pub(crate) async fn has_begun_rotation(&self, observed: &Observed) -> bool {
-        Box::pin(self.shared(Some(observed))).await.unsettled() == Some(Unsettled::Password)
+        self.unsettled(observed).await == Some(Unsettled::Password)
     }
 
     /// Makes the record the local copy, if it is current. Returns whether that has changed.
