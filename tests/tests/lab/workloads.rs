@@ -41,6 +41,7 @@ fn failing(cluster: &Cluster, args: &[&str]) -> String {
 fn filter(cluster: &Cluster, rule: &str) {
     let chain = "type filter hook forward priority 10;";
     let table = format!("table ip site {{\nchain forward {{\n{chain}\niifname cni0 {rule}\n}}\n}}");
+    cluster.in_node(NODE, "command -v nft || apt-get install --yes nftables");
     cluster.in_node(NODE, &format!("nft -f - <<<'{table}'"));
 }
 
