@@ -29,7 +29,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// How long a Job outlives its probe, and how long the end of the pods is awaited.
 const MARGIN_S: u64 = 10;
 /// How long the Jobs stay for the tests of their networks.
-const HELD_S: u64 = 25;
+const HELD_S: u64 = 45;
 
 /// The Jobs of one probe.
 struct Order<'a> {
@@ -74,7 +74,15 @@ pub(crate) async fn hold(
     let started = Vec::from_iter(started.map(|(node, _)| node.clone()));
     let end_ms = host.uptime_ms() + MARGIN_S * 1_000;
     loop {
-        let found = list(namespaced::<Pod>(host, SYSTEM).await?, own(id), Some).await?;
+        let found = match list(namespaced::<Pod>(host, SYSTEM).await?, own(id), Some).await {
+            Ok(found) => found,
+            // The results of the start still count.
+            Err(_) if host.uptime_ms() >= end_ms => return Ok((results, Vec::new())),
+            Err(_) => {
+                host.pause(PAUSE).await;
+                continue;
+            }
+        };
         let mut held = Vec::new();
         for node in &started {
             let of_node = found.iter().filter(|pod| pods::node(pod) == Some(node.as_str()));

@@ -55,8 +55,14 @@ impl DoctorArgs {
             }
             let nodes = spec.kubernetes_nodes().map(|node| node.name.clone()).collect();
             let observed = &gathered.survey.observed;
-            let probe =
-                Box::pin(PodProbe::with_paths(&*session.fleet, observed, spec, &nodes)).await;
+            let probe = Box::pin(PodProbe::with_paths(
+                &*session.fleet,
+                observed,
+                spec,
+                &nodes,
+                PodProbe::DIAGNOSIS_S,
+            ))
+            .await;
             probed = probe.lines().join("\n") + "\n\n";
             further.push(("probe".to_owned(), json!(probe)));
             Some(probe)

@@ -53,18 +53,17 @@ type Listeners<'a> = BTreeMap<&'a NodeName, Result<IpAddr, String>>;
 impl Held<'_> {
     /// Tests all paths. A failure counts only if a second round has it too.
     pub(super) async fn test(&self) -> PodPaths {
-        let mut paths = PodPaths::default();
-        self.round(&mut paths, Vec::from_iter(self.pods.keys()), FIRST_S).await;
+        let mut paths = self.round(FIRST_S).await;
         paths.excuse_air_gap();
         if paths.failing().next().is_none() {
             return paths;
         }
         let policies = self.policies().await;
         paths.excuse_policies(&policies, self.spec);
-        let failing = Vec::from_iter(paths.failing().cloned());
+        let failing = Vec::from_iter(paths.failing());
         if !failing.is_empty() {
-            debug!(?failing, "testing the paths of these nodes again");
-            self.round(&mut paths, Vec::from_iter(&failing), SECOND_S).await;
+            debug!(?failing, "testing the paths again, because they fail on these nodes");
+            paths.confirm(self.round(SECOND_S).await, &policies);
             paths.excuse_air_gap();
             paths.excuse_policies(&policies, self.spec);
         }
@@ -72,18 +71,17 @@ impl Held<'_> {
     }
 
     /// Each round asks for the listeners, so that a pod that was evicted meanwhile is no target.
-    async fn round(&self, paths: &mut PodPaths, nodes: Vec<&NodeName>, patience_s: u8) {
+    async fn round(&self, patience_s: u8) -> PodPaths {
         let mut listening = Vec::new();
         for node in self.pods.keys() {
             listening.push(self.listen(node));
         }
         let listeners: Listeners<'_> = self.pods.keys().zip(join_all(listening).await).collect();
         let mut tests = Vec::new();
-        for node in &nodes {
+        for node in self.pods.keys() {
             tests.push(self.test_from(node, &listeners, patience_s));
         }
-        let results = join_all(tests).await;
-        paths.0.extend(nodes.into_iter().cloned().zip(results));
+        PodPaths(self.pods.keys().cloned().zip(join_all(tests).await).collect())
     }
 
     async fn ask(&self, node: &NodeName, inquiry: Inquiry) -> Result<Vec<Item>, String> {
@@ -194,6 +192,27 @@ impl PodPaths {
             .map(|(node, _)| node)
     }
 
+    /// Replaces each failure by the result of a second round. A policy may take a moment to apply to a
+    /// new pod, so a path that it can forbid has to work in both rounds.
+    fn confirm(&mut self, second: Self, policies: &BTreeMap<PodPath, String>) {
+        for (node, again) in second.0 {
+            let Some(first) = self.0.get_mut(&node) else { continue };
+            if first.report.results.values().any(PathResult::is_failure) {
+                first.report.filters.clone_from(&again.report.filters);
+                first.report.node_reaches_api = again.report.node_reaches_api;
+                first.other_node.clone_from(&again.other_node);
+            }
+            for (path, result) in &mut first.report.results {
+                let Some(later) = again.result(*path) else { continue };
+                if result.is_failure() {
+                    *result = later.clone();
+                } else if let Some(why) = policies.get(path).filter(|_| later.is_failure()) {
+                    *result = not_tested(why);
+                }
+            }
+        }
+    }
+
     /// Unless it works on some node, an outside name may not be meant to resolve. The diagnosis
     /// itself compares CoreDNS with the name servers of the nodes.
     fn excuse_air_gap(&mut self) {
@@ -201,13 +220,13 @@ impl PodPaths {
         self.excuse(PodPath::OutsideName, why, |_| true);
     }
 
-    /// A policy is the same on all nodes, so it is not to blame for a path that works on a worker.
-    /// A control plane proves nothing: no policy keeps its pods from their own node.
+    /// A policy is the same on all nodes, so it is not to blame for a path that works on one. For the
+    /// API, a control plane proves nothing: no policy keeps its pods from their own node.
     fn excuse_policies(&mut self, reasons: &BTreeMap<PodPath, String>, spec: &ClusterSpec) {
         let is_worker =
             |node: &NodeName| spec.node(node).is_some_and(|own| own.main_role() == Role::Worker);
         for (path, why) in reasons {
-            self.excuse(*path, why, is_worker);
+            self.excuse(*path, why, |node| *path != PodPath::Api || is_worker(node));
         }
     }
 
@@ -224,6 +243,14 @@ impl PodPaths {
         for result in results.filter(|result| matches!(result, PathResult::Fails { .. })) {
             *result = not_tested(why);
         }
+    }
+
+    pub(super) fn is_complete(&self) -> bool {
+        let mut results = self.0.values().flat_map(|paths| &paths.report.results);
+        // An air-gapped cluster would never be examined completely.
+        results.all(|(path, result)| {
+            *path == PodPath::OutsideName || !matches!(result, PathResult::NotTested { .. })
+        })
     }
 
     /// Returns a line for the paths that work, and one for each other result.

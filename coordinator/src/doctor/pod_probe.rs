@@ -32,6 +32,8 @@ pub(crate) struct PodProbe {
 impl PodProbe {
     /// Enough for the election of the controllers, and a second attempt at a sandbox.
     pub(crate) const DIAGNOSIS_S: u16 = 30;
+    /// For a probe that confirms a failure, or follows a remedy. A busy cluster may only be slow.
+    pub(crate) const PATIENT_S: u16 = 120;
 
     /// Starts a pod on these nodes, or on a sample of many.
     pub(crate) async fn of(
@@ -58,13 +60,13 @@ impl PodProbe {
         observed: &Observed,
         spec: &ClusterSpec,
         wanted: &BTreeSet<NodeName>,
+        timeout_s: u16,
     ) -> Self {
         let mut probe = Self::default();
         let nodes = probe.select(wanted, observed);
         let Some(by) = &probe.starter(observed, Capability::POD_PATHS, &nodes) else {
             return probe;
         };
-        let timeout_s = Self::DIAGNOSIS_S;
         let id = format!("{:.12}", Uuid::new_v4().simple().to_string());
         let image = spec.containerd.sandbox_image.clone();
         let inquiry =
@@ -121,6 +123,12 @@ impl PodProbe {
             Err(error) => self.skip(nodes, &format!("{plane}: {}", error.why())),
         }
         pods
+    }
+
+    /// Returns whether no node was skipped, and no path of a started pod is left untested.
+    pub(crate) fn is_complete(&self) -> bool {
+        !self.nodes.values().any(|result| matches!(result, ProbeResult::Skipped { .. }))
+            && self.paths.as_ref().is_some_and(PodPaths::is_complete)
     }
 
     pub(super) fn paths(&self) -> Option<&PodPaths> {

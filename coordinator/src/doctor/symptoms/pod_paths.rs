@@ -20,7 +20,7 @@ pub(super) fn add(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
     let lacks_dns = faults.clone().any(|symptom| symptom.part == Part::Dns)
         || cluster.spec.custom.kubeadm.dns.image.disabled;
     let of_network = |symptom: &&Symptom| matches!(symptom.part, Part::Network | Part::PodNetwork);
-    let broken =
+    let mut broken =
         BTreeSet::from_iter(faults.filter(of_network).filter_map(|symptom| symptom.node.clone()));
     for (node, paths) in &all.0 {
         let own = [
@@ -28,6 +28,10 @@ pub(super) fn add(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
             local(paths, PodPath::SameNode),
             names(paths).filter(|_| !lacks_dns),
         ];
+        // Its pods fail towards other nodes too, which says nothing about those.
+        if own.iter().take(2).any(Option::is_some) {
+            broken.insert(node.clone());
+        }
         found.extend(own.into_iter().flatten().map(|symptom| symptom.on(node)));
     }
     between_nodes(all, &broken, found);

@@ -56,7 +56,8 @@ impl Agents {
         }
         let nodes = site.spec.nodes.iter().map(|node| node.name.clone()).collect();
         let probe =
-            Box::pin(PodProbe::with_paths(self, &site.survey.observed, &site.spec, &nodes)).await;
+            Box::pin(PodProbe::with_paths(self, &site.survey.observed, &site.spec, &nodes, 30))
+                .await;
         let mut gathered = Gathered { survey: site.survey, ..gathered };
         let diagnosis = Diagnosis::with_probe(&site.spec, &mut gathered, &probe, NOW);
         (probe, diagnosis)
@@ -161,6 +162,29 @@ async fn firewall_is_named_only_with_its_rule() {
 #[tokio::test]
 async fn failure_has_to_repeat() {
     assert_eq!(Agents::with(|test| fails_if(test.is_first)).findings().await, [""; 0]);
+}
+
+#[tokio::test]
+async fn second_round_finds_nothing_new() {
+    let agents = Agents::with(|test| {
+        let path = if test.is_first { PodPath::Api } else { PodPath::OtherNode };
+        fails_if(test.from == "worker-1" && test.path == path)
+    });
+    assert_eq!(agents.findings().await, [""; 0]);
+}
+
+#[tokio::test]
+async fn neighbour_of_a_filtering_node_is_not_blamed() {
+    let agents = Agents::with(|test| {
+        fails_if(test.from == "worker-1" && [PodPath::Api, PodPath::OtherNode].contains(&test.path))
+    });
+    assert_eq!(agents.findings().await, ["pod-path-blocked worker-1"]);
+}
+
+#[tokio::test]
+async fn policy_that_applies_late_is_no_fault() {
+    let agents = Agents::with(|test| fails_if(test.from != "worker-1" || !test.is_first));
+    assert_eq!(Agents { policy: PodPath::ALL.to_vec(), ..agents }.findings().await, [""; 0]);
 }
 
 #[tokio::test]

@@ -73,20 +73,36 @@ impl Examination {
         let Session { fleet, loaded, .. } = &baseline.session;
         let spec = &loaded.spec;
         let nodes = spec.kubernetes_nodes().map(|node| node.name.clone());
-        let nodes = BTreeSet::from_iter(
+        let mut nodes = BTreeSet::from_iter(
             nodes.filter(|node| request.nodes.is_empty() || request.nodes.contains(node)),
         );
         if nodes.is_empty() {
             return Ok(self);
         }
-        let note =
-            format!("probe: starting short-lived pods, for up to {} s", PodProbe::DIAGNOSIS_S);
+        // A path is judged by comparing nodes, so the selected ones get two peers. Workers come first.
+        let mut others =
+            Vec::from_iter(spec.kubernetes_nodes().filter(|node| !nodes.contains(&node.name)));
+        others.sort_by_key(|node| !node.is_only_worker());
+        nodes.extend(others.into_iter().take(2).map(|node| node.name.clone()));
+        let timeout_s =
+            if patience.is_some() { PodProbe::PATIENT_S } else { PodProbe::DIAGNOSIS_S };
+        let note = format!("probe: starting short-lived pods, for up to {timeout_s} s");
         flow.notify(Notice::Note(&note));
         let mut gathered = Arc::unwrap_or_clone(self.gathered);
-        let probe =
-            Box::pin(PodProbe::with_paths(&**fleet, &gathered.survey.observed, spec, &nodes)).await;
+        let probe = Box::pin(PodProbe::with_paths(
+            &**fleet,
+            &gathered.survey.observed,
+            spec,
+            &nodes,
+            timeout_s,
+        ))
+        .await;
         probe.lines().iter().for_each(|line| flow.notify(Notice::Note(line)));
-        let diagnosis = Diagnosis::with_probe(spec, &mut gathered, &probe, now_ms());
+        let mut diagnosis = Diagnosis::with_probe(spec, &mut gathered, &probe, now_ms());
+        if !probe.is_complete() {
+            let open = "some nodes or paths of the probe; `quorate doctor --probe` lists them";
+            diagnosis.report.not_examined.push(open.to_owned());
+        }
         let judged = Self::judge(
             diagnosis,
             gathered,
