@@ -61,11 +61,12 @@ impl DiffArgs {
 }
 
 /// Prints to standard error how many objects the restore of a backup would change in each namespace.
+/// Returns the ID of that backup.
 pub(super) async fn summarise(
     cluster: &ClusterArgs,
     session: &Session,
     snapshot: Option<String>,
-) -> Result<(), CliError> {
+) -> Result<String, CliError> {
     let mut query = Query::default();
     query.snapshot = snapshot;
     let mut namespaces: BTreeMap<Option<String>, Counts> = BTreeMap::new();
@@ -77,5 +78,5 @@ pub(super) async fn summarise(
     };
     let answer = Box::pin(backup_query::read(cluster, session, query, count)).await?;
     cluster.output.print_error(&(objects_text::undone(&namespaces) + &answer.warnings()));
-    Ok(())
+    Ok(answer.backup().to_owned())
 }

@@ -52,17 +52,20 @@ pub(super) struct RestoreArgs {
 
 impl RestoreArgs {
     pub(super) async fn run(&self) -> Result<Exit, CliError> {
-        let (session, request) = (self.cluster.open_tolerantly()?, self.request());
+        let session = self.cluster.open_tolerantly()?;
+        let mut snapshot = self.snapshot.clone();
         let hint =
             "the restore may apply them; `quorate spec get` prints the specification without them";
         self.cluster.show_edits(&session, hint).await;
         if self.diff {
             let summary =
                 backup_diff::summarise(&self.cluster, &session, self.snapshot.clone()).await;
-            summary.map_err(|error| {
+            // A backup that is made during the question would contain the mistake.
+            snapshot = Some(summary.map_err(|error| {
                 error.hint("no changes were made; to restore without the summary, omit --diff")
-            })?;
+            })?);
         }
+        let request = self.request(snapshot);
         if !self.dry_run {
             let name = &session.loaded.spec.name;
             if self.abort {
@@ -118,13 +121,13 @@ impl RestoreArgs {
         }
     }
 
-    fn request(&self) -> RestoreRequest {
+    fn request(&self, snapshot: Option<String>) -> RestoreRequest {
         if self.abort {
             return RestoreRequest::Abort;
         }
         let from = match &self.from_survivor {
             Some(node) => RestoreFrom::Survivor(node.clone()),
-            None => RestoreFrom::Backup(self.snapshot.clone()),
+            None => RestoreFrom::Backup(snapshot),
         };
         RestoreRequest::Restore { from, replace: self.replace, backup: self.first.backup }
     }
