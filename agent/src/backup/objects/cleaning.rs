@@ -36,7 +36,7 @@ pub(super) fn clean(resource: &str, object: &mut Value) -> Vec<Note> {
     }
     match resource {
         "services" => service(object),
-        "pods" => pod(object),
+        "pods" => notes.extend(pod(object)),
         "jobs.batch" => notes.extend(job(object)),
         "secrets" => notes.extend(token(object)),
         "persistentvolumes" | "persistentvolumeclaims" => {
@@ -67,7 +67,7 @@ fn service(service: &mut Value) {
     }
 }
 
-fn pod(pod: &mut Value) {
+fn pod(pod: &mut Value) -> Option<Note> {
     if !was_chosen(pod, "nodeName") {
         remove(pod, "/spec/nodeName");
     }
@@ -75,6 +75,7 @@ fn pod(pod: &mut Value) {
     for field in ["ephemeralContainers", "overhead", "preemptionPolicy", "priority"] {
         remove(pod, &format!("/spec/{field}"));
     }
+    ["Never", "OnFailure"].contains(&text(pod, "/spec/restartPolicy")).then_some(Note::RunsAgain)
 }
 
 /// A Job that was running at the time of the backup may have finished since, so none starts.

@@ -1,7 +1,8 @@
 //! Prints the objects of a backup in an order and a form in which `kubectl apply` can create them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_proto::Sha256;
 use quorate_proto::backup_objects::{Part, Query};
 use serde_json::Value;
 
@@ -57,13 +58,30 @@ pub(super) async fn print(
     let catalogue = Catalogue::of(saved).await?;
     let mut selected = selection::resolve(query, &Vec::from_iter(&catalogue.resources))?;
     selected.sort_by_key(|one| rank(one.resource));
-    let mut export = Export { saved, live, query, sink, volumes: BTreeSet::new(), read: 0 };
+    let mut export = Export {
+        saved,
+        live,
+        query,
+        sink,
+        volumes: BTreeSet::new(),
+        read: 0,
+        existing: BTreeMap::new(),
+        lacks_dependency: false,
+    };
     let mut missing = Vec::new();
     for one in selected {
+        if export.lacks_dependency && !FIRST.contains(&one.resource.name.as_str()) {
+            let why = "they are left out, because they would start without a claim, a policy or another \
+                       object that they need";
+            return sink.unread("the workloads and the remaining resources", why);
+        }
         match (export.resource(one).await, one.name) {
             (Ok(0), Some(name)) => missing.push(format!("{} {name:?}", one.resource.name)),
             (Ok(_), _) => {}
-            (Err(error), _) => sink.unread(&one.resource.name, &explained(&error))?,
+            (Err(error), _) => {
+                export.lacks_dependency |= FIRST.contains(&one.resource.name.as_str());
+                sink.unread(&one.resource.name, &explained(&error))?;
+            }
         }
     }
     if !missing.is_empty() {
@@ -99,6 +117,10 @@ struct Export<'a> {
     /// The volumes that were handled. A query can select one both by itself and by its claim.
     volumes: BTreeSet<String>,
     read: u64,
+    /// The digests of the cluster's objects of the present resource, by their names.
+    existing: BTreeMap<String, Sha256>,
+    /// Whether objects that workloads depend on could not be printed.
+    lacks_dependency: bool,
 }
 
 impl Export<'_> {
@@ -115,6 +137,12 @@ impl Export<'_> {
             if count == 0 && resource.is_custom {
                 self.check_definition(resource).await?;
             }
+            if count == 0 {
+                self.existing.clear();
+                if Box::pin(self.read_existing(selected)).await.is_err() {
+                    self.sink.note(resource.name.clone(), Note::NotCompared)?;
+                }
+            }
             count += 1;
             self.read += 1;
             if self.read.is_multiple_of(REPORTED_EVERY) {
@@ -123,6 +151,22 @@ impl Export<'_> {
             Box::pin(self.object(selected, object)).await?;
         }
         Ok(count)
+    }
+
+    /// Notes the selected objects that exist in the cluster, which an apply would revert.
+    async fn read_existing(&mut self, selected: Selected<'_>) -> Result<()> {
+        let Selected { resource, namespace, name, .. } = selected;
+        let is_left_out = [VOLUMES.plural, CLAIMS.plural, JOBS].contains(&resource.name.as_str());
+        let Some(live) = self.live.filter(|_| !is_left_out) else { return Ok(()) };
+        if resource.is_custom && live.find(DEFINITIONS, None, &resource.name).await?.is_none() {
+            return Ok(());
+        }
+        let mut objects = live.list(resource.collection(), namespace, name);
+        while let Some(mut object) = objects.next().await? {
+            clean(&resource.name, &mut object);
+            self.existing.insert(self.describe(resource, &object), digest(&object));
+        }
+        Ok(())
     }
 
     async fn check_definition(&self, resource: &Resource) -> Result<()> {
@@ -152,14 +196,40 @@ impl Export<'_> {
         match self.obstacle(resource, &object).await? {
             // The other objects of the namespace are printed, and are of no use without it.
             Some(obstacle) if resource.name == "namespaces" => note(obstacle)?,
+            Some(obstacle) if resource.name == CLAIMS.plural => {
+                return note(Box::pin(self.existing_claim(obstacle, object)).await?);
+            }
             Some(obstacle) => return note(obstacle),
             None => {}
         }
         if resource.name == CLAIMS.plural {
             self.volume_of_claim(&mut object).await?;
         }
-        clean(&resource.name, &mut object).into_iter().try_for_each(note)?;
+        let notes = clean(&resource.name, &mut object);
+        match self.existing.get(&about) {
+            Some(found) if *found != digest(&object) => note(Note::Reverts)?,
+            // Applying it changes nothing, so its owner and its token stay.
+            Some(_) => {}
+            None => notes.into_iter().try_for_each(note)?,
+        }
         sink.send(&Part::object(&object))
+    }
+
+    /// Handles the volume of a claim that the cluster has, and returns the remark about the claim.
+    async fn existing_claim(&mut self, obstacle: Note, mut claim: Value) -> Result<Note> {
+        if obstacle == Note::StillTerminating {
+            self.lacks_dependency = true;
+        } else if obstacle == Note::Exists {
+            // A claim that was created again stays Pending until its volume forgets the previous one.
+            self.volume_of_claim(&mut claim).await?;
+        } else if let Some(volume) =
+            self.saved.find(VOLUMES, None, text(&claim, "/spec/volumeName")).await?
+            && !Fate::of(&volume, self.live).await?.keeps_data()
+        {
+            // Deleting the claim would lose its present data, and bring no other back.
+            return Ok(Note::PreviousVolumeLost);
+        }
+        Ok(obstacle)
     }
 
     /// Returns why applying an object would harm its counterpart in the cluster, or fail.
@@ -219,6 +289,10 @@ impl Export<'_> {
             None => name.to_string(),
         }
     }
+}
+
+fn digest(object: &Value) -> Sha256 {
+    Sha256::of(object.to_string().as_bytes())
 }
 
 /// Returns why an object is printed only if the query names it.

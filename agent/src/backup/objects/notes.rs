@@ -17,7 +17,12 @@ pub(super) enum Note {
     OwnerRemoved,
     Suspended,
     NewToken,
+    RunsAgain,
+    Reverts,
+    NotCompared,
     OtherVolume,
+    PreviousVolumeLost,
+    VolumeReclaimed,
     VolumeSurvived,
     VolumeRecreated,
     VolumeUnknown,
@@ -76,7 +81,33 @@ impl Note {
             Self::OtherVolume => (
                 true,
                 "these claims are left out, because they exist with another volume than in the backup; \
-                 to get the previous one, delete the claim and print the output again",
+                 to get the previous one, stop the workload, give the present volume the reclaim policy \
+                 Retain, delete the claim, and print the output again",
+            ),
+            Self::PreviousVolumeLost => (
+                true,
+                "these claims are left out, because they exist with a new volume, and the volume of \
+                 the backup is gone; restore its data from a backup of the volumes",
+            ),
+            Self::VolumeReclaimed => (
+                true,
+                "these volumes still exist, but their reclaim policy may have erased their data; check \
+                 their storage",
+            ),
+            Self::Reverts => (
+                true,
+                "these objects exist with other values, which applying the output reverts; to keep \
+                 their present state, name only the objects that you need",
+            ),
+            Self::NotCompared => (
+                true,
+                "the cluster has not listed these resources, so applying the output may revert objects \
+                 that exist",
+            ),
+            Self::RunsAgain => (
+                true,
+                "these pods run to their end once, and would run again; remove them from the output \
+                 unless you want that",
             ),
             Self::VolumeRecreated => (
                 true,
@@ -89,7 +120,7 @@ impl Note {
             ),
             Self::VolumeErased => (
                 true,
-                "these volumes were deleted with their data, so their claims get empty ones; restore \
+                "these volumes were deleted, and by the reclaim policy in the backup their data too, so their claims get empty ones; restore \
                  the data from a backup of the volumes",
             ),
             Self::VolumeTaken => (

@@ -44,7 +44,11 @@ pub(super) struct Connection {
 pub(super) async fn live(host: &dyn Host) -> Result<Connection> {
     make_folder(host, FOLDER).await?;
     let connection = connect(host, Server::Live, "live").await?;
-    connection.api.probe("/api/v1/namespaces?limit=1").await?;
+    // Without the cluster, `get` loses its safeguards, so one slow answer must not decide.
+    let namespaces = "/api/v1/namespaces?limit=1";
+    if connection.api.probe(namespaces).await.is_err() {
+        connection.api.probe(namespaces).await?;
+    }
     Ok(connection)
 }
 

@@ -395,6 +395,49 @@ async fn failed_lookup_of_a_volume_prints_no_claim() {
 }
 
 #[tokio::test]
+async fn no_workload_is_printed_without_its_claim() {
+    let failing = Server { failing: Some("/persistentvolumes?"), ..Server::default() };
+    let mut deleted = claim("disk");
+    deleted["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z".into();
+    for live in [failing, Server::default().with("persistentvolumeclaims", "data", deleted)] {
+        let printed = Printed::of(&shop(), Some(&live), &[]).await;
+        assert!(!printed.kinds().contains(&"StatefulSet".to_owned()));
+        assert!(matches!(printed.0.last(), Some(Part::Unread { .. })));
+    }
+}
+
+#[tokio::test]
+async fn object_that_would_be_reverted_is_named() {
+    let live = shop().with("statefulsets", "db", json!({"spec": {"replicas": 3}}));
+    let printed = Printed::of(&shop(), Some(&live), &[]).await;
+    assert!(printed.has(Note::Reverts, "statefulset.apps/db"));
+    assert!(
+        !printed.has(Note::Reverts, "secret/login")
+            && !printed.has(Note::OwnerRemoved, "secret/login")
+    );
+}
+
+#[tokio::test]
+async fn volume_is_printed_for_a_claim_that_was_created_again() {
+    let mut again = claim("disk");
+    again["metadata"]["uid"] = "new".into();
+    let live = with_claim("Retain").with("persistentvolumeclaims", "data", again);
+    let printed = Printed::of(&with_claim("Retain"), Some(&live), &["pvc"]).await;
+    assert_eq!(printed.kinds(), ["PersistentVolume"]);
+    assert_eq!(printed.first("PersistentVolume")["spec"]["claimRef"]["uid"], "");
+}
+
+#[tokio::test]
+async fn data_that_may_be_gone_are_not_promised() {
+    let released = Server::default().with("persistentvolumes", "disk", volume("Delete", "data"));
+    let printed = Printed::of(&with_claim("Delete"), Some(&released), &["pvc"]).await;
+    assert!(printed.has(Note::VolumeReclaimed, "persistentvolume/disk"));
+    let replaced = Server::default().with("persistentvolumeclaims", "data", claim("new"));
+    let printed = Printed::of(&with_claim("Delete"), Some(&replaced), &["pvc"]).await;
+    assert!(printed.has(Note::PreviousVolumeLost, "persistentvolumeclaim/data"));
+}
+
+#[tokio::test]
 async fn no_job_starts_again() {
     let job = |condition: &str| {
         let labels = json!({"batch.kubernetes.io/controller-uid": "stale", "app": "shop"});

@@ -6,7 +6,7 @@
 
 use serde_json::{Value, json};
 
-use super::api::{Api, Collection, text};
+use super::api::{Api, Collection, is_terminating, text};
 use super::cleaning::{clean, set};
 use super::notes::Note;
 use crate::host::Result;
@@ -82,7 +82,10 @@ impl Fate {
             Self::Survived(live) => (live, Note::VolumeSurvived),
         };
         let revision = text(&volume, "/metadata/resourceVersion").to_owned();
-        let mut notes = vec![note];
+        let uid = text(&volume, "/metadata/uid").to_owned();
+        let is_reclaimed = note == Note::VolumeSurvived
+            && (is_terminating(&volume) || text(&volume, POLICY) != "Retain");
+        let mut notes = vec![if is_reclaimed { Note::VolumeReclaimed } else { note }];
         notes.extend(clean(VOLUMES.plural, &mut volume));
         if text(&volume, POLICY) != "Retain" {
             set(&mut volume, POLICY, "Retain".into());
@@ -92,6 +95,8 @@ impl Fate {
             // Applying only changes the fields that it names. Once the new claim is bound, an empty
             // UID would make it Lost, so the revision lets a second apply fail instead.
             set(&mut volume, "/metadata/resourceVersion", revision.into());
+            // With its UID, applying fails if the volume is deleted meanwhile.
+            set(&mut volume, "/metadata/uid", uid.into());
             if let Some(reference) = &mut reference {
                 set(reference, "/uid", "".into());
                 set(reference, "/resourceVersion", "".into());
