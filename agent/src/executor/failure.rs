@@ -1,8 +1,10 @@
 //! Explains errors to people.
 
 use quorate_proto::diagnosis::Cause;
-use quorate_proto::{ActivityKind, Diagnostic, Failure, causes};
+use quorate_proto::goal::ClusterGoal;
+use quorate_proto::{ActivityKind, Diagnostic, Failure, Goal, causes};
 
+use crate::goal::addon_evidence;
 use crate::host::{Host, HostError};
 use crate::kubeadm::{etcd_log, journal};
 
@@ -36,6 +38,39 @@ pub async fn of(host: &dyn Host, activity: Option<ActivityKind>, error: &HostErr
     let output = last_lines(output);
     let diagnostic = diagnostic(cause.map_or("step-failed", Cause::id), &causes, advice.as_deref());
     Failure { causes, output, journal, advice, transient, diagnostic }
+}
+
+/// Returns the explanation of an error of a goal. The pods of an add-on run on any node, so the logs
+/// of this one do not explain a wait for them.
+pub(crate) async fn of_goal(
+    host: &dyn Host,
+    goal: &Goal,
+    activity: Option<ActivityKind>,
+    error: &HostError,
+) -> Failure {
+    let Some(name) = addon(goal) else { return of(host, activity, error).await };
+    if !matches!(error, HostError::WaitTimeout(_)) {
+        return of(host, None, error).await;
+    }
+    let causes = causes(error);
+    let mut output = Box::pin(addon_evidence(host, name)).await;
+    output.truncate(LINES);
+    let advice = Some(format!(
+        "correct add-on {name} in cluster.yaml, or raise its timeout if its pods are only slow"
+    ));
+    let diagnostic = diagnostic("step-failed", &causes, advice.as_deref());
+    Failure { causes, output, advice, diagnostic, ..Failure::default() }
+}
+
+/// Returns the name of the add-on that a goal installs or waits for.
+fn addon(goal: &Goal) -> Option<&str> {
+    if let Goal::Cluster(ClusterGoal::AddonInstalled(addon)) = goal {
+        Some(&addon.name)
+    } else if let Goal::Cluster(ClusterGoal::AddonReady(addon)) = goal {
+        Some(&addon.name)
+    } else {
+        None
+    }
 }
 
 /// Returns the texts of a failure as data.
@@ -143,6 +178,20 @@ mod tests {
         assert_eq!(failure.output.last().map(String::as_str), Some(said));
         assert_eq!(failure.journal, [line]);
         assert_eq!(failure.advice, Some(Cause::SwapOn.advice()));
+    }
+
+    #[tokio::test]
+    async fn wait_for_an_addon_quotes_no_kubelet() {
+        let host = FakeHost::bare();
+        host.state().systemd.journal = "E1123 08:14:41.000001 11 a.go:74] \"failed\"\n".to_owned();
+        let (activity, error) = (Some(ActivityKind::Wait), HostError::WaitTimeout("late".into()));
+        assert_eq!(of(&host, activity, &error).await.journal.len(), 1);
+        let ready = quorate_proto::goal::AddonReadiness { name: "web".to_owned(), timeout_s: 60 };
+        let goal = Goal::Cluster(ClusterGoal::AddonReady(ready));
+        let failure = of_goal(&host, &goal, activity, &error).await;
+        assert_eq!(failure.journal, [""; 0]);
+        assert_eq!(failure.output, addon_evidence(&host, "web").await);
+        assert_eq!(failure.output.len(), 1, "this host has no API server");
     }
 
     #[tokio::test]

@@ -518,7 +518,7 @@ impl Worker {
             Ok(Ok(())) => None,
             Ok(Err(error)) => {
                 let activity = operation.activity().map(|activity| activity.kind);
-                Some(failure::of(&*self.host, activity, &error).await)
+                Some(failure::of_goal(&*self.host, &operation.begun.goal, activity, &error).await)
             }
             Err(panic) => Some(failure::of_panic(&*panic)),
         }

@@ -32,6 +32,7 @@ use quorate_proto::deviation::{Change, Subject};
 use quorate_proto::goal::{ClusterGoal, KubeadmGoal, RuntimeGoal};
 use quorate_proto::{Drift, Finding, Goal};
 
+pub(crate) use self::addon::evidence::evidence as addon_evidence;
 pub(crate) use self::addon::preview::preview as preview_chart;
 pub(crate) use self::host::agent::package as agent_package;
 pub(crate) use self::host::updated::list_if_due as list_updates;

@@ -3,6 +3,7 @@
 
 mod calico;
 mod chart;
+pub(super) mod evidence;
 mod failed;
 mod helm;
 pub(super) mod installed;

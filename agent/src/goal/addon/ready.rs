@@ -24,7 +24,7 @@ use crate::kubernetes::workloads::{Id, Kind, Strategy, Workload};
 use crate::kubernetes::{full_name, list, namespaced, nodes, pods, unless_gone};
 
 /// Most pods of a workload among which a reason is sought.
-const EXAMINED_PODS: u32 = 50;
+pub(super) const EXAMINED_PODS: u32 = 50;
 
 pub(in crate::goal) async fn check(host: &dyn Host, goal: &AddonReadiness) -> Result<Finding> {
     readiness(host, &goal.name, None).await

@@ -209,6 +209,40 @@ async fn wait_says_why_a_pod_does_not_start() {
 }
 
 #[tokio::test]
+async fn evidence_has_events_and_log_of_a_failing_pod() {
+    const SHOP: &str = "/api/v1/namespaces/shop";
+    let host = cluster().await;
+    install(chart("1"), &host).await;
+    edit(&host, WEB, |it| {
+        it["spec"]["selector"] = json!({"matchLabels": {"app": "web"}});
+        let quota =
+            json!({"type": "ReplicaFailure", "status": "True", "message": "exceeded quota"});
+        it["status"] = json!({"conditions": [quota]});
+    });
+    let crashing = json!({"containerStatuses": [
+        {"name": "proxy", "ready": true},
+        {"name": "server", "state": {"waiting": {"reason": "CrashLoopBackOff"}}},
+    ]});
+    let ready = json!({"conditions": [{"type": "Ready", "status": "True"}]});
+    let pulled = json!({"type": "Normal", "reason": "Pulled"});
+    let back_off = json!({"type": "Warning", "reason": "BackOff", "message": "restarting"});
+    let pod = |app: &str, status: &Value| {
+        let spec = json!({"nodeName": "worker-2", "containers": []});
+        json!({"metadata": {"labels": {"app": app}}, "spec": spec, "status": status})
+    };
+    for (path, object) in [
+        ("pods/web-1", pod("web", &crashing)),
+        ("pods/web-1/log", json!("starting\nunknown flag: --colour\n")),
+        ("pods/web-2", pod("web", &ready)),
+        ("pods/widget-1", pod("widget", &crashing)),
+        ("events", json!({"metadata": {}, "items": [pulled, back_off]})),
+    ] {
+        edit(&host, &format!("{SHOP}/{path}"), |it| *it = object);
+    }
+    insta::assert_snapshot!(crate::goal::addon_evidence(&host, "web").await.join("\n"));
+}
+
+#[tokio::test]
 async fn plan_names_changed_fields_and_deletions() {
     let host = cluster().await;
     let volume = ("PersistentVolume", "data", Value::Null);
