@@ -1,6 +1,6 @@
 //! Checks that no two programs listen at the same port of a machine.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::components::{Setting, Settings};
 use super::endpoint::{API_PORT, PORT, Serving};
@@ -25,23 +25,29 @@ pub(in crate::spec) fn check(
     nodes: &[(NodeSpec, String)],
     report: &mut Report,
 ) {
-    let mut reported = BTreeSet::new();
+    let mut conflicts = BTreeMap::new();
+    let mut taken = BTreeSet::new();
     for (node, path) in nodes {
         let mut all = listeners(serving, &spec.kubeadm, node);
         all.push(set("the agent", node.agent_port, &format!("{path}.agentPort")));
         let of_metrics = spec.metrics.as_ref().map(Metrics::port);
         all.extend(of_metrics.map(|port| set("the agent's metrics", port, "spec.metrics.port")));
+        taken.extend(all.iter().map(|listener| listener.port));
         for (at, Listener { program, port, path }) in all.iter().enumerate() {
             let Some(other) = all.iter().take(at).find(|other| other.port == *port) else {
                 continue;
             };
             let Some(path) = path.as_ref().or(other.path.as_ref()) else { continue };
-            if *port != 0 && reported.insert(path.clone()) {
+            if *port != 0 && !conflicts.contains_key(path) {
                 let (name, other) = (&node.name, other.program);
                 let message = format!("{program} and {other} have the same port {port} on {name}");
-                report.error(path, message, "use a port that is free, such as 8443");
+                conflicts.insert(path.clone(), message);
             }
         }
+    }
+    let free = (8443..u16::MAX).find(|port| !taken.contains(port)).unwrap_or(u16::MAX);
+    for (path, message) in conflicts {
+        report.error(&path, message, format!("use a port that is free, such as {free}"));
     }
 }
 

@@ -6,6 +6,7 @@ use strsim::levenshtein;
 
 use super::report::Report;
 use super::tree::{Key, Kind, Tree};
+use super::yaml::NO_BREAK_SPACE;
 use crate::spec::checks::agents::VARIABLES;
 use crate::spec::checks::gates;
 
@@ -249,6 +250,7 @@ impl Fit<'_> {
         let name = key.name.as_str();
         let known: Vec<_> = properties(schema).map(|(known, _)| known.as_str()).collect();
         let given = schema.get("x-hints").and_then(|hints| hints.get(name)).and_then(Value::as_str);
+        let given = given.or_else(|| name.contains('\u{a0}').then_some(NO_BREAK_SPACE));
         let given = given.or_else(|| self.after_colon(key).is_none().then(|| without_colon(name)));
         let hint = given.map_or_else(|| advice(name, &known), str::to_owned);
         self.report.error_at(&key.span, path, &format!("unknown field `{name}`"), hint);

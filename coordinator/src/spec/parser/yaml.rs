@@ -24,6 +24,10 @@ const VALUES: usize = 500_000;
 /// Most MiB of text, also that which aliases repeat.
 const TEXT_MIB: usize = 16;
 
+const FENCE: &str = "remove the lines with ```, which belong to Markdown";
+pub(super) const NO_BREAK_SPACE: &str =
+    "replace the no-break spaces (U+00A0) in this line or before it with plain ones";
+
 /// Why a text is not a valid YAML document.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
@@ -101,10 +105,23 @@ fn options() -> Options {
 
 fn malformed(text: &str, error: &Error) -> Malformed {
     let span = error.location().map(|location| span_in(text, &location)).unwrap_or_default();
-    let (before, after) = text.split_at_checked(span.start).unwrap_or_default();
-    let line = [before.rsplit('\n').next(), after.lines().next()].map(Option::unwrap_or_default);
     let (message, hint) = explained(error.without_snippet());
-    Malformed { message, hint: hint.or_else(|| cause_in(&line.concat())), span }
+    Malformed { message, hint: hint.or_else(|| cause_at(text, span.start)), span }
+}
+
+/// Returns a hint for the usual mistakes that make a text invalid at a byte.
+fn cause_at(text: &str, at: usize) -> Option<&'static str> {
+    let (before, after) = text.split_at_checked(at).unwrap_or_default();
+    let line = [before.rsplit('\n').next(), after.lines().next()].map(Option::unwrap_or_default);
+    // These mistakes show only in a later line.
+    let has_space = |line: &str| {
+        line.contains(":\u{a0}") || line.trim_start_matches([' ', '-']).starts_with('\u{a0}')
+    };
+    let earlier = || {
+        let fence = before.lines().any(|line| line.starts_with("```")).then_some(FENCE);
+        fence.or_else(|| before.lines().any(has_space).then_some(NO_BREAK_SPACE))
+    };
+    cause_in(&line.concat()).or_else(earlier)
 }
 
 /// Returns the message of the library or a simpler one, and a hint if the error shows its cause.
@@ -123,6 +140,10 @@ fn explained(error: &Error) -> (String, Option<&'static str>) {
         let hint =
             "define it with &NAME before this place, or put a value that starts with * in quotes";
         return ("this alias has no anchor".to_owned(), Some(hint));
+    }
+    if let Error::NonFiniteFloat { .. } = error {
+        let message = "YAML reads this value as a number, which is out of range".to_owned();
+        return (message, Some("put it in quotes"));
     }
     let message = error.to_string();
     if message.starts_with("recursive reference") {
@@ -157,17 +178,20 @@ fn cause_in(line: &str) -> Option<&'static str> {
         let word = word.trim_start_matches(['{', '[']);
         !word.starts_with(['"', '\'']) && word.contains(['[', '{'])
     };
+    // Inside of braces or brackets, a comma or their end follows the value.
+    let ends_with_colon =
+        |value: &str| value.split([',', '}', ']']).any(|part| part.trim_end().ends_with(':'));
     if line.contains('\t') {
         Some("indent with spaces, not with tabs")
     } else if line.starts_with("```") {
-        Some("remove this line, which belongs to Markdown")
+        Some(FENCE)
     } else if line.contains("${") || line.contains("{{") {
         Some(VARIABLES)
     } else if line.split_whitespace().any(has_bracket) {
         Some("put a value with brackets in quotes, as in name: \"cp-[1-3]\"")
     } else if line.contains(['“', '”', '‘', '’', '\u{a0}']) {
         Some("replace the typographic quotes or no-break spaces in this line with plain ones")
-    } else if line.split_once(": ").is_some_and(|(_, value)| value.trim_end().ends_with(':')) {
+    } else if line.split_once(": ").is_some_and(|(_, value)| ends_with_colon(value)) {
         Some("put a value that ends with a colon in quotes")
     } else {
         None

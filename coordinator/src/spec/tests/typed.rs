@@ -271,3 +271,16 @@ fn path_may_start_in_the_home_directory() {
     let expected = std::env::home_dir().unwrap().join("absent-file");
     assert!(message.contains(expected.to_str().unwrap()), "{message}");
 }
+
+#[test]
+fn hint_names_the_cause() {
+    let texts = [
+        swapped("port: 6443", "port: 8443") + "  metrics: {port: 8443}\n",
+        with("  oidc: {usernamePrefix: oidc:, clientID: a}\n"),
+        with("  oidc: {clientID: 12e34567}\n"),
+        with("  timeSync\u{a0}: none\n"),
+        swapped("  network", "\u{a0}\u{a0}network"),
+        format!("```yaml\n# The cluster.\n{GOOD}```\n"),
+    ];
+    assert_snapshot!(texts.map(|text| only_problem(&text).hint).join("\n"));
+}

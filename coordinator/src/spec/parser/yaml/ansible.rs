@@ -9,7 +9,7 @@ use std::rc::Rc;
 use serde_json::{Number, Value};
 use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle, StrInput, Tag};
 
-use super::{DEPTH, Malformed, TEXT_MIB, VALUES, cause_in};
+use super::{DEPTH, Malformed, TEXT_MIB, VALUES, cause_at};
 
 /// A value whose mappings keep their order.
 #[derive(Debug)]
@@ -171,12 +171,7 @@ impl Reader<'_, '_> {
     }
 
     fn malformed(&self, message: String, hint: Option<&'static str>) -> Malformed {
-        let (before, after) = self.text.split_at_checked(self.at).unwrap_or_default();
-        let line =
-            [before.rsplit('\n').next(), after.lines().next()].map(Option::unwrap_or_default);
-        // A no-break space after a key shows only in a later line.
-        let earlier = || cause_in(before.lines().rfind(|line| line.contains(":\u{a0}"))?);
-        let hint = hint.or_else(|| cause_in(&line.concat())).or_else(earlier);
+        let hint = hint.or_else(|| cause_at(self.text, self.at));
         Malformed { message, hint, span: self.at..self.at }
     }
 }
