@@ -4,7 +4,7 @@ apiVersion: quorate.dev/v1alpha1
 kind: Cluster
 metadata: {name: production}
 spec:
-  kubernetes: {version: v1.35.4}
+  kubernetes: {version: v1.36.3}
   endpoint: {host: 192.0.2.10, port: 8443}
   loadBalancer: {haproxy: {}, virtualIP: {}}
   # Permanent. flannel enforces no NetworkPolicy.
@@ -27,9 +27,9 @@ spec:
     issuer: https://login.example.com
     clientID: kubernetes
     usernameClaim: email
-    groupsClaim: groups
-    # Only if your provider has this scope.
-    scopes: [groups]
+    # These differ between providers: docs/tasks/logins.md has a table. For Dex:
+    # groupsClaim: groups
+    # scopes: [groups, offline_access]
 
   kubeadm:
     kubeletConfiguration:
@@ -76,6 +76,8 @@ spec:
     version: 3.13.0
     values:
       replicas: 2
+      # A new pod needs the node of an old one, if there is no further node.
+      updateStrategy: {type: RollingUpdate, rollingUpdate: {maxSurge: 0, maxUnavailable: 1}}
       podDisruptionBudget: {enabled: true, maxUnavailable: 1}
       affinity:
         podAntiAffinity:
