@@ -8,7 +8,6 @@ use std::path::Path;
 use std::process::Command;
 
 use clap::{CommandFactory as _, Parser as _};
-use quorate::spec;
 use quorate_agent::cli::Cli;
 use quorate_agent::enrol::token_file;
 use quorate_agent::settings::{self, Settings};
@@ -252,18 +251,6 @@ fn upgrade_asks_for_no_new_enrolment() {
         fs::remove_file(identity).unwrap();
         fs::remove_file(trusted).unwrap();
     }
-}
-
-#[test]
-fn production_sample_has_no_warnings() {
-    let folder = tempfile::tempdir().unwrap();
-    let key = text("proto/src/openpgp/endless.asc");
-    fs::write(folder.path().join("Release.key"), key).unwrap();
-    let file = folder.path().join("cluster.yaml");
-    fs::write(&file, text("packaging/production.yaml")).unwrap();
-    let loaded = spec::load(&file).unwrap_or_else(|problems| panic!("{}", problems.render(false)));
-    let warnings: Vec<_> = loaded.warnings.iter().map(|warning| warning.render(false)).collect();
-    assert_eq!(warnings, [""; 0]);
 }
 
 #[test]

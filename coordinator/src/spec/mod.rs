@@ -22,9 +22,9 @@ pub use checks::pool::Pool;
 pub use checks::ssh::SshSpec;
 pub use checks::upkeep::Upkeep;
 use checks::{
-    addons, agents, api_server_files, backup, bundle, custom, doctor, endpoint, etcd, hardening,
-    images, kubeadm, maintenance, network, nodes, oidc, packages, patches, plugin, ports, proxy,
-    registries, ssh, updates, upkeep, version,
+    addons, address_pools, agents, api_server_files, authorities, backup, bundle, custom, doctor,
+    endpoint, etcd, hardening, images, kubeadm, maintenance, mounted_files, network, nodes, oidc,
+    packages, patches, plugin, ports, proxy, registries, ssh, updates, upkeep, version,
 };
 pub(crate) use generators::adopted::adopted_with;
 pub use generators::adopted::{Adopted, Existing, ExistingNode, adopted, obstacle};
@@ -76,7 +76,7 @@ pub fn load(path: &Path) -> Result<Loaded, Problems> {
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Variant {
     AsWritten,
-    /// As written, with warnings of an experimental plugin, and of an end of life near this second.
+    /// As written, with the warnings of `spec check` alone, such as an end of life near this second.
     AsOf(i64),
     /// As if it had this version of Kubernetes.
     Version(Version),
@@ -163,6 +163,8 @@ pub(crate) fn parse_as(
             }
             addons::network::warn_of_skew(&spec.addons, spec.version, &mut report);
             addons::network::warn_of_calico(&spec.addons, &mut report);
+            authorities::warn_of_expiry(&spec, now_s, &mut report);
+            mounted_files::warn_of_missing(&spec, &mut report);
         }
         Some(spec)
     });
@@ -283,6 +285,7 @@ fn cluster(
         silenced,
         reboot_window,
     };
+    address_pools::check(file, &spec, report);
     match &file.bundle {
         Some(bundle) => bundle::with(bundle, spec, folder, report),
         None => Some(spec),
@@ -290,4 +293,4 @@ fn cluster(
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

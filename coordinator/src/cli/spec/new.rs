@@ -196,9 +196,13 @@ mod tests {
     }
 
     fn new(options: &str) -> Result<(String, Vec<Problem>), CliError> {
+        new_at(options, NOW_S)
+    }
+
+    fn new_at(options: &str, now_s: i64) -> Result<(String, Vec<Problem>), CliError> {
         let command = NewArgs::augment_args(Command::new("new").no_binary_name(true));
         let matches = command.try_get_matches_from(options.split(' ')).unwrap();
-        checked(&NewArgs::from_arg_matches(&matches).unwrap().template(&resolve)?, NOW_S)
+        checked(&NewArgs::from_arg_matches(&matches).unwrap().template(&resolve)?, now_s)
     }
 
     fn cluster(options: &str) -> ClusterSpec {
@@ -213,6 +217,19 @@ mod tests {
             "--control-planes 192.0.2.11-13 --workers 192.0.2.21-22 --virtual-ip 192.0.2.10";
         assert_eq!(cluster(options).with_role(Role::LoadBalancer).count(), 3);
         assert_snapshot!(new(options).unwrap().0);
+    }
+
+    #[test]
+    fn readme_has_no_warnings_at_the_release() {
+        let readme = include_str!("../../../../README.md").replace("\\\n", "");
+        let commands = readme.lines().filter_map(|line| line.strip_prefix("$ quorate spec new "));
+        let commands = Vec::from_iter(commands);
+        assert!(!commands.is_empty());
+        for command in commands {
+            let words = command.split_whitespace().take_while(|word| *word != ">");
+            let options = Vec::from_iter(words).join(" ");
+            assert_eq!(new_at(&options, spec::tests::samples::release_s()).unwrap().1, []);
+        }
     }
 
     #[test]

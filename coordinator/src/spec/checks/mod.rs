@@ -1,8 +1,10 @@
 //! Turns a `file::File` into the model, with one module for each topic.
 
 pub(super) mod addons;
+pub(super) mod address_pools;
 pub(super) mod agents;
 pub(super) mod api_server_files;
+pub(super) mod authorities;
 pub(super) mod backup;
 pub(super) mod bundle;
 pub(super) mod calendar;
@@ -20,6 +22,7 @@ pub(super) mod labels;
 pub(super) mod maintenance;
 pub(super) mod manifest;
 pub(super) mod metrics;
+pub(super) mod mounted_files;
 pub(super) mod network;
 pub(super) mod node_files;
 pub(super) mod nodes;

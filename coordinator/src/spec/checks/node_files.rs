@@ -12,6 +12,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::backup::sftp::Server;
 use super::credentials::{credentials, restic_variables};
 use super::registries::Registry;
 use crate::spec::model::cluster::{NodeSpec, Role};
@@ -109,6 +110,7 @@ impl Files {
         path: &str,
         entries: &[Entry],
         writers: &BTreeMap<&str, &str>,
+        sftp: Option<&Server>,
         folder: &Path,
         report: &mut Report,
     ) -> Vec<NodeFile> {
@@ -171,6 +173,9 @@ impl Files {
                 report.warn(&field("owner"), format!("{} is taken as one user", file.owner), hint);
             }
             file.restart = entry.restart.as_ref().map(|it| unit(it, &field("restart"), report));
+            if let Some(server) = sftp {
+                server.check(&file, &content, &format!("{path}[{at}]"), report);
+            }
             files.push(file);
         }
         files
@@ -196,13 +201,17 @@ pub(in crate::spec) fn files(
                 .collect(),
         )
     };
-    let common = all.list("spec.files", &spec.files, &writers, folder, report);
+    let backs_up = |node: &NodeSpec| matches!(node.main_role(), Role::ControlPlane | Role::Etcd);
+    let sftp = sftp_server(spec);
+    let common = all.list("spec.files", &spec.files, &writers, sftp.as_ref(), folder, report);
     all.lists.extend((!common.is_empty()).then_some((None, common)));
     for (at, entry) in
         spec.nodes.iter().flatten().enumerate().filter(|(_, it)| !it.files.is_empty())
     {
         let path = format!("spec.nodes[{at}]");
-        let own = all.list(&format!("{path}.files"), &entry.files, &writers, folder, report);
+        let logs_in = |_: &&Server| nodes.iter().any(|(node, of)| *of == path && backs_up(node));
+        let sftp = sftp.as_ref().filter(logs_in);
+        let own = all.list(&format!("{path}.files"), &entry.files, &writers, sftp, folder, report);
         all.lists.push((names(&|_, of| of == path), own));
     }
     if let Some(file::Backup::Set(backup)) = &spec.backup
@@ -211,9 +220,7 @@ pub(in crate::spec) fn files(
         let file = companion::locate(folder, file);
         let lines = restic_variables(&file, backup.repository.as_deref(), report);
         let own = lines.map(|it| all.add_secret(NodeFile::BACKUP_CREDENTIALS, it.expose()));
-        let backs_up =
-            |node: &NodeSpec, _: &str| matches!(node.main_role(), Role::ControlPlane | Role::Etcd);
-        all.lists.push((names(&backs_up), own.into_iter().collect()));
+        all.lists.push((names(&|node, _| backs_up(node)), own.into_iter().collect()));
     }
     if let Some(file) = spec.proxy.as_ref().and_then(|it| it.credentials_file.as_ref())
         && let Some((login, _)) =
@@ -239,6 +246,17 @@ pub(in crate::spec) fn files(
         report.error("spec.files", message, "install the largest ones as packages");
     }
     all
+}
+
+/// Returns the server of the backups, if nodes reach it by SFTP.
+fn sftp_server(spec: &file::Spec) -> Option<Server> {
+    let Some(file::Backup::Set(backup)) = &spec.backup else { return None };
+    let mut server = Server::of(backup.repository.as_deref()?)?;
+    let entries = spec.files.iter().chain(spec.nodes.iter().flatten().flat_map(|node| &node.files));
+    let mut targets = entries.filter_map(|entry| entry.path.as_deref());
+    server.may_be_alias =
+        targets.any(|path| path == "/root/.ssh/config" || path.starts_with("/etc/ssh/ssh_config"));
+    Some(server)
 }
 
 /// Returns the files that other fields edit, each with its field.

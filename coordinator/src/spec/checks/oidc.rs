@@ -1,5 +1,7 @@
 //! `oidc`: becomes the structured authentication configuration of the API servers.
 
+mod providers;
+
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -8,10 +10,10 @@ use quorate_proto::goal::{ApiServerFiles, ConfigFile};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use x509_parser::pem::Pem;
 
+use super::agents::VARIABLES;
 use super::kubeadm::EXTRA_ARGS;
-use super::{hardening, registries};
+use super::{authorities, hardening};
 use crate::spec::parser::companion::locate;
 use crate::spec::parser::file;
 use crate::spec::parser::report::Report;
@@ -20,6 +22,22 @@ const FLAG: &str = "authentication-config";
 const FILE: &str = "oidc-authentication.yaml";
 const PREFIX: &str = "oidc:";
 const DISCOVERY: &str = "/.well-known/openid-configuration";
+/// The kubeconfig has the CA in base64 as one argument, for which Linux allows 128 KiB.
+const LARGEST_CA: usize = 95 << 10;
+/// The usual claims and scopes. Tokens and providers compare them letter by letter.
+const USUAL_NAMES: [&str; 11] = [
+    "email",
+    "groups",
+    "groups_direct",
+    "name",
+    "offline_access",
+    "oid",
+    "preferred_username",
+    "profile",
+    "roles",
+    "sub",
+    "upn",
+];
 
 /// The OpenID Connect provider with whose accounts people log in.
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -128,20 +146,20 @@ impl Oidc {
         if let Some(message) = self.issuer.as_deref().and_then(fault_of_issuer) {
             let hint = format!("copy the field issuer from the provider's {DISCOVERY}");
             report.error("spec.oidc.issuer", message, hint);
+        } else {
+            providers::check(self, report);
         }
         self.check_names(report);
+        self.check_spelling(report);
         self.check_claims(report);
-        let authority_pem = self.ca_file.as_ref().and_then(|file| {
-            let hint = "write the path of a certificate in PEM, relative to this file";
-            report.parsed("spec.oidc.caFile", authority(&locate(folder, file)), hint)
-        });
+        let authority_pem = self.ca_file.as_ref().and_then(|file| authority(folder, file, report));
         // Without its scope, a standard claim is in no token (OpenID Connect Core, 5.4).
         let of_claim = match self.username_claim.as_deref() {
             Some("email") => Some("email"),
             Some("name" | "nickname" | "preferred_username" | "oid" | "upn") => Some("profile"),
             _ => None,
         };
-        let scopes = self.scopes.iter().flat_map(|item| item.split_whitespace()).chain(of_claim);
+        let scopes = self.scopes().chain(of_claim);
         let mut scopes =
             Vec::from_iter(scopes.filter(|scope| *scope != "openid").map(str::to_owned));
         scopes.sort_unstable();
@@ -151,6 +169,30 @@ impl Oidc {
             client_id: self.client_id.clone().unwrap_or_default(),
             authority_pem,
             scopes,
+        }
+    }
+
+    fn scopes(&self) -> impl Iterator<Item = &str> {
+        self.scopes.iter().flat_map(|item| item.split_whitespace())
+    }
+
+    /// These are warnings, because a provider can be configured with any name.
+    fn check_spelling(&self, report: &mut Report) {
+        let letters = |name: &str| name.to_lowercase().replace(['-', '_', ' '], "");
+        let claims = [("usernameClaim", &self.username_claim), ("groupsClaim", &self.groups_claim)];
+        let claims = claims.into_iter().filter_map(|(field, name)| Some((field, name.as_deref()?)));
+        for (field, name) in claims.chain(self.scopes().map(|scope| ("scopes", scope))) {
+            let usual = USUAL_NAMES.into_iter().find(|usual| letters(usual) == letters(name));
+            if let Some(usual) = usual.filter(|usual| *usual != name.trim()) {
+                let message = format!("providers write {usual}, which {name:?} does not match");
+                let hint = format!("write {usual}, unless you have configured this spelling");
+                report.warn(&format!("spec.oidc.{field}"), message, hint);
+            }
+        }
+        if self.client_id.as_ref().is_some_and(|client| client.contains(',')) {
+            let message = "this is taken as one client, whose ID has a comma";
+            let hint = "write one client; several need your own AuthenticationConfiguration";
+            report.warn("spec.oidc.clientID", message, hint);
         }
     }
 
@@ -220,6 +262,8 @@ fn mapping(claim: &str, path: &str, prefix: Option<&str>, report: &mut Report) -
     let prefix = report.or(path, prefix, PREFIX);
     if prefix == "-" && path.ends_with("usernamePrefix") {
         report.error(path, "only the API server's flag takes \"-\" for no prefix", "write ''");
+    } else if prefix.contains("{{") || prefix.contains("${") {
+        report.warn(path, "this placeholder becomes a part of each name", VARIABLES);
     } else if claim != "email" && (prefix.is_empty() || prefix.starts_with("system:")) {
         let message =
             "accounts of the provider can have Kubernetes' own names, such as system:masters";
@@ -243,13 +287,25 @@ fn fault_of_issuer(url: &str) -> Option<&'static str> {
     url.contains(DISCOVERY).then_some("this is the URL of the issuer's discovery document")
 }
 
-/// An API server does not start with a damaged certificate.
-fn authority(file: &Path) -> Result<String, String> {
-    let pem = registries::authority(file)?;
-    let blocks = Pem::iter_from_buffer(pem.as_bytes()).map_while(Result::ok);
-    let valid = blocks.filter(|block| block.parse_x509().is_ok()).count();
-    if valid != pem.matches("BEGIN CERTIFICATE").count() {
-        return Err(format!("{} has a damaged certificate", file.display()));
+/// An API server does not start with a damaged certificate, or without any.
+fn authority(folder: &Path, file: &str, report: &mut Report) -> Option<String> {
+    const PATH: &str = "spec.oidc.caFile";
+    let pem = report.parsed(PATH, authorities::read(folder, file), authorities::HINT)?;
+    let begun = authorities::begun(&pem);
+    let enclosed = authorities::enclosed(&pem);
+    if authorities::ends_s(&pem).len() != begun {
+        let message = format!("{} has a damaged certificate", locate(folder, file).display());
+        report.error(PATH, message, authorities::HINT);
+    } else if enclosed == 0 {
+        report.correct(PATH, authorities::CUT, authorities::COPY_AGAIN);
+    } else if enclosed < begun {
+        report.warn(PATH, authorities::CUT, authorities::COPY_AGAIN);
     }
-    Ok(pem)
+    if pem.len() > LARGEST_CA {
+        let message =
+            "kubectl cannot start kubelogin on Linux with a CA of more than 95 KiB as an argument";
+        let hint = "keep only the issuer's CA in the file; if that is a public one, remove caFile";
+        report.warn(PATH, message, hint);
+    }
+    Some(pem)
 }

@@ -8,9 +8,9 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::credentials::credentials;
-use super::{images, packages};
+use super::{authorities, images, packages};
 use crate::spec::model::cluster::Registries;
-use crate::spec::parser::companion::{LARGEST, locate, read};
+use crate::spec::parser::companion::locate;
 use crate::spec::parser::report::Report;
 
 /// How containerd reaches a registry.
@@ -49,8 +49,12 @@ pub(in crate::spec) fn registries(
         }
         let url = url(name, mirror.as_deref(), &format!("{path}.mirror"), report);
         let authority_pem = ca_file.as_ref().and_then(|file| {
-            let hint = "write the path of a certificate in PEM, relative to this file";
-            report.parsed(&format!("{path}.caFile"), authority(&locate(folder, file)), hint)
+            let path = format!("{path}.caFile");
+            let pem = report.parsed(&path, authorities::read(folder, file), authorities::HINT)?;
+            if authorities::enclosed(&pem) < authorities::begun(&pem) {
+                report.warn(&path, authorities::CUT, authorities::COPY_AGAIN);
+            }
+            Some(pem)
         });
         let credentials = credentials_file.as_ref().and_then(|file| {
             let path = format!("{path}.credentialsFile");
@@ -73,12 +77,4 @@ fn url(name: &str, mirror: Option<&str>, path: &str, report: &mut Report) -> Str
     };
     packages::url(path, mirror, &["http", "https"], report);
     mirror.to_owned()
-}
-
-pub(super) fn authority(file: &Path) -> Result<String, String> {
-    let pem = read(file, LARGEST).map_err(|error| error.to_string())?;
-    if pem.contains("PRIVATE KEY") || !pem.contains("-----BEGIN CERTIFICATE-----") {
-        return Err(format!("{} has no certificate, or also a private key", file.display()));
-    }
-    Ok(pem)
 }

@@ -1,6 +1,7 @@
 //! Tests of whole specifications: shared functions.
 
 mod addons;
+mod backups;
 mod bad;
 mod components;
 mod custom;
@@ -9,9 +10,11 @@ mod forms;
 mod good;
 mod kubectl;
 mod limits;
+mod mounted;
 mod oidc;
 mod plugins;
 mod references;
+pub(crate) mod samples;
 mod sources;
 mod ssh;
 mod typed;
@@ -81,6 +84,11 @@ fn with(extra: &str) -> String {
     format!("{GOOD}{extra}")
 }
 
+/// Like [`with`], for a version that is far from its end of life.
+fn current(extra: &str) -> String {
+    with(extra).replace("v1.35.4", &newest_tested(u16::MAX).to_string())
+}
+
 fn swapped(old: &str, new: &str) -> String {
     assert!(GOOD.contains(old), "{old}");
     GOOD.replace(old, new)
@@ -107,6 +115,31 @@ fn only_problem(text: &str) -> Problem {
     let mut problem = problems.into_iter().next().unwrap();
     problem.message = masked(&problem.message, folder.path());
     problem
+}
+
+/// Returns all that `spec check` reports for a text beside these files, on the day of the release.
+fn checked(text: &str, files: &[(&str, &str)]) -> Vec<Problem> {
+    let folder = folder();
+    for (name, content) in files {
+        fs::write(folder.path().join(name), content).unwrap();
+    }
+    let problems =
+        parse_as(text, "cluster.yaml", folder.path(), Variant::AsOf(samples::release_s()))
+            .map_or_else(|Problems(all)| all, |loaded| loaded.warnings);
+    if problems.iter().any(|problem| problem.severity == Severity::Error) {
+        let recovery = parse_as(text, "cluster.yaml", folder.path(), Variant::Tolerant);
+        assert!(recovery.is_ok(), "a recovery is blocked: {problems:?}");
+    }
+    problems
+}
+
+/// Returns the only problem that [`checked`] finds, for a snapshot.
+fn reported(text: &str, files: &[(&str, &str)]) -> String {
+    let problems = checked(text, files);
+    let [Problem { severity, path, message, hint, .. }] = &problems[..] else {
+        panic!("{text}{problems:?}")
+    };
+    format!("{severity:?} at {path}: {message}\n    hint: {hint}\n")
 }
 
 /// Returns the messages of texts that each have exactly one problem, which is at this path.

@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::*;
 
-const ISSUER: &str = "https://id.example/realms/a/";
+const ISSUER: &str = "https://id.example/application/o/a/";
 
 fn with_oidc(fields: &str) -> String {
     with(&format!("  oidc: {{issuer: '{ISSUER}', clientID: kube, {fields}}}\n"))
@@ -76,4 +76,109 @@ fn claim_that_cannot_work_has_a_warning() {
     ] {
         assert_eq!(only_problem(&with_oidc(fields)).severity, Severity::Warning, "{fields}");
     }
+}
+
+const TENANT: &str = "0f1e2d3c-4b5a-6978-8796-a5b4c3d2e1f0";
+
+fn of_issuer(issuer: &str, fields: &str) -> String {
+    let issuer = issuer.replace("TENANT", TENANT);
+    current(&format!("  oidc: {{issuer: 'https://{issuer}', clientID: kube, {fields}}}\n"))
+}
+
+fn authority(last_year: i32) -> String {
+    let mut parameters = rcgen::CertificateParams::default();
+    parameters.not_after = rcgen::date_time_ymd(last_year, 1, 1);
+    parameters.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap().pem()
+}
+
+#[test]
+fn documented_settings_have_no_warning() {
+    let groups = "groupsClaim: groups, scopes: [groups, offline_access]";
+    for (issuer, fields) in [
+        ("login.microsoftonline.com/TENANT/v2.0", "groupsClaim: groups, scopes: [offline_access]"),
+        ("sts.windows.net/TENANT/", "usernameClaim: upn"),
+        ("id.example/realms/a", groups),
+        ("id.example:8443/auth/realms/admin", ""),
+        ("accounts.google.com", "usernameClaim: email, requiredClaims: {hd: example.org}"),
+        ("a.okta.com", groups),
+        ("a.okta.com/oauth2/default", ""),
+        ("id.example/dex", groups),
+        ("id.example/", "usernameClaim: preferred_username"),
+        ("id.example/application/o/a/", "groupsClaim: groups, scopes: [profile, offline_access]"),
+        ("gitlab.com", "groupsClaim: groups_direct"),
+    ] {
+        assert_eq!(checked(&of_issuer(issuer, fields), &[]), [], "{issuer}");
+    }
+}
+
+#[test]
+fn issuer_that_matches_no_token_has_a_warning() {
+    for issuer in [
+        "login.microsoftonline.com/common/v2.0",
+        "login.microsoftonline.com/example.onmicrosoft.com/v2.0",
+        "login.microsoftonline.com/TENANT",
+        "login.microsoftonline.com/TENANT/v2.0/",
+        "sts.windows.net/TENANT",
+        "id.example/application/o/a",
+        "id.example/application/o/authorize/",
+        "id.example/realms/a/",
+        "id.example/realms/a/protocol/openid-connect/auth",
+        "accounts.google.com/",
+        "gitlab.com/",
+        "gitlab.example.org/",
+        "a-admin.okta.com",
+        "a.okta.com/oauth2/v1/authorize",
+        "id.example/.well-known/oauth-authorization-server",
+        "id.example/oauth/authorize",
+        "dex.dex.svc:5556",
+    ] {
+        let Problem { path, severity, .. } = only_problem(&of_issuer(issuer, ""));
+        assert_eq!((&*path, severity), ("spec.oidc.issuer", Severity::Warning), "{issuer}");
+    }
+}
+
+#[test]
+fn setting_of_another_provider_has_a_warning() {
+    let cases = [
+        of_issuer("login.microsoftonline.com/common/v2.0", ""),
+        of_issuer("login.microsoftonline.com/TENANT/v2.0", "scopes: [groups]"),
+        of_issuer("accounts.google.com", "scopes: [email offline_access]"),
+        of_issuer("accounts.google.com", "groupsClaim: groups"),
+        of_issuer("gitlab.com", "groupsClaim: groups"),
+        of_issuer("id.example", "usernameClaim: preferred-username"),
+        of_issuer("id.example", "usernameClaim: Email"),
+        of_issuer("id.example", "scopes: [offline-access]"),
+        of_issuer("id.example", "usernamePrefix: '{{ a }}'"),
+        of_issuer("id.example", "").replace("kube,", "'a,b',"),
+    ];
+    assert_snapshot!(cases.map(|text| reported(&text, &[])).concat());
+}
+
+#[test]
+fn ca_that_cannot_work_is_reported() {
+    let (text, valid) = (of_issuer("id.example", "caFile: ca.crt"), authority(2100));
+    let cut = valid.replace("END CERTIFICATE-----", "END CERTIFICATE----");
+    let registry = current("  registries: {quay.io: {caFile: ca.crt}}\n");
+    let cases = [
+        (&text, cut.clone()),
+        (&text, format!("{valid}{cut}")),
+        (&text, authority(2020)),
+        (&text, valid.repeat(300)),
+        (&registry, cut),
+        (&registry, authority(2020)),
+    ];
+    assert_snapshot!(cases.map(|(text, pem)| reported(text, &[("ca.crt", &pem)])).concat());
+    let inline = only_problem(&of_issuer("id.example", &format!("caFile: {valid:?}")));
+    assert!(inline.path == "spec.oidc.caFile" && !inline.message.contains("BEGIN"), "{inline:?}");
+}
+
+#[test]
+fn byte_order_marks_of_a_ca_are_removed() {
+    let (folder, old, new) = (folder(), authority(2020), authority(2100).replace('\n', "\r\n"));
+    fs::write(folder.path().join("ca.crt"), format!("\u{feff}{old}\u{feff}{new}")).unwrap();
+    let text = of_issuer("id.example", "caFile: ca.crt");
+    let variant = Variant::AsOf(samples::release_s());
+    let loaded = parse_as(&text, "cluster.yaml", folder.path(), variant).unwrap();
+    assert_eq!(loaded.warnings, []);
+    assert_eq!(loaded.spec.custom.upkeep.login.unwrap().authority_pem, Some(old + &new));
 }

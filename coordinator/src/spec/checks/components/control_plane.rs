@@ -8,6 +8,7 @@ use quorate_proto::goal::{ApiServerFiles, Arguments};
 use super::Rule::{Each, OneOf};
 use super::{CLOUD_PROVIDER, Rule, Setting, Settings, TLS, items};
 use crate::spec::checks::kubeadm::EXTRA_ARGS;
+use crate::spec::checks::mounted_files::names_file;
 use crate::spec::checks::{custom, etcd};
 use crate::spec::model::reference::{check_admission_plugin, check_api_version};
 use crate::spec::parser::file;
@@ -186,11 +187,6 @@ pub(in crate::spec) fn unmounted(spec: &file::Spec, component: &str, file: &str)
 
 /// Reports flags with files that the pod of a component does not have.
 fn mounted(spec: &file::Spec, component: &str, arguments: &Arguments, report: &mut Report) {
-    let names_file = |name: &str| {
-        let ends = ["file", "config", "certificate", "authority", "-key", "-manifest"];
-        (ends.iter().any(|end| name.ends_with(end)) || name.contains("filepath"))
-            && name != "runtime-config"
-    };
     for (name, file) in arguments.iter().filter(|(name, _)| names_file(name)) {
         if let Some(hint) = unmounted(spec, component, file) {
             let message = format!("{file} is not mounted into the pod, which would not start");

@@ -1,0 +1,120 @@
+//! Checks the files with which root logs in to the server of an SFTP repository.
+//!
+//! All results are warnings, because nodes may have further keys and a configuration of OpenSSH.
+
+use aws_lc_rs::hmac;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use quorate_proto::goal::NodeFile;
+
+use crate::spec::parser::report::Report;
+
+const BEGIN: &str = "-----BEGIN OPENSSH PRIVATE KEY-----";
+const END: &str = "-----END OPENSSH PRIVATE KEY-----";
+/// The start of such a key with the cipher `none`, in base64 (OpenSSH's PROTOCOL.key).
+const UNENCRYPTED: &str = "b3BlbnNzaC1rZXktdjEAAAAABG5vbmU";
+
+/// The server of an SFTP repository.
+pub(in crate::spec::checks) struct Server {
+    host: String,
+    port: u16,
+    /// Whether a configuration of OpenSSH may give it another name or port.
+    pub(in crate::spec::checks) may_be_alias: bool,
+}
+
+impl Server {
+    /// Returns `None` for another backend, and for a form that restic rejects.
+    pub(in crate::spec::checks) fn of(repository: &str) -> Option<Self> {
+        let place = repository.strip_prefix("sftp:")?;
+        let (login, directory) = match place.strip_prefix("//") {
+            Some(url) => url.split_once('/')?,
+            // The first colon ends the host, so only the URL can have an IPv6 address.
+            None => place.split_once(':').filter(|(login, _)| !login.contains('['))?,
+        };
+        let server = login.rsplit('@').next()?;
+        let with_port = server.rsplit_once(':').filter(|_| !server.ends_with(']'));
+        let (host, port) = with_port.unwrap_or((server, ""));
+        let port = if port.is_empty() { 22 } else { port.parse().ok()? };
+        let host = host.trim_matches(['[', ']']).to_lowercase();
+        let is_valid = !host.is_empty() && !directory.starts_with('~');
+        is_valid.then_some(Self { host, port, may_be_alias: false })
+    }
+
+    /// Warns of a key or a known_hosts of root that OpenSSH cannot use. `path` is that of its entry.
+    pub(in crate::spec::checks) fn check(
+        &self,
+        file: &NodeFile,
+        content: &[u8],
+        path: &str,
+        report: &mut Report,
+    ) {
+        let Some(name) = file.path.strip_prefix("/root/.ssh/") else { return };
+        let text = String::from_utf8_lossy(content);
+        let is_key = text.contains("PRIVATE KEY-----")
+            || (name.starts_with("id_") && !name.ends_with(".pub"));
+        let from = format!("{path}.from");
+        if name == "known_hosts" && !text.lines().any(|line| self.is_known_by(line)) {
+            let name = self.name();
+            let message = format!("this known_hosts has no key of {name}, so backups would fail");
+            let hint = format!(
+                "log in there once with ssh, and write the output of `ssh-keygen -F '{name}'` into it"
+            );
+            report.warn(&from, message, hint);
+        } else if is_key && let Some((fault, hint)) = fault_of_key(&text) {
+            report.warn(&from, format!("backups cannot log in with this key: {fault}"), hint);
+        } else if is_key && file.mode & 0o077 != 0 {
+            let message = "OpenSSH ignores a key that other users can read";
+            report.warn(&format!("{path}.mode"), message, "write secret: true, and no mode");
+        }
+    }
+
+    /// Returns its name in known_hosts.
+    fn name(&self) -> String {
+        if self.port == 22 { self.host.clone() } else { format!("[{}]:{}", self.host, self.port) }
+    }
+
+    /// Returns whether a line of known_hosts may have its key.
+    fn is_known_by(&self, line: &str) -> bool {
+        let mut words = line.split_whitespace().skip_while(|word| *word == "@cert-authority");
+        let (Some(hosts), Some(_key)) = (words.next(), words.nth(1)) else { return false };
+        // OpenSSH also accepts a key that is listed without the port.
+        let names = [self.name(), self.host.clone()];
+        let matches = |pattern: &str| {
+            pattern.contains(['*', '?'])
+                || names.iter().any(|name| {
+                    pattern.eq_ignore_ascii_case(name) || is_hash_of(pattern, name) == Some(true)
+                })
+        };
+        !hosts.starts_with('#') && (self.may_be_alias || hosts.split(',').any(matches))
+    }
+}
+
+/// Returns `None` unless the pattern is `|1|SALT|HASH`, as `HashKnownHosts` writes it.
+fn is_hash_of(pattern: &str, name: &str) -> Option<bool> {
+    let (salt, hash) = pattern.strip_prefix("|1|")?.split_once('|')?;
+    let key = hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, &STANDARD.decode(salt).ok()?);
+    Some(STANDARD.encode(hmac::sign(&key, name.as_bytes())) == hash)
+}
+
+/// Returns why OpenSSH cannot load a key without a person, and a hint.
+fn fault_of_key(text: &str) -> Option<(&'static str, &'static str)> {
+    let body = text.split_once(BEGIN).map(|(_, body)| body.trim_start());
+    // Keys in PEM are read by OpenSSL, which accepts other line ends.
+    let is_exact = text.starts_with(&format!("{BEGIN}\n")) && text.contains(&format!("\n{END}\n"));
+    if !text.contains("PRIVATE KEY-----") {
+        Some((
+            "it is not a private key of OpenSSH",
+            "name the file that ssh-keygen has written without .pub",
+        ))
+    } else if body.is_some() && !is_exact {
+        Some((
+            "its first or last line is not as ssh-keygen wrote it",
+            "save it with LF line ends, also after the last line, and without a byte order mark",
+        ))
+    } else if body.map_or_else(|| text.contains("ENCRYPTED"), |body| !body.starts_with(UNENCRYPTED))
+    {
+        Some(("it has a passphrase", "create a key for the backups with `ssh-keygen -N ''`"))
+    } else {
+        None
+    }
+}
