@@ -3,6 +3,7 @@
 mod inventory;
 mod kubeadm;
 mod kubespray;
+mod node_files;
 mod nodes;
 mod oidc;
 mod order;
@@ -149,6 +150,7 @@ impl Import {
         self.add_machines(&mut draft);
         oidc::from_flags(&mut draft);
         let document = self.document(&mut draft);
+        node_files::list(&document, &mut draft);
         let Draft { mut not_carried_over, assumed, .. } = draft;
         order::sort(&mut not_carried_over);
         // It serialises to plain YAML.

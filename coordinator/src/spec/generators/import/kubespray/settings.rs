@@ -72,6 +72,8 @@ pub(super) fn cluster(draft: &mut Draft, variables: &mut Taken<'_>) {
         variables.refused.push(OWN_AUTHENTICATION);
     } else if variables.take("kube_oidc_auth", Condition) == true {
         put(&mut draft.cluster, "/apiServer/extraArgs", oidc_flags(variables));
+        // Logins are on, even if none of their variables can be read.
+        draft.set("/oidc", json!({}));
     }
     variables.carry(&CLUSTER, &mut draft.cluster);
     for (.., pointer) in CLUSTER.iter().filter(|row| row.0.ends_with("_extra_volumes")) {
@@ -116,10 +118,13 @@ pub(super) fn cluster(draft: &mut Draft, variables: &mut Taken<'_>) {
 fn oidc_flags(variables: &mut Taken<'_>) -> Value {
     let mut flags = Value::Null;
     variables.carry(&OIDC, &mut flags);
-    // Usually a template for a path on the nodes, of which only the presence matters.
-    if variables.has("kube_oidc_ca_file") {
-        put(&mut flags, "/oidc-ca-file", "/etc/kubernetes/pki/oidc-ca.crt".into());
+    // A claim or a prefix that cannot be read must not become the default, so a placeholder marks
+    // it. The issuer and the client have no default.
+    for (name, _, flag) in OIDC.iter().skip(2).filter(|row| variables.refused.contains(&row.0)) {
+        put(&mut flags, flag, format!("{{{{ {name} }}}}").into());
     }
+    // This is usually a template for a path on the nodes, which only a person has to understand.
+    put(&mut flags, "/oidc-ca-file", variables.path("kube_oidc_ca_file").into());
     flags
 }
 

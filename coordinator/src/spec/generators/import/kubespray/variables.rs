@@ -65,10 +65,12 @@ impl<'a> Taken<'a> {
         value.unwrap_or_default()
     }
 
-    /// Returns whether the host has a variable, whose value is not needed.
-    pub(super) fn has(&mut self, name: &'static str) -> bool {
+    /// Returns a path with its templates, or the name of its variable if it has another form.
+    pub(super) fn path(&mut self, name: &'static str) -> Option<String> {
         self.asked.push(name);
-        self.scope.get(name).is_some_and(|value| !value.is_null() && value != "")
+        let value = self.scope.get(name).filter(|value| !value.is_null() && *value != "")?;
+        let path = value.as_str().filter(|text| text.starts_with(['/', '{']));
+        Some(path.unwrap_or(name).to_owned())
     }
 
     /// Takes the first of these synonyms that the host has.

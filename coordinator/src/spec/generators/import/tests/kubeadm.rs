@@ -205,3 +205,49 @@ fn list_of_config_maps_is_read() {
     let spec = spec(&imported(&[("a", &list)], with_machines()).unwrap());
     assert_eq!((&*spec.name, spec.kubeadm.of_kubelet("maxPods")), ("shop", Some("9".to_owned())));
 }
+
+/// Imports these flags of the API server, with volumes whose paths in the pod start with /pod.
+fn with_flags(flags: &str, volumes: &[&str]) -> Imported {
+    let volume = |name: &&str| {
+        format!(
+            "{{name: {name}, hostPath: /old/{name}, mountPath: /pod/{name}, pathType: Directory}}"
+        )
+    };
+    let volumes = Vec::from_iter(volumes.iter().map(volume)).join(", ");
+    let server = format!("apiServer: {{extraArgs: {{{flags}}}, extraVolumes: [{volumes}]}}");
+    of(&format!("---\nkind: ClusterConfiguration\n{server}\n"), with_machines())
+}
+
+const ISSUER: &str = "oidc-issuer-url: 'https://id.example', oidc-client-id: kube";
+
+#[test]
+fn files_of_previous_machines_are_listed() {
+    let flags = "audit-policy-file: /pod/audit/policy.yaml, audit-log-path: '-', \
+                 token-auth-file: /etc/kubernetes/pki/tokens.csv, \
+                 kubelet-certificate-authority: /etc/kubernetes/pki/ca.crt";
+    let mut assumed = with_flags(flags, &["audit", "other"]).assumed;
+    assumed.retain(|line| line.contains("kube-apiserver"));
+    assert_snapshot!(assumed.join("\n"));
+}
+
+#[test]
+fn volume_of_the_oidc_ca_is_left_out() {
+    let flags = format!("{ISSUER}, oidc-ca-file: /pod/dex/root.pem");
+    let found = with_flags(&flags, &["dex", "other"]);
+    assert!(!found.text.contains("/old/dex") && found.text.contains("/old/other"));
+    assert!(found.assumed.iter().any(|line| line.contains("/old/dex/root.pem")));
+    let shared = with_flags(&format!("{flags}, token-auth-file: /pod/dex/tokens.csv"), &["dex"]);
+    assert!(shared.text.contains("/old/dex"));
+}
+
+#[test]
+fn bundle_of_the_distribution_needs_no_ca_file() {
+    let flags = format!("{ISSUER}, oidc-ca-file: /etc/ssl/certs/ca-certificates.crt");
+    assert_eq!(spec(&with_flags(&flags, &[])).custom.upkeep.login.unwrap().authority_pem, None);
+}
+
+#[test]
+fn unknown_oidc_flag_is_listed() {
+    let found = with_flags(&format!("{ISSUER}, oidc-required-claims: hd=a"), &[]);
+    assert_eq!(found.not_carried_over, ["apiServer.extraArgs.oidc-required-claims"]);
+}

@@ -181,3 +181,22 @@ fn oidc_users_keep_their_names() {
         assert!(!of("", &ignored).text.contains("oidc"));
     }
 }
+
+#[test]
+fn oidc_template_is_a_problem_of_its_field() {
+    let common = "kube_oidc_auth: true\nkube_oidc_url: https://id.example\n\
+                  kube_oidc_client_id: kube\nkube_oidc_username_claim: email\n\
+                  kube_oidc_groups_claim: groups\nkube_oidc_groups_prefix: 'a:'\n";
+    for (value, variable, field) in [
+        ("https://id.example", "kube_oidc_url", "issuer"),
+        (" kube\n", "kube_oidc_client_id", "clientID"),
+        ("email", "kube_oidc_username_claim", "usernameClaim"),
+        ("'a:'", "kube_oidc_groups_prefix", "groupsPrefix"),
+    ] {
+        let found = of("", &common.replace(value, " 'a.{{ domain }}'\n"));
+        assert_eq!(found.not_carried_over, [variable]);
+        assert!(!found.text.contains(" oidc-"), "{}", found.text);
+        let path = format!("spec.oidc.{field}");
+        assert!(found.problems.iter().any(|problem| problem.path == path), "{found:#?}");
+    }
+}
