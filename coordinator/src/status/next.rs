@@ -62,6 +62,8 @@ pub(super) fn of(
         matches!(node.stage, Stage::Bare | Stage::NoMember | Stage::LoadBalancer)
     };
     let untouched = !busy && nodes.iter().all(blank);
+    // An apply is refused until that is complete, also for a new node.
+    let is_rotating = health.faults.contains(&Fault::RotatingPassword);
     let how = if busy { "to follow the running operations and continue" } else { "to continue" };
     if let Some(RunningHere { run, pid, .. }) = running {
         format!("wait for run {run} (process {pid}) on this machine")
@@ -78,7 +80,7 @@ pub(super) fn of(
         "run `quorate apply` to initialise the cluster".to_owned()
     } else if !maintained.is_empty() && !busy && rest_is_up {
         format!("run `kubectl uncordon` when the work is complete on {}", names(maintained))
-    } else if !unreachable.is_empty() && !busy && rest_is_up {
+    } else if !unreachable.is_empty() && (is_rotating || (!busy && rest_is_up)) {
         let reasons = nodes.iter().filter_map(|it| Some((&it.node, it.unreachable.as_deref()?)));
         format!("{}; {IF_LOST}", recovery(reasons))
     } else if !unreachable.is_empty() {
@@ -86,10 +88,7 @@ pub(super) fn of(
             "run `quorate apply` {how}; unreachable nodes are skipped: {}; {IF_LOST}",
             names(unreachable)
         )
-    } else if health.faults.contains(&Fault::RotatingPassword)
-        && nodes.iter().all(|node| node.is_up() || blank(node))
-    {
-        // An apply is refused until then, also for a new node.
+    } else if is_rotating && nodes.iter().all(|node| node.is_up() || blank(node)) {
         Unsettled::Password.next()
     } else if busy || !up {
         format!("run `quorate apply` {how}")

@@ -123,14 +123,19 @@ fn repository_is_recorded(fleet: &Fleet, state: &Path) -> Result<(), String> {
     }
 }
 
-/// `status` advises a repair for drift, unless a rotation of the password has to be completed first.
+/// `status` advises a repair for drift, unless a rotation of the password has to be completed first,
+/// or a node has to return.
 async fn no_change_counts_as_drift(fleet: &Fleet, state: &Path) -> Result<(), String> {
     for machine in fleet.machines.iter().filter(|machine| backups(machine).is_some()) {
         let drifted = machine.drift().await;
         if let Some(line) = drifted.iter().find(|line| line.contains(SETTINGS)) {
             let (_, status) =
                 fleet.attempt(&format!("status --state {}", state.display()), None).await;
-            if !status.contains("next: run `quorate backup rotate-key") {
+            let next = status.lines().find(|line| line.starts_with("next: ")).unwrap_or_default();
+            let awaits_node = status.contains("Unreachable")
+                && !next.contains("quorate repair")
+                && !next.contains("run `quorate apply");
+            if !next.contains("quorate backup rotate-key") && !awaits_node {
                 return Err(format!("{} reports drift: {line}\n{status}", machine.name));
             }
         }

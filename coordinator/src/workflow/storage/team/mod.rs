@@ -14,7 +14,7 @@ use quorate_proto::{Diagnostic, in_one_line};
 
 use crate::plan::{Observed, backup_password};
 use crate::run::driver::now_ms;
-use crate::spec::{ClusterSpec, NodeSpec, Role};
+use crate::spec::{ClusterSpec, Role};
 use crate::status::Unsettled;
 use crate::store::StoredRun;
 use crate::workflow::{Applied, Notice, Observer, Problem, Session, WorkflowError};
@@ -195,12 +195,11 @@ impl Session {
         Shared::of(local, &states, verify)
     }
 
-    /// Returns the change that the record shows as incomplete. The record is read only while all API
-    /// servers answer: any fault of theirs comes first, and would cost another timeout.
+    /// Returns the change that the record shows as incomplete. The record is not read while a reachable
+    /// control plane has no API server: that fault comes first, and would cost another timeout.
     pub(crate) async fn unsettled(&self, observed: &Observed) -> Option<Unsettled> {
-        let serves =
-            |node: &NodeSpec| observed.facts(&node.name).is_some_and(|facts| facts.nodes.is_some());
-        if !self.loaded.spec.with_role(Role::ControlPlane).all(serves) {
+        let planes = self.loaded.spec.with_role(Role::ControlPlane);
+        if planes.filter_map(|node| observed.facts(&node.name)).any(|facts| facts.nodes.is_none()) {
             return None;
         }
         Box::pin(self.shared(Some(observed))).await.unsettled()
