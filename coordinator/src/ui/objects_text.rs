@@ -30,7 +30,9 @@ pub(crate) fn change(change: Change, object: &ObjectName, fields: &[String]) -> 
 /// Returns an object as a YAML document; `None` if the text is not JSON.
 pub(crate) fn document(json: &str) -> Option<String> {
     let object: Value = serde_json::from_str(json).ok()?;
-    let yaml = serde_saphyr::to_string(&object).ok();
+    // kubectl's parser rejects a block scalar that begins with a tab.
+    let options = serde_saphyr::ser_options! { prefer_block_scalars: !json.contains("\\t") };
+    let yaml = serde_saphyr::to_string_with_options(&object, options).ok();
     // The JSON has escapes for the characters that could control a terminal, and is valid YAML.
     let yaml = yaml.filter(|yaml| yaml.split('\n').all(|line| plain(line) == line));
     Some(format!("---\n{}", yaml.unwrap_or_else(|| format!("{json}\n"))))
@@ -142,12 +144,12 @@ mod tests {
 
     #[test]
     fn document_has_the_values_of_the_object() {
-        for text in ["no", "010", "a: b\n---\n c\n\n", "\u{202e}\u{1b}[2J", "a\r\nb"] {
+        for text in ["no", "010", "a: b\n---\n c\n\n", "\u{202e}\u{1b}[2J", "a\r\nb", "\ta\n"] {
             let object = json!({"data": {"key": text}});
             let Part::Object(json) = Part::object(&object) else { panic!("it is an object") };
             let yaml = document(json.expose()).unwrap();
             assert_eq!(serde_saphyr::from_str::<Value>(&yaml).unwrap(), object);
-            assert!(!yaml.contains(['\u{202e}', '\u{1b}', '\r']), "{yaml:?}");
+            assert!(!yaml.contains(['\u{202e}', '\u{1b}', '\r', '\t']), "{yaml:?}");
         }
     }
 

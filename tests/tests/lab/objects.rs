@@ -244,7 +244,7 @@ fn measure(cluster: &Cluster, args: &[&str]) -> Measured {
 fn fill(cluster: &Cluster, count: usize) {
     let object = json!({"metadata": {"generateName": "many-"}, "data": {"text": "x".repeat(1024)}});
     cluster.in_node("cp-1", &format!(
-        "cd /etc/kubernetes/pki; curl --silent --show-error --fail --retry 9 --parallel --parallel-max 32 \
+        "cd /etc/kubernetes/pki; curl --no-progress-meter --fail --retry 9 --parallel --parallel-max 32 \
          --cacert ca.crt --cert apiserver-kubelet-client.crt --key apiserver-kubelet-client.key \
          --header 'Content-Type: application/json' --data '{object}' \
          'https://10.77.0.11:6443/api/v1/namespaces/many/configmaps?number=[1-{count}]' >/dev/null"
