@@ -1,8 +1,10 @@
 //! Collects what Kubernetes reports about the workloads of an add-on that is not ready.
 
+use std::time::Duration;
+
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
-use kube::api::{DynamicObject, ListParams, LogParams};
+use kube::api::{DynamicObject, ListParams};
 use kube::core::Selector;
 use kube::{Api, ResourceExt as _};
 use quorate_proto::goal::ObjectId;
@@ -11,22 +13,25 @@ use serde_json::Value;
 
 use super::ready::EXAMINED_PODS;
 use super::record::Record;
-use crate::host::{Host, Result};
+use crate::host::{Host, Result, within};
 use crate::kubernetes::events::{self, quoted};
 use crate::kubernetes::kinds::Kinds;
 use crate::kubernetes::{full_name, namespaced, pods};
 
 const WORKLOADS: [&str; 4] = ["DaemonSet", "Deployment", "Job", "StatefulSet"];
-/// Most lines of a pod's events and of its log, so that several workloads fit on a screen.
+const DEADLINE: Duration = Duration::from_secs(20);
+/// Most lines of a pod's events, so that several workloads fit on a screen.
 const EVENTS: usize = 3;
-const LOG_LINES: u8 = 8;
 
-/// Returns the state, the warnings and the end of the log of one failing pod of each workload.
+/// Returns the state and the warnings of one failing pod of each workload.
 pub(crate) async fn evidence(host: &dyn Host, name: &str) -> Vec<String> {
     let mut lines = Vec::new();
-    if let Err(error) = Box::pin(collect(host, name, &mut lines)).await {
-        lines.push(format!("cannot examine add-on {name}: {}", in_one_line(&error)));
-    }
+    let why = match within(host, DEADLINE, Box::pin(collect(host, name, &mut lines))).await {
+        Some(Ok(())) => return lines,
+        Some(Err(error)) => in_one_line(&error),
+        None => "the API server is too slow".to_owned(),
+    };
+    lines.push(format!("cannot examine add-on {name}: {why}"));
     lines
 }
 
@@ -42,7 +47,7 @@ async fn collect(host: &dyn Host, name: &str, lines: &mut Vec<String>) -> Result
         lines.extend(rejection(host, id, &workload).await?);
         let api = namespaced::<Pod>(host, &workload.namespace().unwrap_or_default()).await?;
         if let Some(pod) = failing_pod(&api, &workload).await? {
-            Box::pin(describe(host, &api, &pod, lines)).await?;
+            Box::pin(describe(host, &pod, lines)).await?;
         }
     }
     Ok(())
@@ -81,12 +86,7 @@ async fn failing_pod(api: &Api<Pod>, workload: &DynamicObject) -> Result<Option<
     Ok(failing.max_by_key(|pod| pod.creation_timestamp().map(|time| time.0)))
 }
 
-async fn describe(
-    host: &dyn Host,
-    api: &Api<Pod>,
-    pod: &Pod,
-    lines: &mut Vec<String>,
-) -> Result<()> {
+async fn describe(host: &dyn Host, pod: &Pod, lines: &mut Vec<String>) -> Result<()> {
     let state = pods::why_unscheduled(pod).or_else(|| pods::problem(pod));
     let node = pods::node(pod).map(|node| format!(" on {node}")).unwrap_or_default();
     lines.push(format!(
@@ -107,13 +107,11 @@ async fn describe(
     let Some(container) = initial.chain(pods::containers(pod)).find(|status| !status.ready) else {
         return Ok(());
     };
-    let end = LogParams {
-        container: Some(container.name.clone()),
-        tail_lines: Some(LOG_LINES.into()),
-        ..LogParams::default()
-    };
-    // A container that has never started has no log, and the events say why.
-    let log = api.logs(&pod.name_any(), &end).await.unwrap_or_default();
-    lines.extend(log.lines().map(|line| format!("  log of {}: {}", container.name, quoted(line))));
+    // A log can quote the add-on's keys and passwords, which no filter knows, so it is only named.
+    let (namespace, name) = (pod.namespace().unwrap_or_default(), pod.name_any());
+    lines.push(format!(
+        "  log: kubectl --namespace {namespace} logs {name} --container {}",
+        container.name
+    ));
     Ok(())
 }

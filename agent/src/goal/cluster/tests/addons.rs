@@ -209,7 +209,7 @@ async fn wait_says_why_a_pod_does_not_start() {
 }
 
 #[tokio::test]
-async fn evidence_has_events_and_log_of_a_failing_pod() {
+async fn evidence_has_events_and_no_line_of_a_log() {
     const SHOP: &str = "/api/v1/namespaces/shop";
     let host = cluster().await;
     install(chart("1"), &host).await;
@@ -232,7 +232,7 @@ async fn evidence_has_events_and_log_of_a_failing_pod() {
     };
     for (path, object) in [
         ("pods/web-1", pod("web", &crashing)),
-        ("pods/web-1/log", json!("starting\nunknown flag: --colour\n")),
+        ("pods/web-1/log", json!("login failed, password=hunter2hunter2\n")),
         ("pods/web-2", pod("web", &ready)),
         ("pods/widget-1", pod("widget", &crashing)),
         ("events", json!({"metadata": {}, "items": [pulled, back_off]})),
