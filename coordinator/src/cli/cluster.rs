@@ -59,7 +59,7 @@ impl<const CREDENTIALS: bool> Target<CREDENTIALS> {
     fn check_cluster(&self, spec: &ClusterSpec) -> Result<(), CliError> {
         let Some(Context { name, file, .. }) = self.context_of_other_file() else { return Ok(()) };
         let (given, own) = (self.file.display(), file.display());
-        let why = match spec::load(file) {
+        let why = match spec::load_as(file, spec::Variant::Tolerant) {
             Ok(other) if is_same_cluster(spec, &other.spec) => return Ok(()),
             Ok(_) => format!("it differs from {own} in metadata.name, or in all nodes"),
             Err(_) => format!("{own} is missing or invalid, so the files cannot be compared"),

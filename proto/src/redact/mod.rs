@@ -193,7 +193,15 @@ fn start_of_key(line: &str) -> Option<usize> {
 
 /// Returns a text in which asterisks replace tokens and passwords, so that positions stay the same.
 pub fn masked(text: &str) -> String {
-    replace_secrets(text, |secret| "*".repeat(secret.len()))
+    let stars = |secret: &str| "*".repeat(secret.len());
+    // The URL of a REST server for restic may lack its scheme by mistake.
+    let login =
+        text.split_once("rest:").and_then(|(_, place)| place.split(' ').next()?.rsplit_once('@'));
+    let password = login.and_then(|(login, _)| login.split_once(':')).map(|(_, password)| password);
+    match password.filter(|password| !password.is_empty() && !password.starts_with("//")) {
+        Some(password) => replace_secrets(&text.replace(password, &stars(password)), stars),
+        None => replace_secrets(text, stars),
+    }
 }
 
 fn replace_secrets(text: &str, replacement: impl Fn(&str) -> String) -> String {

@@ -43,6 +43,7 @@ fn password_in_url_is_hidden() {
     let text = "URIs: 'https://bob:pass@word@10.0.0.1:80/deb/'";
     assert_eq!(Redactor::default().text(text), "URIs: 'https://bob:(secret)@10.0.0.1:80/deb/'");
     assert_eq!(masked("a://b:cd@e"), "a://b:**@e");
+    assert_eq!(masked("repository: rest:me:cd@e/f"), "repository: rest:me:**@e/f");
 }
 
 #[test]

@@ -50,7 +50,8 @@ impl Server {
     ) {
         let Some(name) = file.path.strip_prefix("/root/.ssh/") else { return };
         let text = String::from_utf8_lossy(content);
-        let is_key = text.contains("PRIVATE KEY-----")
+        // Without a configuration, OpenSSH tries only the keys with its default names.
+        let is_key = (self.may_be_alias && text.contains("PRIVATE KEY-----"))
             || (name.starts_with("id_") && !name.ends_with(".pub"));
         let from = format!("{path}.from");
         if name == "known_hosts" && !text.lines().any(|line| self.is_known_by(line)) {
