@@ -14,11 +14,14 @@ use crate::kubernetes::probe;
 
 const STANDARD: &str = "networking.k8s.io/v1/namespaces/kube-system/networkpolicies";
 /// The kinds of network plugins have selectors of their own, so each of their objects counts.
-const OF_PLUGINS: [(&str, &str); 8] = [
+const OF_PLUGINS: [(&str, &str); 11] = [
     ("CiliumNetworkPolicy", "cilium.io/v2/namespaces/kube-system/ciliumnetworkpolicies"),
     ("CiliumClusterwideNetworkPolicy", "cilium.io/v2/ciliumclusterwidenetworkpolicies"),
     ("Calico NetworkPolicy", "crd.projectcalico.org/v1/namespaces/kube-system/networkpolicies"),
     ("GlobalNetworkPolicy", "crd.projectcalico.org/v1/globalnetworkpolicies"),
+    ("Calico NetworkPolicy", "projectcalico.org/v3/namespaces/kube-system/networkpolicies"),
+    ("GlobalNetworkPolicy", "projectcalico.org/v3/globalnetworkpolicies"),
+    ("Antrea NetworkPolicy", "crd.antrea.io/v1beta1/namespaces/kube-system/networkpolicies"),
     ("Antrea ClusterNetworkPolicy", "crd.antrea.io/v1beta1/clusternetworkpolicies"),
     ("AdminNetworkPolicy", "policy.networking.k8s.io/v1alpha1/adminnetworkpolicies"),
     (

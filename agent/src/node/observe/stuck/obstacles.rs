@@ -15,12 +15,14 @@ use crate::kubernetes::pods;
 const STUCK_S: u64 = 30;
 /// After so many restarts, a container that has exited is in a crash loop.
 const RESTARTS: i32 = 2;
-/// The controller manager removes these.
-const BUILT_IN: [&str; 4] = [
+/// Kubernetes' own controllers remove these.
+const BUILT_IN: [&str; 6] = [
     "foregroundDeletion",
     "orphan",
     "batch.kubernetes.io/job-tracking",
     "kubernetes.io/pvc-protection",
+    "resource.kubernetes.io/delete-protection",
+    "service.kubernetes.io/load-balancer-cleanup",
 ];
 /// With these errors of Go and of registries, the pull of any image would fail.
 const OF_REGISTRY: [&str; 14] = [
@@ -30,7 +32,7 @@ const OF_REGISTRY: [&str; 14] = [
     "deadline exceeded",
     "proxyconnect",
     "x509: ",
-    "tls: ",
+    ": tls: ",
     "TLS handshake",
     "server gave HTTP response",
     "Too Many Requests",
@@ -139,7 +141,13 @@ fn unscheduled(message: &str) -> Obstacle {
     let lacking = lacking.map(|resource| resource.trim_end_matches([',', '.']));
     let places = message.contains("Too many pods").then_some("pods");
     let resources = BTreeSet::from_iter(lacking.chain(places).map(str::to_owned));
-    if resources.is_empty() { Obstacle::Placement } else { Obstacle::Capacity { resources } }
+    // No node may have a device at all, and a volume or a port can exclude the nodes that have room.
+    let is_counted = |resource: &String| ["cpu", "memory", "pods"].contains(&resource.as_str());
+    let is_confined = ["affinity", "volume", "free ports"].iter().any(|why| message.contains(why));
+    if is_confined || !resources.iter().any(is_counted) {
+        return Obstacle::Placement;
+    }
+    Obstacle::Capacity { resources }
 }
 
 fn of_container(container: &ContainerStatus) -> Option<(Obstacle, String)> {
@@ -156,10 +164,13 @@ fn of_container(container: &ContainerStatus) -> Option<(Obstacle, String)> {
     }
     let waiting = state.waiting.as_ref()?;
     let obstacle = match waiting.reason.as_deref()? {
-        "ErrImagePull" | "ImagePullBackOff" => {
+        "ErrImagePull" | "ImagePullBackOff" | "RegistryUnavailable" => {
             of_pull(&container.image, waiting.message.as_deref().unwrap_or_default())
         }
-        "InvalidImageName" | "ErrImageNeverPull" => Obstacle::Image,
+        "InvalidImageName"
+        | "ErrImageNeverPull"
+        | "ImageInspectError"
+        | "SignatureValidationFailed" => Obstacle::Image,
         "CreateContainerConfigError" | "CreateContainerError" | "RunContainerError" => {
             Obstacle::Configuration
         }
@@ -229,6 +240,18 @@ mod tests {
         for (status, expected) in [
             (unscheduled("Unschedulable", full), Some(Obstacle::Capacity { resources })),
             (unscheduled("Unschedulable", "had untolerated taint"), Some(Obstacle::Placement)),
+            (
+                unscheduled("Unschedulable", "3 Insufficient a.example/gpu."),
+                Some(Obstacle::Placement),
+            ),
+            (
+                unscheduled(
+                    "Unschedulable",
+                    "1 Insufficient cpu, 2 node(s) had volume node affinity conflict",
+                ),
+                Some(Obstacle::Placement),
+            ),
+            (waiting("ErrImagePull", "b:1.0-tls: not found"), Some(Obstacle::Image)),
             (unscheduled("SchedulingGated", ""), None),
             (waiting("ErrImagePull", "429 Too Many Requests"), Some(registry)),
             (waiting("ErrImagePull", "b: not found"), Some(Obstacle::Image)),
