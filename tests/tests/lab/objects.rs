@@ -134,7 +134,15 @@ fn namespace_returns_with_its_data(cluster: &Cluster) {
     // A second apply must not unbind the volume.
     let file = cluster.lab.site.join("shop.yaml");
     let mut again = Command::new(cluster.lab.lab(&["bin", "kubectl"]).trim());
-    again.args(["apply", "--server-side", "--force-conflicts", "--filename"]).arg(&file);
+    again
+        .args([
+            "apply",
+            "--server-side",
+            "--force-conflicts",
+            "--field-manager=quorate",
+            "--filename",
+        ])
+        .arg(&file);
     let again = again.env("KUBECONFIG", cluster.lab.site.join("kubeconfig")).output().unwrap();
     assert!(text(&again).contains("the object has been modified"), "{}", text(&again));
     assert_eq!(shop("get pvc data-db-0 --output=jsonpath={.status.phase}"), "Bound");
