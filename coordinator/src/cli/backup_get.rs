@@ -17,9 +17,12 @@ use crate::ui::objects_text::{self, Notes};
 /// can contain Secrets, so it needs the admin role, and the node records it in its audit log.
 ///
 /// A claim is printed with its volume, so that a surviving volume is bound again. Finished Jobs and
-/// the objects that controllers create are left out, unless you name them. Standard error says what
+/// the objects that controllers create are left out, unless you give their names. Standard error says what
 /// was left out, and what needs a manual step. With a type and without --namespace, the namespace is
 /// `default`.
+///
+/// For a whole namespace, use --namespace without a type. As in kubectl, `all` omits Secrets,
+/// ConfigMaps and claims, and `namespace NAME` is only the Namespace object.
 #[derive(Debug, clap::Args)]
 pub(super) struct GetArgs {
     #[command(flatten)]

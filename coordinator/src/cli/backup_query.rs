@@ -16,7 +16,7 @@ use crate::workflow::Session;
 /// The arguments that select objects, as those of `kubectl get` do.
 #[derive(Debug, clap::Args)]
 pub(super) struct QueryArgs {
-    /// Types and names as for kubectl: `secrets`, `deploy,svc`, `secret db` or `secret/db`
+    /// Types and names as for kubectl: `secrets`, `deploy,svc`, `secret db` or `secret/db`; label selectors are not supported
     #[arg(value_name = "TYPE")]
     objects: Vec<String>,
     /// Select this namespace; without a type, all its objects and their volumes
@@ -138,7 +138,8 @@ pub(super) async fn read(
         Ok(answer)
     };
     let failed = |why: String| {
-        CliError::message(Exit::Failed, format!("cannot read the backup on {node}")).because(why)
+        CliError::message(Exit::Failed, format!("{node} cannot return the objects of the backup"))
+            .because(why)
     };
     match tokio::join!(session.fleet.read_backup(node, query, sender), receive) {
         (Ok(()), Ok(answer)) => Ok(answer),

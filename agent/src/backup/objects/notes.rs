@@ -65,7 +65,7 @@ impl Note {
             Self::DefinitionMissing => (
                 true,
                 "the cluster lacks these CustomResourceDefinitions; first apply the output of \
-                 `quorate backup get crd NAME`, or install their operator",
+                 `quorate backup get crd NAME` with the same --snapshot, or install their operator",
             ),
             Self::OwnerRemoved => (
                 true,

@@ -364,5 +364,5 @@ fn affects(case: &Case, nodes: &BTreeSet<NodeName>) -> bool {
 
 fn headline(Case { finding, .. }: &Case) -> String {
     let node = finding.nodes.first().map(|node| format!("{node}: ")).unwrap_or_default();
-    format!("{node}{}, which may pass", finding.text)
+    format!("{node}{}; checking whether this is temporary", finding.text)
 }
