@@ -92,7 +92,7 @@ class Catalogue:
 
     def expand(self, names: Iterable[str]) -> list[str]:
         """Splits names at commas, and replaces that of the release set by its members."""
-        words = (word for listed in names for word in listed.split(","))
+        words = (word for listed in names for word in listed.split(",") if word)
         return [
             name
             for word in words

@@ -6,7 +6,7 @@ import os
 import signal
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from pathlib import Path
 
 from . import CHECKOUT, LAB, UsageError, check, history, report
@@ -108,13 +108,13 @@ def play(catalogue: Catalogue, args: argparse.Namespace) -> int:
 def ci(catalogue: Catalogue, args: argparse.Namespace) -> int:
     entries = catalogue.entries
     deadline = int(os.environ.get("LAB_DEADLINE") or time.time() + HOUR)
-    ages = {commit: age for age, commit in enumerate(history.newest_first())}
+    results, results_of_ci = RESULTS.read(), RESULTS_OF_CI.read()
+    ages = _ages([*results.values(), *results_of_ci.values()])
 
     def age(result: Result) -> int:
-        return ages.get(result.commit, len(ages))
+        return ages.get(result.commit, sys.maxsize)
 
-    results = RESULTS.read()
-    for name, own in RESULTS_OF_CI.read().items():
+    for name, own in results_of_ci.items():
         if own.holds and age(own) <= age(results.get(name, Result())):
             results[name] = own
     budget = Budget(entries, results)
@@ -138,6 +138,10 @@ def ci(catalogue: Catalogue, args: argparse.Namespace) -> int:
     lines = report.summary(played, session.outcomes) + _left_out(budget, played)
     _print_end(session, lines)
     return int(_has_failed(session))
+
+
+def _ages(results: Iterable[Result]) -> dict[str, int]:
+    return history.ages({result.commit for result in results if result.passed})
 
 
 def _left_out(budget: Budget, played: list[Entry]) -> list[str]:
@@ -164,7 +168,7 @@ def print_list(catalogue: Catalogue, args: argparse.Namespace) -> int:
     names = catalogue.expand(args.names) or stories
     entries = select(catalogue.entries, names, args.only)
     results = RESULTS.read()
-    ages = history.ages({result.commit for result in results.values() if result.passed})
+    ages = _ages(results[entry.name] for entry in entries if entry.name in results)
     if args.since is None:
         print(*report.listing(entries, results, ages), sep="\n")
         return 0

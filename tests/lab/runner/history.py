@@ -47,17 +47,14 @@ def state() -> str:
     return commit() + hashlib.sha256(_edits().encode()).hexdigest()
 
 
-def newest_first() -> list[str]:
-    return [line[:SHORT] for line in _git("rev-list", "HEAD").split()]
-
-
 def ages(commits: set[str]) -> dict[str, int]:
     """Counts the commits of the product that each one lacks. Unknown ones are left out."""
+    known = {line[:SHORT] for line in _git("rev-list", "HEAD").split()}
     return {
         commit: int(
             _git("rev-list", "--count", "--no-merges", f"{commit}..HEAD", *PRODUCT)
         )
-        for commit in commits.intersection(newest_first())
+        for commit in commits & known
     }
 
 

@@ -12,7 +12,6 @@ def select(entries: list[Entry], names: list[str], only: str = "") -> list[Entry
 
     Each name and each word has to select something, so that no typo passes as a test.
     """
-    names = [name for listed in names for name in listed.split(",") if name]
     if not names:
         raise UsageError("name a story; `make stories` lists them")
     # A name may be below an earlier one.

@@ -72,7 +72,7 @@ class Selection(unittest.TestCase):
     def test_spellings_select_the_same(self):
         for only in ["power,vote", "Vote, POWER", "power vote", "data/power,data/vo"]:
             with self.subTest(only=only):
-                found = names(chosen("data,up", only=only))
+                found = names(chosen("data", "up", only=only))
                 self.assertEqual(found, ["data/power", "data/vote"])
 
     def test_each_printed_command_selects_its_entry(self):
@@ -85,7 +85,7 @@ class Selection(unittest.TestCase):
 
     def test_release_set_stands_for_its_members(self):
         catalogue = Catalogue.parse('release-set = ["up", "data/vote"]' + TEXT)
-        found = select(ENTRIES, catalogue.expand(["restore,release-set"]))
+        found = select(ENTRIES, catalogue.expand(["restore,release-set,"]))
         self.assertEqual(names(found), ["restore", "up", "data/vote"])
 
     def test_part_of_a_sequence_brings_earlier_ones(self):
