@@ -17,6 +17,9 @@ const STARTS: u64 = 3;
 /// Kubelet 1.35 gives static pods of former versions another UID, and starts them before it has
 /// ended the former ones, which still have the ports.
 const FORMER_HAS_PORT: &str = "address already in use";
+/// The kubelet starts a container a fifth time after 70 s, and kills a former pod after 30 s.
+/// Another program has the port then.
+const PORT_EXITS: u64 = 5;
 
 /// The starts of containers up to a moment.
 pub(in crate::goal) struct Starts {
@@ -107,15 +110,19 @@ impl Starts {
             let since = starts - earlier.by_folder.get(folder).min(Some(starts)).unwrap_or(&0);
             if since >= STARTS {
                 let component = folder.rsplit('/').next().unwrap_or_default();
-                // The newest log may still be empty.
-                let log = format!("{folder}/{}.log", starts.saturating_sub(2));
-                let log = host.text(&log).await?.unwrap_or_default();
+                // The newest log may still be empty. Once its run has ended, it is the only one.
+                let [previous, newest] =
+                    [2, 1].map(|back| format!("{folder}/{}.log", starts - back));
+                let (exits, log) = match host.text(&previous).await? {
+                    Some(log) => (since - 1, log),
+                    None => (since, host.text(&newest).await?.unwrap_or_default()),
+                };
                 let last = log.lines().rev().map(message).find(|line| !line.is_empty());
-                if last.is_some_and(|line| line.contains(FORMER_HAS_PORT)) {
+                if exits < PORT_EXITS && last.is_some_and(|line| line.contains(FORMER_HAS_PORT)) {
                     continue;
                 }
                 let why = last.map(|line| format!(": {line}")).unwrap_or_default();
-                return Ok(Some(format!("{component} exited {} times{why}", since - 1)));
+                return Ok(Some(format!("{component} exited {exits} times{why}")));
             }
         }
         Ok(None)
@@ -178,6 +185,13 @@ mod tests {
             host.state().put(&format!("{FOLDER}/{restart}.log"), line);
         }
         assert_eq!(starts(&host).await.crash_since(&before, &host).await.unwrap(), None);
+        // The kubelet keeps only the log of the last run that has ended.
+        for (restart, crashed) in [(2, false), (3, false), (4, true)] {
+            host.state().files.retain(|path, _| !path.starts_with(FOLDER));
+            host.state().put(&format!("{FOLDER}/{restart}.log"), line);
+            let why = starts(&host).await.crash_since(&before, &host).await.unwrap();
+            assert_eq!(why.map(|why| why.contains(FORMER_HAS_PORT)), crashed.then_some(true));
+        }
     }
 
     #[tokio::test]
