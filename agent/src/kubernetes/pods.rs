@@ -8,7 +8,7 @@ use kube::{Api, ResourceExt as _};
 use quorate_proto::NodeName;
 
 use super::events::line;
-use super::{list, namespaced, unless_gone};
+use super::{SYSTEM, list, namespaced, unless_gone};
 use crate::host::{ApiServer, Host, Result};
 
 /// Selects the pods of CoreDNS.
@@ -29,6 +29,12 @@ pub(crate) async fn selected_at(
     selection: ListParams,
 ) -> Result<Vec<Pod>> {
     list(Api::all(host.client(at).await?), selection, Some).await
+}
+
+/// Returns the pods of CoreDNS that have not ended, and are not being deleted.
+pub(crate) async fn live_dns(host: &dyn Host) -> Result<Vec<Pod>> {
+    let is_live = |pod: &Pod| !is_terminating(pod) && !has_ended(pod);
+    list(namespaced(host, SYSTEM).await?, of_dns(), |pod| is_live(&pod).then_some(pod)).await
 }
 
 /// Deletes a pod if its PodDisruptionBudget allows it.

@@ -9,7 +9,7 @@ use quorate_proto::{ActivityKind, Drift, Finding};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::dns_working::{self, NAME, Settings, live_pods};
+use super::dns_working::{self, NAME, Settings};
 use super::replaced::{self, State};
 use super::trial::TIMEOUT;
 use crate::goal::{Work, difference, wait};
@@ -80,7 +80,7 @@ async fn logged_cause(host: &dyn Host, all: &[Pod]) -> Option<Cause> {
 async fn change(host: &dyn Host) -> Result<Option<[Settings; 2]>> {
     let Some((found, _)) = dns_working::present(host).await? else { return Ok(None) };
     let Some(working) = dns_working::recorded(host).await? else { return Ok(None) };
-    let all = live_pods(host).await?;
+    let all = pods::live_dns(host).await?;
     let mut wanted = found.clone();
     // Beside one that serves, a pod may fail because of its node.
     let is_named = !all.iter().any(pods::is_serving) || logged_cause(host, &all).await.is_some();
@@ -157,7 +157,7 @@ impl Trial {
         work.progress
             .doing(ActivityKind::Own, format!("copying the settings to ConfigMap {REPLACED}"));
         dns_working::write(host, REPLACED, &found).await?;
-        let all = live_pods(host).await?;
+        let all = pods::live_dns(host).await?;
         let is_invalid = logged_cause(host, &all).await == Some(Cause::ConfigInvalid);
         let mut copy = String::new();
         if found.corefile != wanted.corefile {
@@ -185,7 +185,7 @@ impl Trial {
     }
 
     async fn has_helped(&self, host: &dyn Host) -> Result<bool> {
-        let all = live_pods(host).await?;
+        let all = pods::live_dns(host).await?;
         let serving = all.iter().filter(|pod| pods::is_serving(pod)).count();
         let is_observed = Id::coredns().get(host).await?.is_some_and(|dns| dns.is_observed);
         let are_all_serving =
@@ -222,7 +222,7 @@ async fn set(host: &dyn Host, from: &Settings, to: &Settings) -> Result<()> {
     namespaced::<ConfigMap>(host, SYSTEM).await?.patch(NAME, &by_quorate(), &corefile).await?;
     // The kubelet delays the next start of a pod that has crashed.
     let all = namespaced::<Pod>(host, SYSTEM).await?;
-    for pod in live_pods(host).await?.iter().filter(|pod| fails(pod)) {
+    for pod in pods::live_dns(host).await?.iter().filter(|pod| fails(pod)) {
         unless_gone(all.delete(&pod.name_any(), &DeleteParams::default()).await)?;
     }
     Ok(())

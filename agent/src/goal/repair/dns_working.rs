@@ -10,7 +10,7 @@ use serde_json::json;
 
 use crate::host::{Host, HostError, Result};
 use crate::kubernetes::workloads::Id;
-use crate::kubernetes::{SYSTEM, config_maps, list, namespaced, pods};
+use crate::kubernetes::{SYSTEM, config_maps, namespaced, pods};
 
 pub(super) const NAME: &str = "coredns";
 const WORKING: &str = "quorate-coredns-working";
@@ -58,12 +58,6 @@ pub(super) async fn write(host: &dyn Host, name: &str, settings: &Settings) -> R
     config_maps::record(host, name, json!({KEY: stored::document(settings).to_string()})).await
 }
 
-/// Returns the pods of CoreDNS that are not being deleted.
-pub(super) async fn live_pods(host: &dyn Host) -> Result<Vec<Pod>> {
-    let is_live = |pod: &Pod| !pods::is_terminating(pod) && !pods::has_ended(pod);
-    list(namespaced(host, SYSTEM).await?, pods::of_dns(), |pod| is_live(&pod).then_some(pod)).await
-}
-
 /// Records each setting with which a pod serves.
 pub(super) async fn record(host: &dyn Host) -> Result<()> {
     let Some((present, changed_s)) = present(host).await? else { return Ok(()) };
@@ -71,7 +65,7 @@ pub(super) async fn record(host: &dyn Host) -> Result<()> {
     if known.as_ref() == Some(&present) || present.replicas == 0 {
         return Ok(());
     }
-    let mut serving = live_pods(host).await?;
+    let mut serving = pods::live_dns(host).await?;
     let is_rejected = serving.iter().any(|pod| has_given_up(pod, changed_s));
     serving.retain(pods::is_serving);
     let has_image = |pod: &Pod| {

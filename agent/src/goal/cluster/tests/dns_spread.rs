@@ -86,20 +86,65 @@ async fn pods_wait_for_the_taint_of_a_new_node() {
     assert!(!host.history().iter().any(|change| change.contains("pods/coredns")));
 }
 
+/// Applies the goal, and changes the cluster when the goal reports its first activity.
+async fn apply_with_change(host: &FakeHost, change: impl FnOnce()) {
+    let (events, mut activities) = mpsc::unbounded_channel();
+    let apply = async {
+        let progress = Progress::new(events);
+        of(&spread()).apply(host, &Work { progress: &progress, material: None }).await.unwrap();
+    };
+    let meanwhile = async {
+        activities.recv().await.expect("the goal has ended without waiting");
+        change();
+    };
+    tokio::join!(apply, meanwhile);
+}
+
 #[tokio::test]
 async fn pods_stay_if_one_fails_during_the_wait() {
     let host = with_pods_on(&["cp-1", "cp-1"], new_worker()).await;
     let cluster = host.state().cluster.clone();
-    let (events, mut activities) = mpsc::unbounded_channel();
-    let progress = Progress::new(events);
-    let (goal, work) = (spread(), Work { progress: &progress, material: None });
-    let meanwhile = async {
-        activities.recv().await.unwrap();
+    apply_with_change(&host, || {
         let objects = &mut cluster.shared().objects;
         objects.get_mut(&format!("{PODS}/coredns-0")).unwrap()["status"] = json!({});
         objects.insert("/api/v1/nodes/worker-1".to_owned(), worker());
-    };
-    let (applied, ()) = tokio::join!(async { of(&goal).apply(&host, &work).await }, meanwhile);
-    applied.unwrap();
+    })
+    .await;
     assert!(!host.history().iter().any(|change| change.contains("pods/coredns")));
+}
+
+/// The end of a rollout: the new pods have avoided the node of the last former one.
+async fn with_a_terminating_pod() -> FakeHost {
+    let host = with_pods_on(&["cp-1", "cp-1", "worker-1"], worker()).await;
+    let cluster = host.state().cluster.clone();
+    let path = format!("{PODS}/coredns-2");
+    cluster.shared().objects.get_mut(&path).unwrap()["metadata"]["deletionTimestamp"] =
+        json!("2027-01-01T00:00:00Z");
+    host
+}
+
+#[tokio::test]
+async fn terminating_pod_hides_no_drift() {
+    let host = with_a_terminating_pod().await;
+    let drift = Drift::new("pods of CoreDNS", "all 2 on cp-1", "on more than one node");
+    assert_eq!(check(&spread(), &host).await, Finding::Drifted(vec![drift]));
+}
+
+#[tokio::test]
+async fn pods_wait_for_a_terminating_one() {
+    let host = with_a_terminating_pod().await;
+    let cluster = host.state().cluster.clone();
+    apply_with_change(&host, || {
+        assert!(!host.history().iter().any(|change| change.contains("pods/coredns")));
+        cluster.shared().objects.remove(&format!("{PODS}/coredns-2"));
+    })
+    .await;
+    assert_satisfied(&spread(), &host).await;
+}
+
+#[tokio::test]
+async fn pod_that_never_ends_fails_no_run() {
+    let host = with_a_terminating_pod().await;
+    apply_alone(&spread(), &host).await.unwrap();
+    assert_satisfied(&spread(), &host).await;
 }
