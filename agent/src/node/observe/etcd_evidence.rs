@@ -33,10 +33,14 @@ pub(super) async fn of(host: &dyn Host, server: Option<SocketAddr>) -> Option<Et
         if has_leader {
             within(host, PART, provoke_writes(host).boxed()).await;
         }
-        let ends_early = was_fast && means.is_empty();
-        let Some((mean_ms, now)) = sample_fsync(host, server, &before, ends_early).await else {
-            break;
+        let now = if was_fast && means.is_empty() {
+            fsync_once_prompt(host, server, &before).await
+        } else {
+            host.pause(FSYNC_WINDOW).await;
+            read_fsync(host, server).await
         };
+        let Some(now) = now else { break };
+        let Some(mean_ms) = mean_ms(&before, &now) else { break };
         means.push(mean_ms);
         before = now;
     }
@@ -61,24 +65,24 @@ async fn provoke_writes(host: &dyn Host) {
     }
 }
 
-/// Returns the mean time of the fsync calls that follow `before`, and the histogram after them.
-async fn sample_fsync(
+/// Returns the histogram as soon as it shows prompt writes after `before`, or at the end of the window.
+async fn fsync_once_prompt(
     host: &dyn Host,
     server: SocketAddr,
     before: &Histogram,
-    ends_early: bool,
-) -> Option<(u64, Histogram)> {
+) -> Option<Histogram> {
     let end_ms = u128::from(host.uptime_ms()) + FSYNC_WINDOW.as_millis();
-    if !ends_early {
-        host.pause(FSYNC_WINDOW).await;
-    }
     loop {
-        let now = EtcdMetrics::read(host, server).await.ok()?.histogram(etcd::FSYNC)?;
-        if !ends_early || are_prompt(before, &now) || u128::from(host.uptime_ms()) >= end_ms {
-            return Some((mean_ms(before, &now)?, now));
+        let now = read_fsync(host, server).await?;
+        if are_prompt(before, &now) || u128::from(host.uptime_ms()) >= end_ms {
+            return Some(now);
         }
         host.pause(PART).await;
     }
+}
+
+async fn read_fsync(host: &dyn Host, server: SocketAddr) -> Option<Histogram> {
+    EtcdMetrics::read(host, server).await.ok()?.histogram(etcd::FSYNC)
 }
 
 fn are_prompt(before: &Histogram, now: &Histogram) -> bool {
