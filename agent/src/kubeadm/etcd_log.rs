@@ -4,6 +4,7 @@
 use serde_json::Value;
 
 use super::ETCD_CONFIG;
+use super::container_log::{ContainerLog, STARTING_S};
 use super::journal::journal;
 use crate::host::{Host, Result};
 
@@ -19,17 +20,16 @@ pub async fn complaints(host: &dyn Host) -> Vec<String> {
     newest(host).await.ok().flatten().map(|log| complaints_in(&log)).unwrap_or_default()
 }
 
-/// Returns the log of the newest container.
+/// Returns the log of the newest container or, right after a restart, of the previous one.
 async fn newest(host: &dyn Host) -> Result<Option<String>> {
     let pods = host.list(PODS).await?;
     let Some(pod) = pods.iter().find(|pod| pod.starts_with("kube-system_etcd-")) else {
         return Ok(None);
     };
-    let folder = format!("{PODS}/{pod}/etcd");
-    let files = host.list(&folder).await?;
-    let number = |file: &String| file.strip_suffix(".log")?.parse::<u32>().ok();
-    let Some(newest) = files.iter().filter_map(number).max() else { return Ok(None) };
-    host.text(&format!("{folder}/{newest}.log")).await
+    let Some(log) = ContainerLog::find(host, &format!("{PODS}/{pod}/etcd")).await? else {
+        return Ok(None);
+    };
+    log.end(host, Some(host.clock_s().await - STARTING_S)).await.map(Some)
 }
 
 fn complaints_in(log: &str) -> Vec<String> {
@@ -69,5 +69,17 @@ mod tests {
         );
         let errors = complaints(&host).await;
         assert_eq!(errors, ["etcd: failed to create WAL: no space left on device"]);
+    }
+
+    #[tokio::test]
+    async fn restart_in_a_crash_loop_keeps_the_reason() {
+        let host = FakeHost::bare();
+        let pod = "/var/log/pods/kube-system_etcd-cp-3_f1ec/etcd";
+        let fatal = r#"1970-01-01T00:59:58Z stderr F {"level":"fatal","msg":"discovery failed"}"#;
+        let info = r#"1970-01-01T01:00:00Z stderr F {"level":"info","msg":"starting"}"#;
+        host.state().put(&format!("{pod}/0.log"), fatal);
+        host.state().put(&format!("{pod}/1.log"), info);
+        host.state().machine.clock_ms = 3_601_000;
+        assert_eq!(complaints(&host).await, ["etcd: discovery failed"]);
     }
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod additions;
 pub mod config;
+pub(crate) mod container_log;
 pub mod dialect;
 pub(crate) mod etcd_folder;
 pub mod etcd_log;

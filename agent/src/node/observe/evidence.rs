@@ -90,23 +90,24 @@ async fn of_machine(host: &dyn Host) -> Evidence {
     let mut missing = Vec::new();
     let mut components = Vec::new();
     let states = or_note(services(host).await, &mut missing);
+    let manifests = or_note(manifests(host).await, &mut missing);
+    let is_defined = |name: &&str| manifests.iter().any(|it| it.pod.as_deref() == Some(name));
+    let defined = Vec::from_iter(COMPONENTS.into_iter().filter(is_defined));
+    let exited = or_note(logs::Exited::among(host, &defined).await, &mut missing);
     let mut journals = Vec::new();
     for (name, state) in &states {
         journals.push(logs::of_service(host, name, *state == RunState::Exited));
     }
     // Together, so that a disk that hangs costs its deadline only once.
     let (journals, pod_logs) =
-        tokio::join!(join_all(journals), within(host, DEADLINE, logs::of_pods(host)));
+        tokio::join!(join_all(journals), within(host, DEADLINE, logs::of_pods(host, &exited)));
     for ((name, state), log) in states.into_iter().zip(journals) {
         components.push(Component { name, state, log: or_note(log, &mut missing) });
     }
     let late = || Err(HostError::WaitTimeout("reading the logs of pods timed out".to_owned()));
     let mut pod_logs = or_note(pod_logs.unwrap_or_else(late), &mut missing);
-    let manifests = or_note(manifests(host).await, &mut missing);
-    let is_defined = |name: &&str| manifests.iter().any(|it| it.pod.as_deref() == Some(name));
-    for name in COMPONENTS.into_iter().filter(is_defined) {
-        let runs = !or_note(host.processes(name).await, &mut missing).is_empty();
-        let state = if runs { RunState::Running } else { RunState::Exited };
+    for name in defined {
+        let state = if exited.has(name) { RunState::Exited } else { RunState::Running };
         let at = pod_logs.iter().position(|it| it.container == name);
         let log = at.map(|at| pod_logs.remove(at).log).unwrap_or_default();
         // A control plane may also have the unused service of a package.

@@ -10,6 +10,7 @@ use quorate_proto::redact::Lines;
 
 use crate::host::systemd::ServiceState;
 use crate::host::{Command, Host, Result};
+use crate::kubeadm::container_log::{ContainerLog, STARTING_S};
 use crate::kubeadm::manifest::COMPONENTS;
 
 const PODS: &str = "/var/log/pods";
@@ -50,7 +51,8 @@ pub(crate) async fn log_of(host: &dyn Host, name: &str, is_pod: bool) -> Result<
     if !is_pod {
         return of_service(host, name, !ServiceState::of(host, name).await?.active()).await;
     }
-    let own = of_pods(host).await?.into_iter().find(|log| log.container == name);
+    let all = of_pods(host, &Exited::among(host, &[name]).await?).await?;
+    let own = all.into_iter().find(|log| log.container == name);
     Ok(own.map(|own| own.log).unwrap_or_default())
 }
 
@@ -69,31 +71,58 @@ fn start_of_run(lines: &[String], has_exited: bool) -> usize {
     if is_next { previous.unwrap_or_default() } else { newest }
 }
 
-/// Returns the newest log of each container in namespaces that begin with `kube-`.
-pub(super) async fn of_pods(host: &dyn Host) -> Result<Vec<PodLog>> {
-    let mut newest: BTreeMap<(bool, String, String), (u64, String)> = BTreeMap::new();
+/// The components of the control plane that had no process at a moment.
+#[derive(Default)]
+pub(super) struct Exited {
+    names: Vec<String>,
+    at_s: i64,
+}
+
+impl Exited {
+    /// Returns those of some components that have no process. Logs that were read earlier may lack
+    /// the cause.
+    pub(super) async fn among(host: &dyn Host, components: &[&str]) -> Result<Self> {
+        let at_s = host.clock_s().await;
+        let mut names = Vec::new();
+        for &name in components {
+            if host.processes(name).await?.is_empty() {
+                names.push(name.to_owned());
+            }
+        }
+        Ok(Self { names, at_s })
+    }
+
+    pub(super) fn has(&self, component: &str) -> bool {
+        self.names.iter().any(|name| name == component)
+    }
+}
+
+/// Returns the log of each container in namespaces that begin with `kube-`.
+pub(super) async fn of_pods(host: &dyn Host, exited: &Exited) -> Result<Vec<PodLog>> {
+    let mut newest: BTreeMap<(bool, String, String), (u64, ContainerLog)> = BTreeMap::new();
     for folder in host.list(PODS).await?.iter().filter(|folder| folder.starts_with("kube-")) {
         // The folder is NAMESPACE_NAME_UID, and a static pod has one for each of its versions.
         let pod = folder.split('_').take(2).collect::<Vec<_>>().join("/");
         for container in host.list(&format!("{PODS}/{folder}")).await? {
             let folder = format!("{PODS}/{folder}/{container}");
-            let number = |file: &String| file.strip_suffix(".log")?.parse::<u32>().ok();
-            let Some(last) = host.list(&folder).await?.iter().filter_map(number).max() else {
-                continue;
-            };
-            let path = format!("{folder}/{last}.log");
-            let log = (host.written_ms(&path).await?, path);
+            let Some(log) = ContainerLog::find(host, &folder).await? else { continue };
+            let log = (host.written_ms(&log.newest).await?, log);
             let is_other = !COMPONENTS.contains(&container.as_str());
             let known = newest.entry((is_other, pod.clone(), container)).or_default();
             *known = log.max(known.clone());
         }
     }
+    let now_s = host.clock_s().await;
     let mut logs = Vec::new();
-    for ((_, pod, container), (_, path)) in newest.into_iter().take(CONTAINERS) {
+    for ((is_other, pod, container), (_, log)) in newest.into_iter().take(CONTAINERS) {
+        // The coordinator learns of the exit of other containers from the status of their pods.
+        let exited_s = if is_other {
+            Some(now_s - STARTING_S)
+        } else {
+            exited.has(&container).then_some(exited.at_s)
+        };
         logs.push(async move {
-            let command = Command::new("tail", &["--bytes=65536", "--", &path]).within(DEADLINE);
-            // The kubelet may have removed it meanwhile.
-            let end = host.run(&command).await?.stdout;
+            let end = log.end(host, exited_s).await?;
             Ok(PodLog { pod, container, log: cleaned(&end.lines().collect::<Vec<_>>()) })
         });
     }

@@ -6,7 +6,7 @@ use serde_json::json;
 use super::*;
 use crate::host::Clock as _;
 use crate::host::fake::FakeHost;
-use crate::kubeadm::{ETCD_CONFIG, sample};
+use crate::kubeadm::{ETCD_CONFIG, manifest, sample};
 
 const METRICS: &str = r#"# TYPE etcd_server_has_leader gauge
 etcd_server_has_leader 1
@@ -101,13 +101,47 @@ async fn logs_have_no_secrets_and_no_long_lines() {
     let (cut_key, long) = ("CANARY\n-----END PRIVATE KEY-----", "x".repeat(1 << 20));
     let log = format!("{cut_key}\n{key}\nhttps://me:CANARY@host\n\u{1b}[2J{long}\nlast\n");
     host.state().put(LOG, &log);
-    let lines = logs::of_pods(&host).await.unwrap().remove(0).log;
+    let lines = logs::of_pods(&host, &logs::Exited::default()).await.unwrap().remove(0).log;
     assert_eq!(lines.last().unwrap(), "last");
     for line in lines {
         assert!(
             line.len() <= 1_000 && !line.contains("CANARY") && !line.contains('\u{1b}'),
             "{line}"
         );
+    }
+}
+
+/// Returns the message that the evidence has of a container, whose next run has written `next` at
+/// 01:00:00.
+async fn message_at(now_s: u64, container: &str, manifest: &str, next: &str) -> String {
+    let host = FakeHost::bare();
+    let folder = format!("/var/log/pods/kube-system_{container}-1_a1/{container}");
+    host.state().put(&format!("{folder}/9.log"), "1970-01-01T00:59:58.2Z stderr F cause\n");
+    host.state().put(&format!("{folder}/10.log"), next);
+    host.state().put(&manifest::path(container), manifest);
+    host.state().machine.clock_ms = now_s * 1_000;
+    let log = log_of(&host, container, true).await.unwrap();
+    log.last().and_then(|line| line.rsplit(' ').next()).unwrap_or_default().to_owned()
+}
+
+#[tokio::test]
+async fn restarted_container_keeps_the_cause() {
+    let next = "1970-01-01T01:00:00.4Z stderr F starting\n";
+    let running =
+        "metadata: {name: etcd}\nspec: {containers: [{name: etcd, image: etcd, command: [etcd]}]}";
+    for (now_s, container, manifest, next, expected) in [
+        (3_601, "kube-flannel", "", next, "cause"),
+        (3_601, "kube-flannel", "", "", "cause"),
+        (3_611, "kube-flannel", "", next, "starting"),
+        (60, "kube-flannel", "", next, "starting"),
+        (3_600, "etcd", "", next, "cause"),
+        (3_600, "etcd", "", "", "cause"),
+        // It has no process, so the run that began earlier has ended too.
+        (3_601, "etcd", "", next, "starting"),
+        (3_600, "etcd", running, next, "starting"),
+    ] {
+        let found = message_at(now_s, container, manifest, next).await;
+        assert_eq!(found, expected, "{container} at {now_s} with {manifest:?} and {next:?}");
     }
 }
 
