@@ -217,6 +217,10 @@ impl Cluster {
     }
 }
 
+/// How long a mirror pod may differ from its manifest. If the API server of its node was down, the
+/// kubelet replaces the pod at its next periodic sync, after 60 to 90 seconds.
+pub(crate) const MIRROR_POD_DELAY: Duration = Duration::from_secs(120);
+
 /// Repeats a look every second until it has a result; `None` if it has none within the limit.
 pub(crate) fn until<T>(limit: Duration, mut look: impl FnMut() -> Option<T>) -> Option<T> {
     let began = Instant::now();

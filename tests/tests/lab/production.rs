@@ -13,7 +13,7 @@ use quorate_tests::lab::{FIRST, Lab, NEXT_MINOR, text};
 
 use crate::adopt::adopted;
 use crate::charts;
-use crate::cluster::{CONTROL_PLANES, Cluster, WORKERS, lab, until};
+use crate::cluster::{CONTROL_PLANES, Cluster, MIRROR_POD_DELAY, WORKERS, lab, until};
 use crate::parts::{Part, selected};
 
 const PARTS: [Part; 6] = [
@@ -121,10 +121,10 @@ fn field(cluster: &Cluster, object: &str, path: &str) -> String {
     cluster.kubectl(&["get", "--namespace=kube-system", "--ignore-not-found", object, &output])
 }
 
-/// Waits for a value: a mirror pod follows its manifest some seconds later.
+/// Waits for a value: a mirror pod follows its manifest with a delay.
 #[track_caller]
 fn expect(cluster: &Cluster, object: &str, path: &str, wanted: &str) {
-    until(Duration::from_secs(90), || (field(cluster, object, path) == wanted).then_some(()));
+    until(MIRROR_POD_DELAY, || (field(cluster, object, path) == wanted).then_some(()));
     assert_eq!(field(cluster, object, path), wanted, "{path} of {object}");
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_tests::lab::{FIRST, NEXT_MINOR, NEXT_PATCH, Watch, text};
 use serde_json::{Value, json};
 
-use crate::cluster::{CONTROL_PLANES, Cluster, WORKERS};
+use crate::cluster::{CONTROL_PLANES, Cluster, MIRROR_POD_DELAY, WORKERS, until};
 use crate::runbook::Runbook;
 use crate::upgrade_chain::BUDGET;
 
@@ -119,12 +119,22 @@ fn has_version(cluster: &Cluster, next: &str, former: &str) {
     for node in CONTROL_PLANES {
         let version = api_version(cluster, node);
         assert!(version.contains(next), "{node}: {version}");
+        runs(cluster, node, "kube-controller-manager", next);
+        runs(cluster, node, "kube-scheduler", next);
     }
     for node in [&CONTROL_PLANES[..], &WORKERS].concat() {
         let held = cluster.in_node(node, "apt-mark showhold && kubeadm version --output short");
         assert_eq!(held, format!("kubeadm\nkubectl\nkubelet\n{next}\n"), "{node}");
+        runs(cluster, node, "kube-proxy", next);
     }
     let images = "--output=jsonpath={.items[*].spec.containers[*].image}";
-    let images = cluster.kubectl(&["get", "pods", "--namespace=kube-system", images]);
-    assert!(!images.contains(former), "{images}");
+    let images = || cluster.kubectl(&["get", "pods", "--namespace=kube-system", images]);
+    let is_current = until(MIRROR_POD_DELAY, || (!images().contains(former)).then_some(()));
+    assert!(is_current.is_some(), "{}", images());
+}
+
+/// Asks the running program, because a mirror pod may still name the former image.
+fn runs(cluster: &Cluster, node: &str, program: &str, version: &str) {
+    let running = cluster.in_node(node, &format!("/proc/$(pidof {program})/exe --version"));
+    assert_eq!(running.trim(), format!("Kubernetes {version}"), "{program} on {node}");
 }
