@@ -30,7 +30,14 @@ const PARTS: [Part; 17] = [
     ("plane", control_plane_gets_a_new_database),
 ];
 pub(crate) const NODE: &str = "worker-2";
-pub(crate) const FAILING_PLUGIN: &str = r#"mv /opt/cni/bin/portmap /root; printf '#!/bin/sh\necho {\\"msg\\":\\"unheard-of\\"}; exit 1\n' | install /dev/stdin /opt/cni/bin/portmap"#;
+/// Only ADD fails. If DEL fails too, containerd forgets the sandbox without freeing its address, which
+/// then stays reserved in later parts.
+pub(crate) const FAILING_PLUGIN: &str = r#"mv /opt/cni/bin/portmap /root; install /dev/stdin /opt/cni/bin/portmap <<'END'
+#!/bin/sh
+[ "$CNI_COMMAND" = ADD ] || exec /root/portmap
+echo '{"msg":"unheard-of"}'
+exit 1
+END"#;
 const OF_OTHERS: &str = "---
 {apiVersion: apiregistration.k8s.io/v1, kind: APIService, metadata: {name: v1beta1.metrics.k8s.io}, spec: {group: metrics.k8s.io,
  version: v1beta1, groupPriorityMinimum: 100, versionPriority: 100, insecureSkipTLSVerify: true, service: {namespace: default, name: gone}}}
@@ -285,7 +292,7 @@ fn damage_database(cluster: &Cluster, node: &str, kept_pages: u8) {
 
 /// Repairs a node, after which none of its previous processes and addresses may be left.
 fn replaces_all_pods(cluster: &Cluster, node: &str) {
-    let traces = "pgrep -x 'pause|etcd|containerd-shim'; ls /run/netns; cat /var/lib/cni/networks/*/10.* | grep -v ^eth0$; true";
+    let traces = "pgrep -x 'pause|etcd|containerd-shim'; ls /run/netns; head -qn1 /var/lib/cni/networks/*/10.*; true";
     let before = cluster.in_node(node, traces);
     cluster.must(&["repair", "--yes"]);
     let after = cluster.in_node(node, traces);
