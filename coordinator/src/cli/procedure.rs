@@ -111,8 +111,16 @@ pub(super) async fn run(
     request: &impl Workflow,
     timings: bool,
 ) -> Result<Exit, CliError> {
-    let terminal = Terminal::with_timings(&args.output, timings);
-    let outcome = workflow::run(request, session, caller(&terminal)).await;
+    run_in(&Terminal::with_timings(&args.output, timings), session, request).await
+}
+
+/// Carries out a request, and shows it in a terminal that the command has prepared.
+pub(super) async fn run_in(
+    terminal: &Terminal,
+    session: &Session,
+    request: &impl Workflow,
+) -> Result<Exit, CliError> {
+    let outcome = workflow::run(request, session, caller(terminal)).await;
     Ok(Exit::of(&outcome.map_err(|error| terminal.explained(&error))?))
 }
 

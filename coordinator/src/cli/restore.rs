@@ -1,12 +1,13 @@
 //! `quorate restore`: restores etcd.
 
-use quorate_proto::NodeName;
 use quorate_proto::goal::Backups;
+use quorate_proto::{Diagnostic, NodeName};
 
 use super::args::BackupArgs;
 use super::backup_diff;
 use super::confirm::Consent;
-use super::procedure::{judge, print_plan, run};
+use super::procedure::{judge, print_plan, run_in};
+use super::terminal::Terminal;
 use super::{CliError, ClusterArgs, Exit};
 use crate::procedure::{Procedure, RestoreFrom};
 use crate::run::driver::{Assessment, now_ms};
@@ -68,6 +69,7 @@ impl RestoreArgs {
         let request = self.request(snapshot);
         if !self.dry_run {
             let name = &session.loaded.spec.name;
+            let mut printed = None;
             if self.abort {
                 self.consent.confirm(
                     &self.cluster,
@@ -77,14 +79,15 @@ impl RestoreArgs {
             } else if self.diff || self.consent.is_needed(&self.cluster) {
                 // The summary has named the backup, and is of no use without a question.
                 if !self.diff {
-                    self.name_backup(&session, &request).await;
+                    printed = self.name_backup(&session, &request).await;
                 }
                 let warning = format!(
                     "This replaces the data of etcd. The API of cluster {name} is unavailable meanwhile."
                 );
                 self.consent.ask_for_name(&warning, name)?;
             }
-            return run(&self.cluster, &session, &request, false).await;
+            let terminal = Terminal::after_warning(&self.cluster.output, printed);
+            return run_in(&terminal, &session, &request).await;
         }
         let (procedure, Assessment { observed, plan }) =
             judge(&self.cluster, &session, &request).await?;
@@ -111,11 +114,13 @@ impl RestoreArgs {
     }
 
     /// Prints which backup the restore will use, if the nodes know it, and whether its keys return.
-    async fn name_backup(&self, session: &Session, request: &RestoreRequest) {
-        let Procedure::Restore(restoration) = request.procedure() else { return };
+    /// Returns the warning about the keys.
+    async fn name_backup(&self, session: &Session, request: &RestoreRequest) -> Option<Diagnostic> {
+        let Procedure::Restore(restoration) = request.procedure() else { return None };
         let (spec, observed) = (&session.loaded.spec, session.observe().await);
-        if let Some(warning) = request.returning_keys(&observed) {
-            self.cluster.output.print_warning(&warning);
+        let warning = request.returning_keys(&observed);
+        if let Some(warning) = &warning {
+            self.cluster.output.print_warning(warning);
         }
         if let Some(backup) = restoration.source(spec, &observed) {
             // A lost node may have added one that no other node has recorded.
@@ -123,6 +128,7 @@ impl RestoreArgs {
                 self.snapshot.is_none() && spec.backups.as_ref().is_some_and(Backups::is_shared);
             self.cluster.output.print_error(&backup_text::selected(backup, is_open, now_ms()));
         }
+        warning
     }
 
     fn request(&self, snapshot: Option<String>) -> RestoreRequest {

@@ -17,6 +17,8 @@ pub(crate) struct Terminal {
     pub(super) output: Console,
     /// Whether to print the duration of each step after a run.
     timings: bool,
+    /// A warning that the command has printed before its question.
+    known: Option<Diagnostic>,
     /// The reasons of the last plan that was blocked, and their cause.
     blocked: Mutex<Option<(Vec<Diagnostic>, Option<Diagnostic>)>>,
 }
@@ -27,7 +29,12 @@ impl Terminal {
     }
 
     pub(super) fn with_timings(output: &Console, timings: bool) -> Self {
-        Self { output: output.clone(), timings, blocked: Mutex::default() }
+        Self { output: output.clone(), timings, known: None, blocked: Mutex::default() }
+    }
+
+    /// Returns a terminal that does not repeat a warning.
+    pub(super) fn after_warning(output: &Console, known: Option<Diagnostic>) -> Self {
+        Self { known, ..Self::new(output) }
     }
 
     /// Returns the error of a workflow, with the data of its reasons if it was blocked.
@@ -77,6 +84,7 @@ impl Observer for Terminal {
             Notice::Note(text) => self.output.print_error(&format!("{text}\n")),
             Notice::Result(text) => self.output.print_text(&format!("{text}\n")),
             Notice::Error(error) => self.output.print_error(&self.explained(error).text()),
+            Notice::Warning(warning) if self.known.as_ref() == Some(warning) => {}
             Notice::Warning(warning) => self.output.print_warning(warning),
             Notice::Blocked(reasons, verdict) => {
                 let mut last = self.blocked.lock().unwrap_or_else(PoisonError::into_inner);

@@ -3,6 +3,7 @@
 use std::fs;
 use std::process::Output;
 
+use nix::pty::openpty;
 use quorate_tests::lab::text;
 
 use super::one_node;
@@ -98,6 +99,22 @@ fn only_a_context_makes_commands_ask() {
     assert_eq!(site.report("trust status")["generation"], 1);
     assert!(!asks("trust deny operator alice --yes") && !asks("trust deny operator bob --state ."));
     assert_eq!(site.report("trust status")["generation"], 3);
+}
+
+#[test]
+fn restore_warns_once_of_returning_keys() {
+    let (site, _, _agent) = one_node();
+    add_contexts(&site);
+    for (words, asks) in [("restore", true), ("restore --yes", false)] {
+        let terminal = openpty(None, None).unwrap();
+        nix::unistd::write(&terminal.master, b"local\n").unwrap();
+        let mut quorate = site.command(words);
+        quorate.env_remove("QUORATE_STATE").current_dir(site.path("state")).stdin(terminal.slave);
+        let printed = text(&quorate.output().unwrap());
+        assert_eq!(printed.matches("is trusted again").count(), 1, "{printed}");
+        let (_, after_warning) = printed.split_once("is trusted again").unwrap();
+        assert_eq!(after_warning.contains("Type the name"), asks, "{printed}");
+    }
 }
 
 #[test]
