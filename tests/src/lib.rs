@@ -1,5 +1,8 @@
 //! Code shared by tests of several crates: the simulation, the lab and measurements of processes.
-#![expect(clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
+
+// Cargo.toml says why this crate depends on these.
+use insta as _;
+use proptest as _;
 
 pub mod fleet;
 pub mod lab;

@@ -1,11 +1,4 @@
 //! Tests of several crates together, in one binary to save link time.
-#![expect(
-    clippy::expect_used,
-    clippy::unwrap_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "a test fails by panicking, also where a function shared by tests does"
-)]
 
 mod administrator;
 mod agent_upgrade;

@@ -13,6 +13,7 @@ use quorate_proto::wire::Command;
 use quorate_proto::wire::node::{Document, SignedCommand};
 use quorate_proto::{Activity, ActivityKind, Event, Finding, Refusal};
 use quorate_trust::BundleError;
+use tokio::task::JoinError;
 
 use crate::backup;
 use crate::enrol::trusted::TrustedError;
@@ -106,11 +107,12 @@ impl Dispatcher {
             }
             Call::Command(signed) => {
                 let executed = to_the_end(self.execute(caller, signed, Vec::new())).await;
-                executed.unwrap_or_else(one)
+                executed.unwrap_or_else(|error| one(failed(&error)))
             }
             Call::PutPackage { command, part } => match BASE64_STANDARD.decode(part) {
                 Ok(part) => {
-                    to_the_end(self.execute(caller, command, part)).await.unwrap_or_else(one)
+                    let executed = to_the_end(self.execute(caller, command, part)).await;
+                    executed.unwrap_or_else(|error| one(failed(&error)))
                 }
                 Err(error) => one(Reply::Refused(Refusal::Invalid(redacted(&error)))),
             },
@@ -255,8 +257,8 @@ impl Dispatcher {
 /// disconnects, since memory and disk would differ otherwise.
 async fn to_the_end<T: Send + 'static>(
     work: impl Future<Output = T> + Send + 'static,
-) -> Result<T, Reply> {
-    tokio::spawn(work).await.map_err(|error| failed(&error))
+) -> Result<T, JoinError> {
+    tokio::spawn(work).await
 }
 
 fn one(reply: Reply) -> Replies {
@@ -267,11 +269,11 @@ fn reply(result: Result<Reply, HostError>) -> Replies {
     one(result.unwrap_or_else(|error| failed(&error)))
 }
 
-fn recorded<E: Error + 'static>(result: Result<Result<(), E>, Reply>) -> Reply {
+fn recorded<E: Error + 'static>(result: Result<Result<(), E>, JoinError>) -> Reply {
     match result {
         Ok(Ok(())) => Reply::Recorded,
         Ok(Err(error)) => failed(&error),
-        Err(failed) => failed,
+        Err(error) => failed(&error),
     }
 }
 

@@ -78,7 +78,7 @@ pub(crate) struct Prescription {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(crate) struct Referral {
     #[serde(flatten)]
-    pub(crate) trouble: Trouble,
+    pub(crate) trouble: Box<Trouble>,
     pub(crate) reason: String,
     pub(crate) hint: String,
     /// Whether its remedy is blocked by something that usually ends by itself.
@@ -97,7 +97,7 @@ impl Referral {
     /// Without a hint of its own, it has the remedy that a person can carry out.
     pub(crate) fn of(case: &Case, reason: impl Into<String>, hint: Option<String>) -> Self {
         let hint = hint.unwrap_or_else(|| case.by_hand.clone());
-        Self { trouble: Trouble::of(case), reason: reason.into(), hint, may_pass: false }
+        Self { trouble: Box::new(Trouble::of(case)), reason: reason.into(), hint, may_pass: false }
     }
 }
 

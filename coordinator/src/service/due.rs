@@ -184,7 +184,7 @@ impl Judge<'_> {
         let nodes = BTreeSet::from_iter(self.observed.nodes.keys().filter(is_new).cloned());
         let is_recent = self.ledger.fetched_s.is_some_and(|at_s| self.is_within(at_s, FETCH_S));
         let reason = format!("there are new backups on {}", names(&nodes));
-        let reason = Some(reason).filter(|_| !nodes.is_empty() && !is_recent);
+        let reason = (!nodes.is_empty() && !is_recent).then_some(reason);
         self.due(Duty::Fetch, reason, || Ok(Action::Fetch(nodes)))
     }
 

@@ -269,8 +269,8 @@ fn cluster(
     let ((network, plugin), serving) = (network?, serving?);
     let around = addons::Around {
         network: &network,
-        pods: Some(network.pod_subnet)
-            .filter(|_| !file.network.as_ref().is_some_and(network::has_no_pod_subnet)),
+        pods: (!file.network.as_ref().is_some_and(network::has_no_pod_subnet))
+            .then_some(network.pod_subnet),
         plugin: &plugin,
         endpoint: &serving.endpoint,
         kubeadm: &kubeadm,

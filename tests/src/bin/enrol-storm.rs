@@ -2,11 +2,7 @@
 //! token, key and address, at a coordinator with one processor. Prints a table at the end.
 //!
 //! `enrol-storm PROGRAM`: the program `quorate`. It needs about 4,000 file descriptors.
-#![expect(
-    clippy::print_stdout,
-    clippy::unwrap_used,
-    reason = "prints its result, and stops at the first unexpected error"
-)]
+#![expect(clippy::print_stdout, reason = "prints its result")]
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::process::{Child, Command, ExitCode, Stdio};

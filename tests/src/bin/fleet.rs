@@ -9,11 +9,7 @@
 //! `fleet PROGRAM waves RELEASE`: both replace kube-proxy on 103 nodes.
 //!
 //! `fleet PROGRAM rollout`: 100 workers reboot, ten at a time, and their pods take 10 s to end.
-#![expect(
-    clippy::print_stdout,
-    clippy::unwrap_used,
-    reason = "prints its result, and stops at the first unexpected error"
-)]
+#![expect(clippy::print_stdout, reason = "prints its result")]
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -9,12 +9,7 @@
 //! its address and node name, the coordinator's state folder, the process ID of the agent's front
 //! end on this machine, and the first of ten addresses of this machine from which the connections
 //! come.
-#![expect(
-    clippy::print_stdout,
-    clippy::print_stderr,
-    clippy::unwrap_used,
-    reason = "prints its result, and stops at the first unexpected error"
-)]
+#![expect(clippy::print_stdout, clippy::print_stderr, reason = "prints its result")]
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;

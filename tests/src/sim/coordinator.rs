@@ -333,7 +333,7 @@ impl Run {
             }
             Reply::Ended { finding, claims_success, transient } => {
                 let failure = Failure { transient, ..Failure::default() };
-                let failure = Some(failure).filter(|_| !claims_success || transient);
+                let failure = (!claims_success || transient).then_some(failure);
                 vec![Input::Event { call, event: Event::Ended { finding, failure } }]
             }
         }

@@ -93,7 +93,6 @@ pub fn disturb_disks(world: &SimCluster, seed: u64, is_sealed: bool) -> Result<D
     Ok(tally)
 }
 
-#[expect(clippy::indexing_slicing, reason = "a member is its index in `machines`")]
 impl Disks<'_> {
     fn happen(&mut self, random: &mut Random, reverts: bool) -> String {
         let at = random.below(self.machines.len());

@@ -1,12 +1,7 @@
 //! Tests on real nodes with the real kubeadm, which take minutes. tests/lab/catalogue.toml lists
 //! them, and `tests/lab/run` starts them.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    clippy::print_stdout,
-    reason = "a test fails by panicking, and a long one prints its progress"
-)]
+#![expect(clippy::print_stdout, reason = "a long test prints its progress")]
 
 mod adopt;
 mod all_lost;

@@ -121,7 +121,7 @@ fn recover(cluster: &Cluster, mut interrupted: Option<&[&str]>) {
         let mut advised =
             hints.filter_map(|line| line.split_once("`quorate ")?.1.split('`').next());
         if let Some(words) = interrupted.take() {
-            interrupted = Some(words).filter(|_| !cluster.quorate(words).status.success());
+            interrupted = (!cluster.quorate(words).status.success()).then_some(words);
         } else if output.status.success() {
             return;
         } else if let Some(line) = advised.next_back() {

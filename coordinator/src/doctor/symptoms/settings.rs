@@ -143,7 +143,7 @@ fn difference(cluster: Cluster<'_>, step: &Step, drifts: &[Drift]) -> Option<Sym
         .all(|drift| meaning(drift).is_some_and(|deviation| deviation.subject == Subject::Agent));
     let part = if is_of_agent { Part::Agent } else { part(&step.goal) };
     let symptom = Symptom::new(Cause::SettingsDiffer, part, confidence, first_few(&lines, 3));
-    let node = Some(node.name.clone()).filter(|_| !matches!(step.goal, Goal::Cluster(_)));
+    let node = (!matches!(step.goal, Goal::Cluster(_))).then(|| node.name.clone());
     (!lines.is_empty()).then(|| Symptom { node, ..symptom.about(step.goal.done()) })
 }
 

@@ -165,7 +165,7 @@ mod tests {
         let mut store = Store::open(folder.as_ref()).unwrap();
         let run = begin(&mut store);
         let mut record = Record::new(run, Instant::now(), &mut store, Box::new(Printed));
-        for line in 0.. {
+        for line in 0..=u64::MAX {
             record.push(output(line));
             // Flushes after one to nine events.
             if line % 10 >= line / 10 % 10 {

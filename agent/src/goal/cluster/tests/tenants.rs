@@ -79,7 +79,7 @@ async fn false_and_zero_are_set_and_removed() {
         for node in [set, node_with(|_| {})] {
             let stored = Goal::Cluster(ClusterGoal::ClusterConfig(node.clone()));
             // kubeadm sets that field for each node.
-            let stored = Some(stored).filter(|_| field != "resolvConf");
+            let stored = (field != "resolvConf").then_some(stored);
             for goal in stored.into_iter().chain([Goal::Kubeadm(KubeadmGoal::KubeletStarted, node)])
             {
                 assert!(!check(&goal, &host).await.is_satisfied(), "{field} in {}", goal.id());
