@@ -60,7 +60,7 @@ jobs:
         run: grep -xF "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           cache: false
       - name: Install the compilers and the tools for repositories
         run: |

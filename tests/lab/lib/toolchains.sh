@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # Checks of the compilers. Each prints an obstacle, or nothing.
 
-GO_VERSION=1.26
+GO_VERSION=1.27
 # A new machine has no package lists yet.
 APT_INSTALL='sudo apt update && sudo apt install'
 

@@ -1,3 +1,3 @@
 module quorate.dev/lab/watcher
 
-go 1.26
+go 1.27
