@@ -125,7 +125,7 @@ class Printer:
     # What `Self` and each type parameter are printed as.
     scope: dict[str, str] = field(default_factory=dict)
 
-    def within(self, generics: Json) -> "Printer":
+    def within(self, generics: Json) -> Printer:
         scope = dict(self.scope)
         for parameter in generics["params"]:
             if "lifetime" not in parameter["kind"]:

@@ -58,7 +58,7 @@ class Entry:
     def is_below(self, name: str) -> bool:
         return f"{self.name}/".startswith(f"{name}/")
 
-    def follows(self, previous: "Entry") -> bool:
+    def follows(self, previous: Entry) -> bool:
         """Returns whether it runs on the nodes that another entry has left in order."""
         return self.table == previous.table or self.ci == previous.ci == "always"
 
@@ -80,7 +80,7 @@ class Catalogue:
     release_set: list[str]
 
     @staticmethod
-    def parse(text: str) -> "Catalogue":
+    def parse(text: str) -> Catalogue:
         document = tomllib.loads(text)
         entries = [
             entry

@@ -37,7 +37,7 @@ class Outcome:
     figures: list[str] = field(default_factory=list)
 
     @staticmethod
-    def of(entry: Entry, exit_code: int, output: str, seconds: int) -> "Outcome":
+    def of(entry: Entry, exit_code: int, output: str, seconds: int) -> Outcome:
         failure = ""
         if exit_code:
             panic = PANIC.search(output)
