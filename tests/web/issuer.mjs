@@ -1,6 +1,5 @@
 // An OpenID Connect provider for the lab, at ISSUER, with key.pem and ca.pem of the working directory.
-// It logs every visitor in as the same account, so that curl can be the browser. Version 9 of
-// oidc-provider does not run on Debian 12's Node.js.
+// It logs every visitor in as the same account, so that curl can be the browser.
 
 import { readFileSync } from "node:fs";
 import { createServer } from "node:https";
