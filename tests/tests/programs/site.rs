@@ -164,8 +164,10 @@ fn unprivileged(folder: &Path, run: impl FnOnce(Command) -> Output) -> Output {
     output
 }
 
+/// Returns the path of a program of the workspace. Cargo only names those of this crate, which are
+/// in the same directory.
 pub(crate) fn program(name: &str) -> PathBuf {
-    let path = std::env::current_exe().unwrap().parent().unwrap().with_file_name(name);
+    let path = Path::new(env!("CARGO_BIN_EXE_fleet")).with_file_name(name);
     assert!(path.exists(), "{} is missing: run `make build`", path.display());
     path
 }
