@@ -74,7 +74,7 @@ pub struct NodeKey(KeyPair);
 impl NodeKey {
     /// Creates a key on P-256.
     pub fn generate() -> Result<Self, TrustError> {
-        KeyPair::generate().map(Self).map_err(TrustError::Issue)
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map(Self).map_err(TrustError::Issue)
     }
 
     /// Reads the key from PEM.
@@ -113,7 +113,8 @@ impl Authority {
     /// Creates a root certificate. Its path length is 1: a root signs issuing authorities, and
     /// these sign leaf certificates.
     pub(super) fn root(name: &str, now: SystemTime) -> Result<Self, TrustError> {
-        let key = KeyPair::generate().map_err(TrustError::Issue)?;
+        let key =
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(TrustError::Issue)?;
         let params = authority(name, 1, now, now + ROOT_LIFETIME)?;
         let certificate = params.self_signed(&key).map_err(TrustError::Issue)?.der().clone();
         Ok(Self { certificate, issuer: Issuer::new(params, key) })
@@ -121,7 +122,8 @@ impl Authority {
 
     /// Creates an issuing authority below this root. It can sign only leaf certificates.
     pub(super) fn issuing(&self, name: &str, now: SystemTime) -> Result<Self, TrustError> {
-        let key = KeyPair::generate().map_err(TrustError::Issue)?;
+        let key =
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(TrustError::Issue)?;
         let mut params = authority(name, 0, now, now + ISSUING_LIFETIME)?;
         params.use_authority_key_identifier_extension = true;
         let certificate = params.signed_by(&key, &self.issuer).map_err(TrustError::Issue)?;

@@ -110,7 +110,9 @@ mod tests {
         let cross = cross_certificate(&former, &former_key, &next, now).unwrap();
         let mut params = CertificateParams::new(["api.example.org".to_owned()]).unwrap();
         params.use_authority_key_identifier_extension = true;
-        let leaf = params.signed_by(&KeyPair::generate().unwrap(), &issuer).unwrap();
+        let leaf = params
+            .signed_by(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(), &issuer)
+            .unwrap();
         let cross = certificates(&cross, "").unwrap();
         let accepts = |root: &str, chain: &[_]| {
             let roots: RootCertStore = roots(&certificates(root, "").unwrap()).unwrap();

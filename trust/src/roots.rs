@@ -280,7 +280,8 @@ impl Branch {
         now: SystemTime,
         until: SystemTime,
     ) -> Result<(String, Secret), TrustError> {
-        let key = rcgen::KeyPair::generate().map_err(TrustError::Issue)?;
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
+            .map_err(TrustError::Issue)?;
         let leaf = self.issuing.sign(identity, &[usage], now, self.until(until)?, &key)?;
         let chain_pem = pem_of(&leaf) + &pem_of(&self.issuing.certificate);
         Ok((chain_pem, Secret::new(key.serialize_pem())))
@@ -345,7 +346,7 @@ mod tests {
 
     #[test]
     fn csr_provides_only_the_key() {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let mut greedy = CertificateParams::new(vec!["admin.example".to_owned()]).unwrap();
         greedy.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         greedy.key_usages = vec![KeyUsagePurpose::KeyCertSign];

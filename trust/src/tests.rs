@@ -142,7 +142,7 @@ async fn unsuitable_operator_certificate_is_refused() {
         (&in_name_only, vec![client], 1, false),
     ];
     for (identity, usages, hours, taken) in cases {
-        let key = rcgen::KeyPair::generate().unwrap();
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let identity = identity.parse().unwrap();
         let leaf = operators.sign(&identity, &usages, now, now + hours * HOUR, &key).unwrap();
         let credentials = Credentials {

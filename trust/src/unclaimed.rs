@@ -22,7 +22,7 @@ use quorate_proto::Secret;
 /// Returns the configuration of a waiting node. It accepts only the coordinator whose root has this
 /// key.
 pub fn unclaimed_server_config(pin: KeyDigest) -> Result<ServerConfig, TrustError> {
-    let key = KeyPair::generate().map_err(TrustError::Issue)?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(TrustError::Issue)?;
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     let certificate = params.self_signed(&key).map_err(TrustError::Issue)?;

@@ -75,7 +75,10 @@ mod tests {
         let mut params = rcgen::CertificateParams::default();
         params.not_before = OffsetDateTime::UNIX_EPOCH;
         params.not_after = OffsetDateTime::from_unix_timestamp(days * DAY_S).unwrap();
-        let pem = params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap().pem();
+        let pem = params
+            .self_signed(&rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap())
+            .unwrap()
+            .pem();
         let policy = &CertificatePolicy {
             validity_s: Some(wanted.0 * DAY_S),
             ca_validity_s: None,

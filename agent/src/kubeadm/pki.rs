@@ -291,12 +291,17 @@ mod tests {
     fn ca() -> CertifiedIssuer<'static, KeyPair> {
         let mut params = params("kubernetes", &[]);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap()
+        CertifiedIssuer::self_signed(
+            params,
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+        )
+        .unwrap()
     }
 
     fn flaw_of(sans: &[&str], wanted: &Wanted) -> Option<String> {
         let ca = ca();
-        let leaf = params("kube-apiserver", sans).signed_by(&KeyPair::generate().unwrap(), &ca);
+        let leaf = params("kube-apiserver", sans)
+            .signed_by(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(), &ca);
         flaw(leaf.unwrap().pem().as_bytes(), ca.pem().as_bytes(), wanted)
     }
 
@@ -316,7 +321,9 @@ mod tests {
     #[test]
     fn other_authority_with_same_name_is_detected() {
         let (ours, theirs) = (ca(), ca());
-        let leaf = params("x", &[]).signed_by(&KeyPair::generate().unwrap(), &theirs).unwrap();
+        let leaf = params("x", &[])
+            .signed_by(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(), &theirs)
+            .unwrap();
         let found = flaw(leaf.pem().as_bytes(), ours.pem().as_bytes(), &wanted(&[]));
         assert_eq!(found.as_deref(), Some("signed by another authority"));
     }
@@ -331,7 +338,11 @@ mod tests {
     }
 
     fn request_of(params: &CertificateParams) -> String {
-        params.serialize_request(&KeyPair::generate().unwrap()).unwrap().pem().unwrap()
+        params
+            .serialize_request(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap())
+            .unwrap()
+            .pem()
+            .unwrap()
     }
 
     #[test]

@@ -78,7 +78,7 @@ impl SelfSigned {
         (params.not_before, params.not_after) = (start - BACKDATE, start + LIFETIME);
         params.distinguished_name.push(DnType::CommonName, "quorate dashboard");
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let created = Self {
             names: names.to_vec(),
             expires_s: seconds(now + LIFETIME),
@@ -118,7 +118,11 @@ mod tests {
         assert!(matches!(source.load(SystemTime::now()), Err(WebError::Read { .. })));
         let own = rcgen::generate_simple_self_signed(["a.test".to_owned()]).unwrap();
         std::fs::write(chain, own.cert.pem()).unwrap();
-        std::fs::write(&key, KeyPair::generate().unwrap().serialize_pem()).unwrap();
+        std::fs::write(
+            &key,
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_pem(),
+        )
+        .unwrap();
         assert!(matches!(source.load(SystemTime::now()), Err(WebError::Tls(_))));
         std::fs::write(&key, own.signing_key.serialize_pem()).unwrap();
         assert_eq!(source.load(SystemTime::now()).unwrap().1, Sha256::of(own.cert.der()));

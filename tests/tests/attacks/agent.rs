@@ -167,7 +167,7 @@ impl Signer {
     }
 
     fn leaf(&self, params: &CertificateParams) -> (CertificateDer<'static>, KeyPair) {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let leaf = params.signed_by(&key, &self.issuer).unwrap();
         (leaf.der().clone(), key)
     }
@@ -193,7 +193,7 @@ impl Presented {
     }
 
     pub(super) fn self_signed(params: &CertificateParams) -> Self {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         Self { chain: vec![params.self_signed(&key).unwrap().der().clone()], key }
     }
 

@@ -119,7 +119,10 @@ async fn b6_other_coordinator_gets_no_claim() {
 #[tokio::test]
 async fn b7_unpinned_authority_is_rejected() {
     let token = Coordinator::start().await.token("cp-1", &AUTO);
-    let (authority_key, key) = (KeyPair::generate().unwrap(), KeyPair::generate().unwrap());
+    let (authority_key, key) = (
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+    );
     let mut authority = CertificateParams::default();
     authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let root = authority.self_signed(&authority_key).unwrap();
@@ -212,7 +215,7 @@ async fn b13_replayed_claim_is_refused() {
 async fn b15_csr_provides_only_the_key() {
     let coordinator = Coordinator::start().await;
     let token = coordinator.token("worker-1", &AUTO);
-    let pair = KeyPair::generate().unwrap();
+    let pair = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut greedy = CertificateParams::new(vec!["cp-1".to_owned()]).unwrap();
     let admin = format!("urn:quorate:site:{}:operator:admin", coordinator.site.id());
     greedy.subject_alt_names.push(rcgen::SanType::URI(admin.try_into().unwrap()));
@@ -236,7 +239,9 @@ async fn b16_and_b19_invalid_csr_keeps_token_valid() {
     *forged.last_mut().unwrap() ^= 1;
     let names = (0..5_000).map(|number| format!("n{number}.example.org")).collect::<Vec<_>>();
     let with_many_names = CertificateParams::new(names).unwrap();
-    let with_many_names = with_many_names.serialize_request(&KeyPair::generate().unwrap()).unwrap();
+    let with_many_names = with_many_names
+        .serialize_request(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap())
+        .unwrap();
     let nested = [0x30, 0x82, 0x0f, 0xfc].repeat(1_000);
     let indefinite = [0x30, 0x80].repeat(2_000);
     let requests = [

@@ -102,7 +102,7 @@ fn forged(roots: &Roots, forgery: &Forgery<'_>) -> Credentials {
     params.is_ca = IsCa::ExplicitNoCa;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let leaf = params.signed_by(&key, &issuer).unwrap();
     Credentials {
         chain_pem: leaf.pem() + &pem.operators_issuing_pem,

@@ -65,7 +65,8 @@ pub(super) async fn successor(
 }
 
 fn request(node: &KubeNode) -> Result<(Secret, Request), rcgen::Error> {
-    let (key, mut subject) = (KeyPair::generate()?, CertificateParams::default());
+    let (key, mut subject) =
+        (KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?, CertificateParams::default());
     subject.distinguished_name = DistinguishedName::new();
     subject.distinguished_name.push(DnType::OrganizationName, "system:nodes");
     subject.distinguished_name.push(DnType::CommonName, format!("system:node:{}", node.node));

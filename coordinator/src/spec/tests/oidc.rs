@@ -88,7 +88,10 @@ fn of_issuer(issuer: &str, fields: &str) -> String {
 fn authority(last_year: i32) -> String {
     let mut parameters = rcgen::CertificateParams::default();
     parameters.not_after = rcgen::date_time_ymd(last_year, 1, 1);
-    parameters.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap().pem()
+    parameters
+        .self_signed(&rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap())
+        .unwrap()
+        .pem()
 }
 
 #[test]

@@ -103,7 +103,9 @@ async fn expiring_self_signed_certificate_is_renewed() {
     for (year, is_valid) in [(1971, true), (1970, false)] {
         let mut certificate = rcgen::CertificateParams::default();
         certificate.not_after = rcgen::date_time_ymd(year, 1, 2);
-        let certificate = certificate.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap();
+        let certificate = certificate
+            .self_signed(&rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap())
+            .unwrap();
         host.state().put(KUBELET_SELF_SIGNED, &certificate.pem());
         assert_eq!(check(&goal, &host).await.is_in_use(), !is_valid);
         apply_alone(&goal, &host).await.unwrap();

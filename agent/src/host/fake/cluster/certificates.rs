@@ -15,7 +15,7 @@ pub(super) struct Pair {
 pub(super) fn authority(name: &str) -> Option<Pair> {
     let mut params = params(name, Vec::new())?;
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let key = KeyPair::generate().ok()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).ok()?;
     let certificate = params.self_signed(&key).ok()?;
     Some(Pair { certificate: certificate.pem(), key: key.serialize_pem() })
 }
@@ -24,7 +24,7 @@ pub(super) fn authority(name: &str) -> Option<Pair> {
 pub(super) fn leaf(authority: &Pair, name: &str, sans: Vec<String>, clock_ms: u64) -> Option<Pair> {
     let signer = KeyPair::from_pem(&authority.key).ok()?;
     let issuer = Issuer::from_ca_cert_pem(&authority.certificate, signer).ok()?;
-    let key = KeyPair::generate().ok()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).ok()?;
     let mut params = params(name, sans)?;
     let now = OffsetDateTime::UNIX_EPOCH + Duration::from_millis(clock_ms);
     params.not_after = now + Duration::from_hours(365 * 24);

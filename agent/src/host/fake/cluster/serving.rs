@@ -29,7 +29,7 @@ pub fn request(name: &str, node: &str, sans: &[&str], created: &str) -> Value {
     params.distinguished_name = rcgen::DistinguishedName::new();
     params.distinguished_name.push(DnType::OrganizationName, "system:nodes");
     params.distinguished_name.push(DnType::CommonName, user.as_str());
-    let key = KeyPair::generate().ok();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).ok();
     let pem = key.and_then(|key| params.serialize_request(&key).ok()?.pem().ok());
     json!({
         "metadata": {"name": name, "creationTimestamp": created},
