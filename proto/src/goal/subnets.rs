@@ -52,9 +52,8 @@ impl FromStr for Subnets {
     type Err = SubnetsError;
 
     fn from_str(text: &str) -> Result<Self, SubnetsError> {
-        let net = |text: &str| {
-            text.trim().parse().ok().ok_or_else(|| SubnetsError::Network(text.to_owned()))
-        };
+        let net =
+            |text: &str| network(text.trim()).ok_or_else(|| SubnetsError::Network(text.to_owned()));
         let Some((first, second)) = text.split_once(',') else { return net(text).map(Self::from) };
         let (first, second): (IpNet, IpNet) = (net(first)?, net(second)?);
         if first.addr().is_ipv4() == second.addr().is_ipv4() {
@@ -62,6 +61,21 @@ impl FromStr for Subnets {
         }
         Ok(Self { first, second: Some(second) })
     }
+}
+
+/// Reads one subnet. An octet with leading zeros is decimal, as it is for Kubernetes. ipnet rejects
+/// it, but a stored specification may have one.
+fn network(text: &str) -> Option<IpNet> {
+    text.parse().ok().or_else(|| {
+        let (address, length) = text.split_once('/')?;
+        let octet = |digits: &str| {
+            let is_octet = digits.len() <= 3 && digits.bytes().all(|byte| byte.is_ascii_digit());
+            digits.parse::<u8>().ok().filter(|_| is_octet)
+        };
+        let octets = address.split('.').map(octet).collect::<Option<Vec<_>>>()?;
+        let address = Ipv4Addr::from(<[u8; 4]>::try_from(octets).ok()?);
+        format!("{address}/{length}").parse().ok()
+    })
 }
 
 impl TryFrom<String> for Subnets {
@@ -93,6 +107,15 @@ mod tests {
     fn subnets_are_written_as_in_kubernetes() {
         for text in ["10.244.0.0/16", "10.244.0.0/16,fd00:244::/56", "fd00:10::/112"] {
             assert_eq!(text.parse::<Subnets>().unwrap().to_string(), text);
+        }
+    }
+
+    #[test]
+    fn leading_zeros_are_decimal() {
+        let subnets: Subnets = "010.096.0.00/12,fd00:10::/112".parse().unwrap();
+        assert_eq!(subnets.to_string(), "10.96.0.0/12,fd00:10::/112");
+        for bad in ["10.0096.0.0/12", "10.+96.0.0/12", "10.096.0/12", "10.096.0.0/33"] {
+            assert!(matches!(bad.parse::<Subnets>(), Err(SubnetsError::Network(_))), "{bad}");
         }
     }
 

@@ -2,8 +2,8 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use ipnet::IpNet;
 use quorate_proto::Version;
+use quorate_proto::goal::Subnets;
 
 use super::Rule::{Each, OneOf};
 use super::{Rule, Settings};
@@ -23,11 +23,13 @@ const RULES: [(&str, Rule); 6] = [
     ("ipvs.scheduler", OneOf(&SCHEDULERS)),
     ("metricsBindAddress", LISTENER),
     ("mode", OneOf(&["iptables", "ipvs", "nftables"])),
-    (
-        "nodePortAddresses",
-        Each(|it| it == "primary" || it.parse::<IpNet>().is_ok(), "write subnets, or primary"),
-    ),
+    ("nodePortAddresses", Each(|it| it == "primary" || is_subnet(it), "write subnets, or primary")),
 ];
+
+/// Returns whether a text is one subnet, which kube-proxy reads as it does that of the pods.
+fn is_subnet(text: &str) -> bool {
+    text == text.trim() && text.parse::<Subnets>().is_ok_and(|subnets| subnets.second.is_none())
+}
 
 pub(super) fn check(spec: &file::Spec, version: Version, report: &mut Report) {
     let kubeadm = &spec.kubeadm;
