@@ -480,3 +480,20 @@ async fn new_connection_gets_new_certificate() {
     config.store(Arc::new(server_config(&node(&roots, "cp-1", now)).unwrap()));
     assert!(call(&roots, &ours, address).await.is_ok());
 }
+
+#[test]
+fn client_generates_no_unused_key() {
+    let config = rustls::ClientConfig::builder_with_provider(crate::verifier::provider())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_root_certificates(rustls::RootCertStore::empty())
+        .with_no_client_auth();
+    let name = "node".try_into().unwrap();
+    let mut client = rustls::ClientConnection::new(config.into(), name).unwrap();
+    let mut hello = Vec::new();
+    client.write_tls(&mut hello).unwrap();
+    // A key share starts with the number of its group and the length of its key.
+    let has_share = |start: [u8; 4]| hello.windows(4).any(|bytes| bytes == start);
+    assert!(has_share([0x11, 0xec, 0x04, 0xc0]), "X25519MLKEM768");
+    assert!(!has_share([0x00, 0x18, 0x00, 0x61]), "P-384");
+}

@@ -45,8 +45,10 @@ pub(super) async fn secret_file(path: &str) -> Result<Secret> {
 /// Returns a configuration with these certificates. All supported versions have TLS 1.3.
 pub(super) fn client_config(authority: &Authority<'_>) -> Result<ClientConfig> {
     let identity = Arc::new(SingleCertAndKey::from(identity(authority)?));
-    Ok(trusting(authority.ca_pem, aws_lc_rs::default_provider())?
-        .with_client_cert_resolver(identity))
+    // With X25519 in second place, a connection generates no key beside the post-quantum one.
+    let mut provider = provider_for_probes();
+    provider.kx_groups.insert(0, kx_group::X25519MLKEM768);
+    Ok(trusting(authority.ca_pem, provider)?.with_client_cert_resolver(identity))
 }
 
 /// Returns the client's certificate and key. They are cached by their content, because loading an
