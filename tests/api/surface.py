@@ -208,6 +208,9 @@ class Printer:
         match kind:
             case "resolved_path":
                 return self.path(it)
+            case "primitive" if it == "never":
+                # Both are the same type since Rust 1.100, and older records have this name.
+                return "Infallible"
             case "generic" | "primitive":
                 return self.scope.get(it, str(it))
             case "borrowed_ref" | "raw_pointer":

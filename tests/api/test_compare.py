@@ -20,6 +20,7 @@ pub mod spec {
 }
 pub use spec::Node;
 pub fn find(_: base::Id, _: spec::Name) {}
+pub fn serve() -> Result<(), std::convert::Infallible> { Ok(()) }
 """
 HEADING = "## Public Rust types that have grown\n"
 
@@ -66,6 +67,9 @@ class Comparison(unittest.TestCase):
         for lost in ("find()", "Node", "spec::Name: impl Clone", "spec::Role: variant Worker"):
             self.assertIn(f"lost: app::{lost}", found)
         self.assertIn("lost: app::spec::Host: default stop", found)
+
+    def test_never_is_the_same_as_infallible(self) -> None:
+        self.assertEqual(self.problems({"std::convert::Infallible": "!"}), [])
 
     def test_changed_signatures_are_reported(self) -> None:
         edits = {"_: base::Id": "_: &base::Id", "T: Copy": "T: Copy + Send", "bool": "u8"}
