@@ -483,7 +483,7 @@ async fn new_connection_gets_new_certificate() {
 
 #[test]
 fn client_generates_no_unused_key() {
-    let config = rustls::ClientConfig::builder_with_provider(crate::verifier::provider())
+    let config = ClientConfig::builder_with_provider(verifier::provider())
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_root_certificates(rustls::RootCertStore::empty())
