@@ -242,7 +242,7 @@ bench-page: ## the first paint of the page with 5,000 simulated nodes, and its d
 	WEB_SCRIPT=bench $(IN_CHROMIUM)
 
 bench-bringup: measured ## bring-up by quorate over bring-up by the documented sequence
-	$(WITH_RELEASE) $(DOWN_AFTER) $(LAB_ENV) tests/lab/bench-bringup
+	$(DOWN_AFTER) $(LAB_ENV) tests/lab/bench-bringup
 
 bench-doctor: measured ## doctor and repair over those of the last release
 	$(WITH_RELEASE) $(DOWN_AFTER) $(LAB_ENV) tests/lab/bench-doctor

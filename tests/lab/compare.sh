@@ -1,7 +1,8 @@
 # shellcheck shell=bash
 # Runs the last release beside this build, for benchmarks. They source this file after site.sh.
 
-RELEASE_BIN=${QUORATE_RELEASE:?QUORATE_RELEASE must name the directory with the programs of a release; make sets it}
+# A benchmark without a release has only this build.
+RELEASE_BIN=${QUORATE_RELEASE:-$BIN}
 # The program that use_programs has selected.
 PROGRAM=$RELEASE_BIN/quorate
 declare -A FIGURES
@@ -10,6 +11,7 @@ quorate() { "$PROGRAM" "$@" --state "$SITE" -f "$SPEC"; }
 
 # Boots a cluster that the release has brought up, so that both can manage it.
 released_cluster() (
+    : "${QUORATE_RELEASE:?must name the directory with the programs of a release; make sets it}"
     export QUORATE_BIN=$RELEASE_BIN QUORATE_AGENT=$RELEASE_BIN/quorate-agent.deb
     "$LAB_COMMAND" down
     "$LAB_COMMAND" prepare

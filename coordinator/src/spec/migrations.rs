@@ -85,7 +85,7 @@ const TABLE: &[ChangedDefault] = &[
     },
     ChangedDefault {
         name: "failover",
-        why: "the control planes take a machine out of service that is silent for 2 s, and its \
+        why: "kube-proxy restarts; the control planes then take a machine out of service that is silent for 2 s, and its \
               Deployments get new pods after about a minute instead of six",
         irreversible: None,
         previous: &[("spec.failover", "none")],

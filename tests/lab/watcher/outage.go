@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
 	"io"
 	"net"
@@ -22,6 +23,8 @@ const (
 	patience = time.Second
 )
 
+type dialer = func(context.Context, string, string) (net.Conn, error)
+
 // watchOutage prints `CLIENT good|bad MILLISECONDS` at the end of each request, with its duration.
 func (n nodes) watchOutage(site string) {
 	endpoint := must(serverOf(filepath.Join(site, "kubeconfig")))
@@ -37,22 +40,27 @@ func (n nodes) watchOutage(site string) {
 			return isAnswered(fresh, http.MethodPatch, url, body)
 		}
 	}
+	repeatLasting(login, fromNode, map[string]string{"lasting-endpoint": endpoint, "lasting-api-service": apiService})
 	go repeat("endpoint", 100*time.Millisecond, write(endpoint))
 	go repeat("api-service", 100*time.Millisecond, write(apiService))
 	go repeat("dns", 100*time.Millisecond, func() bool { return n.resolvesWithin(clientNode, patience) })
 	go repeat("web", 100*time.Millisecond, func() bool { return isAnswered(fresh, http.MethodGet, webService, "") })
+	select {}
+}
 
-	// With so many connections, one almost certainly leads to the lost API server.
-	for name, server := range map[string]string{"lasting-endpoint": endpoint, "lasting-api-service": apiService} {
+// repeatLasting connects before the other clients start, so that a round robin gives each API server
+// its share. A Service chooses at random, and almost certainly leads one connection to the lost one.
+func repeatLasting(login *tls.Config, dial dialer, servers map[string]string) {
+	for name, server := range servers {
 		for range 9 {
-			// These are the health checks of client-go, which kubelets and kube-proxy also use.
+			// These are the health checks of client-go, which kubelets and controllers use.
 			checks := &http.HTTP2Config{SendPingTimeout: 30 * time.Second, PingTimeout: 15 * time.Second}
-			lasting := &http.Transport{TLSClientConfig: login.Clone(), DialContext: fromNode, ForceAttemptHTTP2: true, HTTP2: checks}
-			go repeat(name, time.Second, func() bool { return isAnswered(lasting, http.MethodGet, server+"/version", "") })
-			time.Sleep(50 * time.Millisecond)
+			lasting := &http.Transport{TLSClientConfig: login.Clone(), DialContext: dial, ForceAttemptHTTP2: true, HTTP2: checks}
+			request := func() bool { return isAnswered(lasting, http.MethodGet, server+"/version", "") }
+			request()
+			go repeat(name, time.Second, request)
 		}
 	}
-	select {}
 }
 
 func repeat(client string, interval time.Duration, request func() bool) {

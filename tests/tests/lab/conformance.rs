@@ -30,6 +30,18 @@ fn operated_cluster_is_conformant() {
     part(&Cluster::continued(|| Cluster::of(&nodes, &[], &[encryption])));
 }
 
+#[test]
+#[ignore = "needs the lab"]
+fn default_plugin_enforces_network_policies() {
+    let cluster = Cluster::of(&["lb-1", "cp-1", "worker-1", "worker-2"], &[], &[]);
+    // The lab's kernel has no SCTP.
+    specs_pass(
+        &cluster,
+        "Feature: containsAny NetworkPolicy && !(Feature: containsAny SCTPConnectivity)",
+        4,
+    );
+}
+
 fn is_upgraded(cluster: &Cluster) {
     cluster.edit(&[(FIRST, NEXT_PATCH)]);
     cluster.must(&["upgrade", "--yes"]);

@@ -8,13 +8,15 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use crate::cluster::{Cluster, external_etcd, lab, until};
+use crate::cilium;
+use crate::cluster::{CONTROL_PLANES, Cluster, external_etcd, lab, until};
 use crate::outage::{Clients, DNS, VICTIM, WEB};
 
 /// The clients run until Kubernetes has noticed the loss by itself.
 const OBSERVED: Duration = Duration::from_secs(60);
 /// By its defaults, Kubernetes replaces a pod after about 350 s.
 const LIMIT: Duration = Duration::from_secs(420);
+const VIRTUAL_IP: &str = "10.77.0.100";
 const WITHOUT_FAILOVER: (&str, &str) = ("  nodes:\n", "  failover: none\n  nodes:\n");
 /// Gives HAProxy the checks and timeouts of the guide, which sets no others.
 const AS_IN_THE_GUIDE: &str = "sed -i -e '/default-server/d; /http-check/d; /redispatch/d; /retries/d' \
@@ -22,8 +24,12 @@ const AS_IN_THE_GUIDE: &str = "sed -i -e '/default-server/d; /http-check/d; /red
     -e 's/timeout connect.*/timeout connect 5s/; /timeout check/d' /etc/haproxy/haproxy.cfg \
     && systemctl reload haproxy";
 
-const VARIANTS: [(&str, Start); 2] =
-    [("virtual IP address", with_virtual_ip), ("external etcd", with_external_etcd)];
+const VARIANTS: [(&str, Start); 3] = [
+    ("virtual IP address", with_virtual_ip),
+    ("external etcd, nginx", with_external_etcd),
+    ("Cilium", with_cilium),
+];
+const NODES: [&str; 6] = ["lb-1", "cp-1", "cp-2", "cp-3", "worker-1", VICTIM];
 
 type Start = fn() -> Cluster;
 /// The figures of all rounds, by their row.
@@ -32,17 +38,22 @@ type Figures = BTreeMap<&'static str, Vec<String>>;
 #[test]
 #[ignore = "a benchmark"]
 fn outages_with_and_without_the_failover() {
-    let cluster = Cluster::ready();
-    let with = measure(&cluster, rounds("ROUNDS", 3));
-    let cost = cost_with_nodes(&cluster, 100);
-    cluster.edit(&[WITHOUT_FAILOVER]);
-    cluster.must(&["apply"]);
-    cluster.in_node("lb-1", AS_IN_THE_GUIDE);
-    let without = measure(&cluster, rounds("DOCUMENTED_ROUNDS", rounds("ROUNDS", 3)));
-    let mut columns = vec![("quorate", with), ("documented set-up", without)];
-    for (name, start) in VARIANTS.into_iter().filter(|_| rounds("VARIANT_ROUNDS", 1) > 0) {
-        cluster.lab.lab(&["down"]);
-        columns.push((name, measure(&start(), rounds("VARIANT_ROUNDS", 1))));
+    let (mut columns, mut cost) = (Vec::new(), String::new());
+    if is_selected("quorate") {
+        let cluster = Cluster::ready();
+        columns.push(("quorate", measure(&cluster, rounds(), rounds())));
+        cost = cost_with_nodes(&cluster, 100);
+        if is_selected("documented set-up") {
+            cluster.edit(&[WITHOUT_FAILOVER]);
+            cluster.must(&["apply"]);
+            cluster.in_node("lb-1", AS_IN_THE_GUIDE);
+            // Kubernetes replaces the pod by fixed timers, after six minutes.
+            columns.push(("documented set-up", measure(&cluster, rounds(), 1)));
+        }
+    }
+    for (name, start) in VARIANTS.into_iter().filter(|(name, _)| is_selected(name)) {
+        lab().lab(&["down"]);
+        columns.push((name, measure(&start(), 1, 1)));
     }
     let names = Vec::from_iter(columns.iter().map(|(name, _)| *name));
     println!(
@@ -60,18 +71,39 @@ fn outages_with_and_without_the_failover() {
     println!("\n{cost}");
 }
 
+/// As in the README, the control planes are the load balancers.
 fn with_virtual_ip() -> Cluster {
-    let nodes = ["lb-1", "lb-2", "cp-1", "cp-2", "cp-3", "worker-1", VICTIM];
-    let edits = [
-        ("endpoint: {host: 10.77.0.10,", "endpoint: {host: 10.77.0.100,"),
+    let cluster = Cluster::bare(&NODES[1..], &[]);
+    let spec = fs::read_to_string(cluster.spec()).unwrap();
+    fs::write(cluster.spec(), spec.replace("[control-plane]", "[control-plane, load-balancer]"))
+        .unwrap();
+    cluster.edit(&[
+        (
+            "endpoint: {host: 10.77.0.10, port: 6443}",
+            &format!("endpoint: {{host: {VIRTUAL_IP}, port: 8443}}"),
+        ),
         ("loadBalancer: haproxy\n", "loadBalancer: {haproxy: {}, virtualIP: {}}\n"),
+    ]);
+    applied(cluster)
+}
+
+fn with_external_etcd() -> Cluster {
+    let nodes = [&NODES[..], &["etcd-1", "etcd-2", "etcd-3"]].concat();
+    let edits = [
+        ("etcd: stacked", &*external_etcd(&lab())),
+        ("loadBalancer: haproxy", "loadBalancer: nginx"),
     ];
     Cluster::of(&nodes, &[], &edits)
 }
 
-fn with_external_etcd() -> Cluster {
-    let nodes = ["lb-1", "etcd-1", "etcd-2", "etcd-3", "cp-1", "cp-2", "cp-3", "worker-1", VICTIM];
-    Cluster::of(&nodes, &[], &[("etcd: stacked", &external_etcd(&lab()))])
+fn with_cilium() -> Cluster {
+    applied(cilium::specified(&NODES))
+}
+
+fn applied(cluster: Cluster) -> Cluster {
+    cluster.must(&["apply"]);
+    cluster.lab.write_kubeconfig(&cluster.spec());
+    cluster
 }
 
 /// Returns the processor time of an executor while further Nodes have the address of a worker.
@@ -105,14 +137,22 @@ fn cost_with_nodes(cluster: &Cluster, count: usize) -> String {
     cost
 }
 
-fn rounds(variable: &str, default: u32) -> u32 {
-    std::env::var(variable).map_or(default, |rounds| rounds.parse().unwrap())
+fn rounds() -> u32 {
+    std::env::var("ROUNDS").map_or(3, |rounds| rounds.parse().unwrap())
 }
 
-fn measure(cluster: &Cluster, rounds: u32) -> Figures {
+/// Returns whether `ONLY` is empty, or has the start of a column's name.
+fn is_selected(column: &str) -> bool {
+    std::env::var("ONLY").unwrap_or_default().split(',').any(|start| column.starts_with(start))
+}
+
+/// Waits for the lost replica only in the first `replacements` rounds.
+fn measure(cluster: &Cluster, rounds: u32, replacements: u32) -> Figures {
     let mut figures = Figures::new();
-    for _ in 0..rounds {
-        for (row, figure) in [lose_worker(cluster), lose_leader(cluster)].concat() {
+    for round in 0..rounds {
+        for (row, figure) in
+            [lose_worker(cluster, round < replacements), lose_leader(cluster)].concat()
+        {
             println!("{row}: {figure}");
             figures.entry(row).or_default().push(figure);
         }
@@ -120,7 +160,7 @@ fn measure(cluster: &Cluster, rounds: u32) -> Figures {
     figures
 }
 
-fn lose_worker(cluster: &Cluster) -> Vec<(&'static str, String)> {
+fn lose_worker(cluster: &Cluster, awaits_replica: bool) -> Vec<(&'static str, String)> {
     cluster.serve_application();
     cluster.place(DNS, [VICTIM, "worker-1"]);
     let clients = Clients::start(cluster);
@@ -131,16 +171,17 @@ fn lose_worker(cluster: &Cluster) -> Vec<(&'static str, String)> {
         let pods = cluster.serving(WEB).unwrap_or_default();
         pods.values().filter(|node| *node != VICTIM).count() == 2
     };
-    let replaced = time_until(lost, is_replaced);
+    let replaced = awaits_replica.then(|| time_until(lost, is_replaced));
     let rows = [("a worker | requests to a Service", "web"), ("a worker | DNS queries", "dns")];
     let mut figures = conclude(cluster, clients, (VICTIM, lost), &rows);
-    figures.push(("a worker | a Deployment lacks a replica", replaced));
+    figures.extend(replaced.map(|time| ("a worker | a Deployment lacks a replica", time)));
     figures
 }
 
 fn lose_leader(cluster: &Cluster) -> Vec<(&'static str, String)> {
     cluster.serve_application();
     let leader = cluster.leader();
+    move_virtual_ip(cluster, &leader);
     cluster.place(DNS, [&leader, "worker-1"]);
     let clients = Clients::start(cluster);
     let lost = cluster.pull_plug(&leader);
@@ -161,6 +202,21 @@ fn lose_leader(cluster: &Cluster) -> Vec<(&'static str, String)> {
     let mut figures = conclude(cluster, clients, (&leader, lost), &rows);
     figures.push(("the leading control plane | no new pod starts", started));
     figures
+}
+
+/// Gives a control plane the virtual IP address, if there is one, so that both are lost together.
+fn move_virtual_ip(cluster: &Cluster, to: &str) {
+    let holds = |node: &str| cluster.in_node(node, "ip -brief address").contains(VIRTUAL_IP);
+    if !CONTROL_PLANES.into_iter().any(holds) || holds(to) {
+        return;
+    }
+    let others = CONTROL_PLANES.into_iter().filter(|node| *node != to);
+    others.clone().for_each(|node| drop(cluster.in_node(node, "systemctl stop keepalived")));
+    assert!(until(LIMIT, || holds(to).then_some(())).is_some());
+    others.for_each(|node| drop(cluster.in_node(node, "systemctl start keepalived")));
+    // By then, all clients have connected to the new holder.
+    sleep(Duration::from_secs(15));
+    assert!(holds(to), "the address has moved back");
 }
 
 fn time_until(lost: Instant, mut has_happened: impl FnMut() -> bool) -> String {

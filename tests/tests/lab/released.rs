@@ -1,7 +1,8 @@
 //! A cluster of an earlier release gets today's packages.
 
-use std::fs;
+use std::fs::{self, File};
 use std::path::PathBuf;
+use std::process::Command;
 
 use quorate_tests::lab::{FIRST, NEXT_PATCH, text};
 use serde_json::Value;
@@ -60,6 +61,51 @@ fn cluster_of_0_5_continues_with_new_packages() {
     cluster.is_as_specified();
 }
 
+#[test]
+#[ignore = "needs the lab"]
+fn backup_of_0_5_restores_on_new_machines() {
+    let (new, kept) = (Cluster { lab: lab() }, tempfile::tempdir().unwrap());
+    let old = made_by("88aaa173", &new);
+    old.typed("create secret generic kept --from-literal=key=value");
+    old.must(&["backup", "now"]);
+    let (copy, password) = (kept.path().join("backups"), kept.path().join("backup.key"));
+    old.must(&["backup", "fetch", copy.to_str().unwrap()]);
+    fs::copy(old.lab.site.join("root-keys/backup.key"), &password).unwrap();
+    let spec = fs::read(old.spec()).unwrap();
+
+    // The site is lost too, so only the backup knows the defaults of its cluster.
+    new.lab.start_bare(&NODES);
+    new.lab.specify(&NODES);
+    fs::write(new.spec(), spec).unwrap();
+    let mut set_key = new.lab.quorate(&new.spec(), &["backup", "key", "--set"]);
+    assert!(set_key.stdin(File::open(password).unwrap()).status().unwrap().success());
+    let copies = new.lab.site.join("fetched-backups");
+    fs::create_dir_all(&copies).unwrap();
+    assert!(
+        Command::new("cp").arg("-aT").args([copy, copies.join("lab")]).status().unwrap().success()
+    );
+    new.must(&["restore"]);
+    new.lab.write_kubeconfig(&new.spec());
+    assert_eq!(new.typed("get secret kept -o jsonpath={.data.key}"), "dmFsdWU=");
+    assert!(!new.arguments("cp-2", "kube-apiserver").contains("encryption-provider-config"));
+    new.must(&["verify"]);
+    assert!(new.must(&["plan"]).contains("encryption of Secrets is a new default"));
+}
+
+/// Brings up a cluster with the programs of a commit.
+fn made_by(commit: &str, new: &Cluster) -> Cluster {
+    let programs = PathBuf::from(new.lab.must("../compat/build", &[commit]).trim());
+    let old = Cluster { lab: new.lab.with_programs(&programs) };
+    old.lab.lab(&["down"]);
+    old.lab.lab(&["prepare"]);
+    install_agents(&old);
+    old.lab.must("enrol", &NODES);
+    fs::copy(old.lab.specify(&NODES), old.spec()).unwrap();
+    old.must(&["apply"]);
+    old.lab.write_kubeconfig(&old.spec());
+    old
+}
+
 fn processes(cluster: &Cluster, programs: &str) -> [String; 3] {
     NODES.map(|node| cluster.in_node(node, &format!("pidof {programs} || true")))
 }
@@ -93,15 +139,7 @@ fn agents_are_lifted(new: &Cluster) {
 /// that the release has made. Only the goals in `restarts` may interrupt anything.
 fn continues(commit: &str, restarts: &[&str], upgrade_agents: impl FnOnce(&Cluster)) -> Cluster {
     let new = Cluster { lab: lab() };
-    let programs = PathBuf::from(new.lab.must("../compat/build", &[commit]).trim());
-    let old = Cluster { lab: new.lab.with_programs(&programs) };
-    old.lab.lab(&["down"]);
-    old.lab.lab(&["prepare"]);
-    install_agents(&old);
-    old.lab.must("enrol", &NODES);
-    fs::copy(old.lab.specify(&NODES), old.spec()).unwrap();
-    old.must(&["apply"]);
-    old.lab.write_kubeconfig(&old.spec());
+    let old = made_by(commit, &new);
     old.kubectl(&["create", "configmap", "kept"]);
     old.must(&["backup", "now"]);
     let list = report(&old, &["backup", "list"]);

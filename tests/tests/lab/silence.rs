@@ -3,20 +3,21 @@
 use std::thread::sleep;
 use std::time::Duration;
 
-use quorate_tests::lab::text;
+use quorate_tests::lab::{FIRST, NEXT_PATCH, text};
 use serde_json::Value;
 
 use crate::cluster::{CONTROL_PLANES, Cluster, until};
 use crate::outage::{DNS, VICTIM, WEB};
 use crate::parts::{Part, selected};
 
-const PARTS: [Part; 6] = [
+const PARTS: [Part; 7] = [
     ("quiet", living_machines_are_left_alone),
     ("cut", marks_end_with_the_cut),
     ("firewall", reporting_kubelet_ends_the_marks),
     ("leader", cut_leader_leaves_the_services),
     ("dead", pods_of_a_dead_worker_are_replaced),
     ("off", none_removes_the_failover),
+    ("upgrade", upgrade_marks_nothing),
 ];
 /// Kubernetes itself notices nothing within this time.
 const EARLY: Duration = Duration::from_secs(25);
@@ -192,4 +193,11 @@ fn none_removes_the_failover(cluster: &Cluster) {
     cluster.edit(&[(off.1, off.0)]);
     cluster.must(&["apply"]);
     cluster.is_as_specified();
+}
+
+fn upgrade_marks_nothing(cluster: &Cluster) {
+    let before = deeds(cluster).len();
+    cluster.edit(&[(FIRST, NEXT_PATCH)]);
+    cluster.must(&["upgrade", "--yes"]);
+    assert_eq!(deeds(cluster).split_off(before), [""; 0]);
 }

@@ -41,8 +41,8 @@ pub(super) enum Order {
 pub(super) struct View {
     pub(super) own: String,
     pub(super) sights: Sights,
-    /// The nodes that are out of service.
-    pub(super) marked: BTreeSet<String>,
+    /// The nodes that have a mark, and whether it stands: a report of the kubelet refutes it.
+    pub(super) marked: BTreeMap<String, bool>,
     /// How long the last exchange of reports took. With a slow etcd, all reports are that much older.
     pub(super) exchange_ms: u64,
     readings: BTreeMap<String, Reading>,
@@ -56,7 +56,7 @@ impl View {
         Self {
             own,
             sights,
-            marked: BTreeSet::new(),
+            marked: BTreeMap::new(),
             exchange_ms: 0,
             readings: BTreeMap::new(),
             read_ms: None,
@@ -80,13 +80,19 @@ impl View {
         let silent =
             self.sights.missing().filter(|(_, sight)| may_accuse && *sight == Sight::Silent);
         let returned =
-            self.marked.iter().filter(|node| self.answers(node)).map(|node| (node, Sight::Answers));
+            self.marked.keys().filter(|node| self.answers(node)).map(|node| (node, Sight::Answers));
         Report {
             votes: silent.chain(returned).map(|(node, sight)| (node.clone(), sight)).collect(),
         }
     }
 
-    pub(super) fn answers(&self, node: &str) -> bool {
+    /// Returns the nodes that are out of service, and silent to this control plane.
+    pub(super) fn out_of_service(&self) -> BTreeSet<String> {
+        let standing = self.marked.iter().filter(|(node, stands)| **stands && !self.answers(node));
+        standing.map(|(node, _)| node.clone()).collect()
+    }
+
+    fn answers(&self, node: &str) -> bool {
         node == self.own || self.sights.of(node) == Sight::Answers
     }
 

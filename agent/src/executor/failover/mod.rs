@@ -112,8 +112,6 @@ struct Watch<'a> {
     view: Mutex<View>,
     /// The UID of this node's Node, once it is listed as a control plane.
     own_uid: Mutex<Option<String>>,
-    /// The nodes that are out of service, except those whose kubelets report.
-    out_of_service: Mutex<BTreeSet<String>>,
     orders: watch::Sender<BTreeMap<String, Order>>,
     deeds: &'a UnboundedSender<Deed>,
 }
@@ -128,7 +126,6 @@ impl<'a> Watch<'a> {
             host,
             view: Mutex::new(View::new(settings.node.to_string(), settings.delay_ms)),
             own_uid: Mutex::default(),
-            out_of_service: Mutex::default(),
             orders: watch::Sender::default(),
             deeds,
         }
@@ -190,6 +187,7 @@ impl<'a> Watch<'a> {
     async fn report(&self) {
         let (mut previous, mut hastes_until_ms, mut due_ms, mut slow) =
             (Default::default(), 0, 0, 0);
+        let mut has_warned = false;
         loop {
             self.host.pause(ROUND / 2).await;
             let now_ms = self.host.uptime_ms();
@@ -219,12 +217,19 @@ impl<'a> Watch<'a> {
             slow = if took < SHORT_PATIENCE { 0 } else { slow.saturating_add(1) };
             let is_idle = !is_concerned && matches!(exchanged, Some(Ok(())));
             due_ms = now_ms + if is_idle { IDLE_MS } else { REPORT_INTERVAL_MS };
-            if let Some(Err(error)) = exchanged {
-                // Other checks report an API server that is down, and missing rights.
-                tracing::debug!("cannot exchange reports: {}", in_one_line(&error));
+            match exchanged {
+                // Other checks report an API server that is down. Here it matters only for a vote.
+                Some(Err(error)) if is_concerned && !has_warned => {
+                    tracing::warn!(
+                        "the failover cannot report a missing machine: {}",
+                        in_one_line(&error)
+                    );
+                    has_warned = true;
+                }
+                Some(Ok(())) => has_warned = false,
+                Some(Err(_)) | None => {}
             }
-            let mut silent = locked(&self.out_of_service).clone();
-            silent.retain(|node| !self.view().answers(node));
+            let silent = self.view().out_of_service();
             record::set_silent(self.host, silent).await;
             self.host.pause(ROUND / 2).await;
         }
@@ -234,12 +239,11 @@ impl<'a> Watch<'a> {
         let client = api::client(self.host).await?;
         let began_ms = self.host.uptime_ms();
         let board = api::board(&client).await?;
-        let standing = board.marks.iter().filter(|(_, mark)| mark.refuted_ms.is_none());
-        *locked(&self.out_of_service) = standing.map(|(node, _)| node.clone()).collect();
         let (own, report) = {
             let mut view = self.view();
             view.read(board.reports, began_ms);
-            view.marked = board.marks.into_keys().collect();
+            let marks = board.marks.into_iter();
+            view.marked = marks.map(|(node, mark)| (node, mark.refuted_ms.is_none())).collect();
             (view.own.clone(), view.report())
         };
         let Some(uid) = locked(&self.own_uid).clone().filter(|_| has_news) else { return Ok(()) };

@@ -118,7 +118,7 @@ impl World {
             .iter()
             .map(|(node, (report, at_ms))| (node.clone(), report.clone(), *at_ms));
         view.read(reports.collect(), now_ms);
-        view.marked.clone_from(&self.marked);
+        view.marked = self.marked.iter().map(|node| (node.clone(), true)).collect();
         self.reports.insert(name(plane), (view.report(), now_ms.cast_signed()));
         for (node, order) in view.orders(now_ms) {
             let is_change = match order {

@@ -8,6 +8,7 @@
 
 mod dns;
 mod object;
+mod pings;
 
 use std::collections::BTreeMap;
 
@@ -51,7 +52,12 @@ pub(super) async fn check(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<()> {
     for id in specified(host, node).await? {
         if is_new(host, &id).await? {
-            phase::init(host, work, node, &format!("addon {}", id.name)).await?;
+            if id == Id::kube_proxy() && node.cluster.custom.kube_proxy_pings {
+                // The pods of kubeadm's DaemonSet would all have to restart for the variables.
+                Addon::read(host, node, &id).await?.write(host, work, &id).await?;
+            } else {
+                phase::init(host, work, node, &format!("addon {}", id.name)).await?;
+            }
         }
         let pace = pace(node);
         let mut addon = Addon::read(host, node, &id).await?;

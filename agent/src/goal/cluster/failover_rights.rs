@@ -30,8 +30,9 @@ async fn drift(host: &dyn Host, object: DynamicObject, is_wanted: bool) -> Resul
     if !is_wanted {
         return Ok(Some(Drift::new(title(&object), "present", "deleted")));
     }
-    let differs =
-        ["rules", "subjects"].iter().any(|field| found.data.get(field) != object.data.get(field));
+    let differs = ["rules", "subjects", "spec"]
+        .iter()
+        .any(|field| object.data.get(field).is_some_and(|own| found.data.get(field) != Some(own)));
     Ok(differs.then(|| Drift::new(title(&object), "edited", "as quorate writes it")))
 }
 

@@ -3,7 +3,8 @@
 //!
 //! kubeadm reads etcd's addresses from the annotations of etcd's pods, so the mirror pod of a
 //! removed node would break the next join. A DaemonSet counts the node until its pod is deleted.
-//! Kubernetes itself deletes other pods within a minute.
+//! Other pods are deleted too, because the machine could read their Secrets until Kubernetes deletes
+//! them a minute later. The goal does not wait for those, which may have finalizers.
 
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::ResourceExt as _;
@@ -23,7 +24,9 @@ pub(super) async fn check(host: &dyn Host, removal: &NodeRemoval) -> Result<Find
         return Ok(Finding::Refused { why });
     }
     let node = node.map(|_| Drift::new(format!("node {name}"), "registered", "removed"));
-    let pods = pods(host, removal).await?.into_iter();
+    let of_system =
+        |pod: &Pod| pod.namespace().as_deref() == Some(SYSTEM) || pods::is_of_daemon_set(pod);
+    let pods = pods(host, removal, of_system).await?.into_iter();
     let pods = pods.map(|(namespace, pod)| {
         Drift::new(format!("pod {pod} in {namespace}"), format!("on {name}"), "deleted")
     });
@@ -45,7 +48,7 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, removal: &NodeRemova
         recorded_kubelets::remove(host, name).await?;
         all::<Node>(host).await?.delete_opt(name.as_str(), &DeleteParams::default()).await?;
     }
-    for (namespace, pod) in pods(host, removal).await? {
+    for (namespace, pod) in pods(host, removal, |_| true).await? {
         // No kubelet is left that could confirm the termination.
         let immediately = DeleteParams::default().grace_period(0);
         namespaced::<Pod>(host, &namespace).await?.delete_opt(&pod, &immediately).await?;
@@ -66,11 +69,12 @@ fn objection(removal: &NodeRemoval, node: &Node) -> Option<String> {
     })
 }
 
-/// Returns the namespaces and names of the node's system pods, and of those of DaemonSets.
-async fn pods(host: &dyn Host, removal: &NodeRemoval) -> Result<Vec<(String, String)>> {
-    let of_system = |pod: Pod| {
-        let namespace = pod.namespace()?;
-        (namespace == SYSTEM || pods::is_of_daemon_set(&pod)).then(|| (namespace, pod.name_any()))
-    };
-    list(all(host).await?, pods::of_node(&removal.node), of_system).await
+/// Returns the namespaces and names of some pods of the node.
+async fn pods(
+    host: &dyn Host,
+    removal: &NodeRemoval,
+    is_wanted: fn(&Pod) -> bool,
+) -> Result<Vec<(String, String)>> {
+    let named = |pod: Pod| Some((pod.namespace().filter(|_| is_wanted(&pod))?, pod.name_any()));
+    list(all(host).await?, pods::of_node(&removal.node), named).await
 }

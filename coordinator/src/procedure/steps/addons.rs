@@ -30,7 +30,9 @@ impl ClusterSteps<'_> {
             steps.push(self.install_addon(addon, &[access, &steps].concat()));
         }
         let after = [&paced[..], &self.upgraded(planes), after].concat();
-        steps.push(self.on_primary(ClusterGoal::Addons(self.kube(self.primary)), &after));
+        let mut kube = self.kube(self.primary);
+        kube.cluster.custom.kube_proxy_pings = self.spec.custom.failover_ms.is_some();
+        steps.push(self.on_primary(ClusterGoal::Addons(kube), &after));
         steps
     }
 

@@ -6,7 +6,7 @@ use quorate_proto::goal::{Cluster, Patch};
 use quorate_proto::{Drift, Version};
 use serde_json::{Value, json};
 
-use super::dns;
+use super::{dns, pings};
 use crate::goal::merge::{self, Merged, Owner};
 use crate::goal::patched::Patched;
 use crate::host::{Host, HostError, Result};
@@ -44,6 +44,9 @@ impl Object {
         if target == Patch::COREDNS {
             dns::customise(&mut rendered.data, &custom.dns);
             patched.add(Vec::new(), &dns::patch(&custom.dns));
+        } else if target == Patch::KUBE_PROXY && custom.kube_proxy_pings {
+            pings::customise(&mut rendered.data);
+            patched.add(Vec::new(), &pings::patch());
         }
         let wanted = opened(json!(rendered));
         let found = like(host, &rendered).await?.get_opt(&rendered.name_any()).await?;

@@ -188,3 +188,14 @@ async fn cluster_that_matches_gets_its_bases() {
     assert_satisfied(&init_goals()[4], &host).await;
     assert!(!object(&host, &record).is_null());
 }
+
+#[tokio::test]
+async fn pings_of_kube_proxy_follow_the_failover() {
+    let host = initialised().await;
+    for pings in [true, false, true] {
+        let node = node_with(|node| node.cluster.custom.kube_proxy_pings = pings);
+        bring_up(&[Goal::Cluster(ClusterGoal::Addons(node))], &host, &sample::material()).await;
+        let variables = container(&mut object(&host, KUBE_PROXY))["env"].to_string();
+        assert_eq!(variables.contains("HTTP2_PING_TIMEOUT_SECONDS"), pings, "{variables}");
+    }
+}
