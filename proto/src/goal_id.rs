@@ -111,7 +111,7 @@ mod tests {
     fn words_name_the_subject() {
         let doing = |id: &str| GoalId::from(id).doing();
         assert_eq!(doing("etcd-member"), "joining etcd");
-        assert_eq!(doing("node-removed:cp-3"), "deleting node cp-3 and its system pods");
+        assert_eq!(doing("node-removed:cp-3"), "deleting node cp-3 and its pods");
         assert_eq!(doing("network"), "installing the network plugin");
         assert_eq!(doing("etcd-polished"), "working on etcd-polished");
     }

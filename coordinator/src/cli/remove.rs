@@ -13,7 +13,7 @@ use crate::procedure::Procedure;
 use crate::ui::plan_text::Detail;
 use crate::workflow::RemoveRequest;
 
-/// Remove a node from the cluster: its etcd member, its Node object and its system pods
+/// Remove a node from the cluster: its etcd member, its Node object and its pods
 ///
 /// Use it for a machine that is permanently lost, or whose join did not complete. Remove the node
 /// from the specification first. Without --reset nothing is changed on the machine itself.

@@ -36,9 +36,9 @@ pub struct Customisation {
     /// of its certificates, and a rotation keeps that of the present key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub token_algorithm: Option<String>,
-    /// kube-proxy tests its connection to the API every second, for the failover.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub kube_proxy_pings: bool,
+    /// For the failover, kube-proxy pings the API every second, and waits so long for an answer.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub kube_proxy_ping_s: Option<u64>,
 }
 
 impl Customisation {

@@ -636,7 +636,7 @@ table! {
                 .by_hand("kubectl -n kube-system get pods -l k8s-app=kube-dns -o wide")
                 .within_s(120);
         NodeRemoved "node-removed" named |removal| removal.node.as_str(),
-            => text("deleting node {} and its system pods", "node {} and its system pods are deleted")
+            => text("deleting node {} and its pods", "node {} and its pods are deleted")
                 .by_admin();
         RemovalRecorded "removal-recorded" named |record| record.node.as_str(),
             => text("recording the removal of {}", "the removal of {} is recorded").by_admin();

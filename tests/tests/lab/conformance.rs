@@ -13,8 +13,8 @@ const PARTS: [Part; 6] = [
     ("restore", is_restored),
     ("repair", is_repaired),
     ("keys", keys_are_rotated),
-    ("parallel", |cluster| specs_pass(cluster, "Conformance && !Serial", 6)),
-    ("serial", |cluster| specs_pass(cluster, "Conformance && Serial", 1)),
+    ("parallel", |cluster| specs_pass(cluster, "--label-filter='Conformance && !Serial'", 6)),
+    ("serial", |cluster| specs_pass(cluster, "--label-filter='Conformance && Serial'", 1)),
 ];
 /// A machine outside the cluster, which has no route out of the lab.
 const CLIENT: &str = "admin";
@@ -35,11 +35,7 @@ fn operated_cluster_is_conformant() {
 fn default_plugin_enforces_network_policies() {
     let cluster = Cluster::of(&["lb-1", "cp-1", "worker-1", "worker-2"], &[], &[]);
     // The lab's kernel has no SCTP.
-    specs_pass(
-        &cluster,
-        "Feature: containsAny NetworkPolicy && !(Feature: containsAny SCTPConnectivity)",
-        4,
-    );
+    specs_pass(&cluster, "--focus=Netpol --skip=SCTP", 4);
 }
 
 fn is_upgraded(cluster: &Cluster) {
@@ -72,12 +68,12 @@ fn keys_are_rotated(cluster: &Cluster) {
     cluster.is_as_specified();
 }
 
-/// Runs the specs with these labels. One that skips itself has not passed.
-fn specs_pass(cluster: &Cluster, labels: &str, processes: u8) {
+/// Runs the specs that ginkgo's options select. One that skips itself has not passed.
+fn specs_pass(cluster: &Cluster, selection: &str, processes: u8) {
     install_suite(cluster);
     let script = format!(
         "set -o pipefail; cd /root; export PATH=/root/suite:$PATH
-         ginkgo --procs={processes} --label-filter='{labels}' --timeout=3h --no-color suite/e2e.test -- \
+         ginkgo --procs={processes} {selection} --timeout=3h --no-color suite/e2e.test -- \
              --kubeconfig /root/kubeconfig --provider=skeleton 2>&1 | tee ginkgo.log"
     );
     let mut suite = cluster.lab.command("lab");

@@ -52,7 +52,7 @@ pub(super) async fn check(host: &dyn Host, node: &KubeNode) -> Result<Finding> {
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<()> {
     for id in specified(host, node).await? {
         if is_new(host, &id).await? {
-            if id == Id::kube_proxy() && node.cluster.custom.kube_proxy_pings {
+            if id == Id::kube_proxy() && node.cluster.custom.kube_proxy_ping_s.is_some() {
                 // The pods of kubeadm's DaemonSet would all have to restart for the variables.
                 Addon::read(host, node, &id).await?.write(host, work, &id).await?;
             } else {

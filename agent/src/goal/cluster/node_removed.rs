@@ -4,18 +4,24 @@
 //! kubeadm reads etcd's addresses from the annotations of etcd's pods, so the mirror pod of a
 //! removed node would break the next join. A DaemonSet counts the node until its pod is deleted.
 //! Other pods are deleted too, because the machine could read their Secrets until Kubernetes deletes
-//! them a minute later. The goal does not wait for those, which may have finalizers.
+//! them a minute later. The goal does not need that, because finalizers and webhooks may prevent it.
 
+use std::time::Duration;
+
+use futures_util::future::join_all;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::ResourceExt as _;
-use kube::api::DeleteParams;
+use kube::api::{DeleteParams, Preconditions};
 use quorate_proto::goal::NodeRemoval;
 use quorate_proto::{ActivityKind, Drift, Finding};
 
 use super::recorded_kubelets;
 use crate::goal::Work;
-use crate::host::{Host, HostError, Result};
-use crate::kubernetes::{SYSTEM, all, list, namespaced, nodes, pods, removals};
+use crate::host::{Host, HostError, Result, within};
+use crate::kubernetes::{SYSTEM, all, list, namespaced, nodes, pods, removals, unless_gone};
+
+/// A webhook whose pod was on the removed node does not answer.
+const PATIENCE: Duration = Duration::from_secs(5);
 
 pub(super) async fn check(host: &dyn Host, removal: &NodeRemoval) -> Result<Finding> {
     let name = &removal.node;
@@ -24,18 +30,16 @@ pub(super) async fn check(host: &dyn Host, removal: &NodeRemoval) -> Result<Find
         return Ok(Finding::Refused { why });
     }
     let node = node.map(|_| Drift::new(format!("node {name}"), "registered", "removed"));
-    let of_system =
-        |pod: &Pod| pod.namespace().as_deref() == Some(SYSTEM) || pods::is_of_daemon_set(pod);
-    let pods = pods(host, removal, of_system).await?.into_iter();
-    let pods = pods.map(|(namespace, pod)| {
-        Drift::new(format!("pod {pod} in {namespace}"), format!("on {name}"), "deleted")
+    let pods = pods(host, removal).await?.into_iter().filter(is_of_system).map(|pod| {
+        let what = format!("pod {} in {}", pod.name_any(), pod.namespace().unwrap_or_default());
+        Drift::new(what, format!("on {name}"), "deleted")
     });
     Ok(Finding::from_drifts(node.into_iter().chain(pods)))
 }
 
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, removal: &NodeRemoval) -> Result<()> {
     let name = &removal.node;
-    work.progress.doing(ActivityKind::Own, format!("deleting node {name} and its system pods"));
+    work.progress.doing(ActivityKind::Own, format!("deleting node {name} and its pods"));
     // The node is deleted first, because its kubelet could otherwise create its mirror pods again.
     if let Some(node) = nodes::get(host, name).await? {
         if let Some(why) = objection(removal, &node) {
@@ -48,12 +52,31 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, removal: &NodeRemova
         recorded_kubelets::remove(host, name).await?;
         all::<Node>(host).await?.delete_opt(name.as_str(), &DeleteParams::default()).await?;
     }
-    for (namespace, pod) in pods(host, removal, |_| true).await? {
-        // No kubelet is left that could confirm the termination.
-        let immediately = DeleteParams::default().grace_period(0);
-        namespaced::<Pod>(host, &namespace).await?.delete_opt(&pod, &immediately).await?;
+    let (of_system, mut others): (Vec<_>, Vec<_>) =
+        pods(host, removal).await?.into_iter().partition(is_of_system);
+    for pod in &of_system {
+        delete(host, pod).await?;
+    }
+    // On a running machine, the successor of such a pod would run beside it until the reset.
+    others.retain(|pod| !removal.alive || !pods::workload(pod).starts_with("StatefulSet "));
+    let deleted =
+        within(host, PATIENCE, join_all(others.iter().map(|pod| delete(host, pod)))).await;
+    if deleted.is_none_or(|deleted| deleted.iter().any(Result::is_err)) {
+        tracing::warn!("some pods of {name} remain until Kubernetes deletes them");
     }
     Ok(())
+}
+
+/// Deletes a pod immediately, because no kubelet is left that could confirm its termination.
+async fn delete(host: &dyn Host, pod: &Pod) -> Result<()> {
+    let same = Preconditions { uid: pod.uid(), resource_version: None };
+    let options = DeleteParams::default().grace_period(0).preconditions(same);
+    let api = namespaced::<Pod>(host, &pod.namespace().unwrap_or_default()).await?;
+    match api.delete(&pod.name_any(), &options).await {
+        // A successor has its name already.
+        Err(kube::Error::Api(status)) if status.code == 409 => Ok(()),
+        deleted => unless_gone(deleted),
+    }
 }
 
 /// Returns the reason why the node must not be removed. A kubelet that reports is on a running
@@ -69,12 +92,10 @@ fn objection(removal: &NodeRemoval, node: &Node) -> Option<String> {
     })
 }
 
-/// Returns the namespaces and names of some pods of the node.
-async fn pods(
-    host: &dyn Host,
-    removal: &NodeRemoval,
-    is_wanted: fn(&Pod) -> bool,
-) -> Result<Vec<(String, String)>> {
-    let named = |pod: Pod| Some((pod.namespace().filter(|_| is_wanted(&pod))?, pod.name_any()));
-    list(all(host).await?, pods::of_node(&removal.node), named).await
+async fn pods(host: &dyn Host, removal: &NodeRemoval) -> Result<Vec<Pod>> {
+    list(all(host).await?, pods::of_node(&removal.node), Some).await
+}
+
+fn is_of_system(pod: &Pod) -> bool {
+    pod.namespace().as_deref() == Some(SYSTEM) || pods::is_of_daemon_set(pod)
 }

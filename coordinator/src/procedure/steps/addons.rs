@@ -31,9 +31,20 @@ impl ClusterSteps<'_> {
         }
         let after = [&paced[..], &self.upgraded(planes), after].concat();
         let mut kube = self.kube(self.primary);
-        kube.cluster.custom.kube_proxy_pings = self.spec.custom.failover_ms.is_some();
+        kube.cluster.custom.kube_proxy_ping_s = self.ping_timeout_s();
         steps.push(self.on_primary(ClusterGoal::Addons(kube), &after));
         steps
+    }
+
+    /// Returns how long kube-proxy waits for the answer to a ping. After a false alarm it lists all
+    /// Services again, and in a large cluster that load could cause the next one.
+    fn ping_timeout_s(&self) -> Option<u64> {
+        let least_s = match self.spec.kubernetes_nodes().count() {
+            ..=100 => 0,
+            101..=1_000 => 5,
+            _ => 15,
+        };
+        Some(self.spec.custom.failover_ms?.div_ceil(1_000).max(least_s))
     }
 
     /// Adds the add-ons that need a working cluster, each after those before it are ready. Then

@@ -99,7 +99,7 @@ fn parts(spec: &ClusterSpec, has_bundle: bool) -> Vec<(&'static str, Value)> {
         mounts_audit_log: _,
         without_pod_subnet: _,
         takes_traffic: _,
-        kube_proxy_pings: _,
+        kube_proxy_ping_s: _,
         token_algorithm: _,
     } = customisation;
     let ExtraArgs { api_server, controller_manager, scheduler, etcd, kubelet } =

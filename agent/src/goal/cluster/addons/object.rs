@@ -44,9 +44,11 @@ impl Object {
         if target == Patch::COREDNS {
             dns::customise(&mut rendered.data, &custom.dns);
             patched.add(Vec::new(), &dns::patch(&custom.dns));
-        } else if target == Patch::KUBE_PROXY && custom.kube_proxy_pings {
-            pings::customise(&mut rendered.data);
-            patched.add(Vec::new(), &pings::patch());
+        } else if target == Patch::KUBE_PROXY
+            && let Some(timeout_s) = custom.kube_proxy_ping_s
+        {
+            pings::customise(&mut rendered.data, timeout_s);
+            patched.add(Vec::new(), &pings::patch(timeout_s));
         }
         let wanted = opened(json!(rendered));
         let found = like(host, &rendered).await?.get_opt(&rendered.name_any()).await?;

@@ -6,13 +6,8 @@
 
 use serde_json::{Value, json};
 
-/// An idle connection gets a ping after the first, and is closed without an answer after the second.
-/// A false alarm only costs a new connection.
-const SECONDS: [(&str, &str); 2] =
-    [("HTTP2_READ_IDLE_TIMEOUT_SECONDS", "1"), ("HTTP2_PING_TIMEOUT_SECONDS", "2")];
-
 /// Adds the variables to the DaemonSet that kubeadm renders, unless a patch has set them.
-pub(super) fn customise(daemon_set: &mut Value) {
+pub(super) fn customise(daemon_set: &mut Value, timeout_s: u64) {
     let containers = daemon_set.pointer_mut("/spec/template/spec/containers");
     let mut containers = containers.and_then(Value::as_array_mut).into_iter().flatten();
     let own = containers.find(|container| container.get("name") == Some(&json!("kube-proxy")));
@@ -20,17 +15,19 @@ pub(super) fn customise(daemon_set: &mut Value) {
     let Some(variables) = own.entry("env").or_insert_with(|| json!([])).as_array_mut() else {
         return;
     };
-    for (name, value) in SECONDS {
+    let seconds =
+        [("HTTP2_READ_IDLE_TIMEOUT_SECONDS", 1), ("HTTP2_PING_TIMEOUT_SECONDS", timeout_s)];
+    for (name, value) in seconds {
         if variables.iter().all(|variable| variable.get("name") != Some(&json!(name))) {
-            variables.push(json!({"name": name, "value": value}));
+            variables.push(json!({"name": name, "value": value.to_string()}));
         }
     }
 }
 
 /// Returns the same variables as a strategic patch.
-pub(super) fn patch() -> Value {
+pub(super) fn patch(timeout_s: u64) -> Value {
     let mut patch =
         json!({"spec": {"template": {"spec": {"containers": [{"name": "kube-proxy"}]}}}});
-    customise(&mut patch);
+    customise(&mut patch, timeout_s);
     patch
 }

@@ -192,10 +192,15 @@ async fn cluster_that_matches_gets_its_bases() {
 #[tokio::test]
 async fn pings_of_kube_proxy_follow_the_failover() {
     let host = initialised().await;
-    for pings in [true, false, true] {
-        let node = node_with(|node| node.cluster.custom.kube_proxy_pings = pings);
+    for timeout_s in [Some(2), Some(10), None, Some(2)] {
+        let node = node_with(|node| node.cluster.custom.kube_proxy_ping_s = timeout_s);
         bring_up(&[Goal::Cluster(ClusterGoal::Addons(node))], &host, &sample::material()).await;
-        let variables = container(&mut object(&host, KUBE_PROXY))["env"].to_string();
-        assert_eq!(variables.contains("HTTP2_PING_TIMEOUT_SECONDS"), pings, "{variables}");
+        let variables = container(&mut object(&host, KUBE_PROXY))["env"].take();
+        let mut variables = variables.as_array().into_iter().flatten();
+        let found = variables.find(|variable| variable["name"] == "HTTP2_PING_TIMEOUT_SECONDS");
+        assert_eq!(
+            found.map(|found| found["value"].clone()),
+            timeout_s.map(|s| json!(s.to_string()))
+        );
     }
 }

@@ -103,3 +103,22 @@ async fn member_needed_for_quorum_stays() {
     cluster.shared().members[1].healthy = false;
     assert_snapshot!(refused(&removal_goals()[0], &host).await);
 }
+
+#[tokio::test]
+async fn pods_of_tenants_go_with_their_node() {
+    let path = |name: &str| format!("/api/v1/namespaces/shop/pods/{name}");
+    for alive in [false, true] {
+        let host = with_failed_node().await;
+        for (name, kind) in [("web", "ReplicaSet"), ("db-0", "StatefulSet")] {
+            let owner = json!({"apiVersion": "apps/v1", "kind": kind, "name": name, "uid": "1", "controller": true});
+            let pod =
+                json!({"metadata": {"ownerReferences": [owner]}, "spec": {"nodeName": "cp-3"}});
+            edit(&host, &path(name), |object| *object = pod);
+        }
+        let mut goals = removal_goals();
+        let Goal::Cluster(ClusterGoal::NodeRemoved(removal)) = &mut goals[1] else { panic!() };
+        removal.alive = alive;
+        bring_up(&goals, &host, &sample::material()).await;
+        assert_eq!((has(&host, &path("web")), has(&host, &path("db-0"))), (false, alive));
+    }
+}
