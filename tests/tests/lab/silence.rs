@@ -44,7 +44,12 @@ fn saturated_cores_mark_nothing() {
         let spin = "systemd-run --property=RuntimeMaxSec=20min sha256sum /dev/zero";
         cluster.in_node(node, &format!("for _ in $(seq $((2 * $(nproc)))); do {spin}; done"));
     }
-    sleep(Duration::from_mins(20));
+    // Without an API, nothing could be marked anyway.
+    let answers = (0..40).filter(|_| {
+        sleep(Duration::from_secs(30));
+        cluster.promptly("get --raw /readyz").is_some()
+    });
+    assert!(answers.count() > 30, "the load has stopped the API");
     assert_eq!(deeds(&cluster).split_off(before), [""; 0]);
 }
 
