@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 use std::process::{Command, Output};
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use quorate_tests::lab::{Lab, Watch, Watcher, edit, text};
@@ -211,7 +212,9 @@ impl Cluster {
     }
 
     pub(crate) fn kubectl_command(&self) -> Command {
-        let mut command = Command::new(self.lab.lab(&["bin", "kubectl"]).trim());
+        static PATH: OnceLock<String> = OnceLock::new();
+        let mut command =
+            Command::new(PATH.get_or_init(|| self.lab.lab(&["bin", "kubectl"])).trim());
         command.arg("--kubeconfig").arg(self.lab.site.join("kubeconfig"));
         command
     }

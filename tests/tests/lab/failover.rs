@@ -165,8 +165,8 @@ fn lose_worker(cluster: &Cluster, awaits_replica: bool) -> Vec<(&'static str, St
     cluster.place(DNS, [VICTIM, "worker-1"]);
     let clients = Clients::start(cluster);
     let lost = cluster.pull_plug(VICTIM);
-    // Each kubectl takes processor time from the cluster.
-    sleep(Duration::from_secs(30));
+    // Kubernetes taints no node before then.
+    sleep(Duration::from_secs(40));
     let is_replaced = || {
         let pods = cluster.serving(WEB).unwrap_or_default();
         pods.values().filter(|node| *node != VICTIM).count() == 2
@@ -222,7 +222,8 @@ fn move_virtual_ip(cluster: &Cluster, to: &str) {
 fn time_until(lost: Instant, mut has_happened: impl FnMut() -> bool) -> String {
     while !has_happened() {
         assert!(lost.elapsed() < LIMIT, "the cluster has not recovered");
-        sleep(Duration::from_millis(300));
+        // More frequent calls of kubectl would make the writes of the clients slow on two cores.
+        sleep(Duration::from_secs(2));
     }
     format!("{:.1} s", lost.elapsed().as_secs_f64())
 }
