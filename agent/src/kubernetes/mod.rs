@@ -18,6 +18,7 @@ pub(crate) mod servers;
 pub(crate) mod signing_requests;
 pub(crate) mod team;
 pub(crate) mod trial;
+pub(crate) mod volumes;
 pub(crate) mod watch;
 pub(crate) mod workloads;
 

@@ -1,9 +1,12 @@
 //! Node objects, and their short form as rows of a table.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use http::header::{ACCEPT, HeaderValue};
-use k8s_openapi::api::core::v1::{Node, NodeCondition, Taint};
+use k8s_openapi::api::core::v1::{
+    Node, NodeCondition, NodeSelector, NodeSelectorRequirement, Taint,
+};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ListMeta;
 use kube::api::{ListParams, Patch};
 use kube::{Api, ResourceExt as _};
@@ -26,6 +29,8 @@ pub(crate) const FOR_MAINTENANCE: &str = "maintenance";
 pub(crate) const FOR_SHUTDOWN: &str = "shutdown";
 /// The taint with which the pods and volumes of a machine that is off move to other nodes.
 pub(crate) const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
+/// The taint that Kubernetes gives to a node whose kubelet does not report.
+pub(crate) const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
 /// kubeadm's label and taint of control planes.
 pub(crate) const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
 const AS_TABLE: HeaderValue =
@@ -130,6 +135,39 @@ pub(crate) fn repelling_taints(node: &Node) -> impl Iterator<Item = &Taint> {
     taints.filter(|taint| taint.effect != "PreferNoSchedule")
 }
 
+/// Returns whether a node has the out-of-service taint.
+pub(crate) fn is_out_of_service(node: &Node) -> bool {
+    repelling_taints(node).any(|taint| taint.key == OUT_OF_SERVICE)
+}
+
+/// Returns whether a selector matches the node with this name and these labels.
+pub(crate) fn selects(
+    selector: &NodeSelector,
+    name: &String,
+    labels: &BTreeMap<String, String>,
+) -> bool {
+    selector.node_selector_terms.iter().any(|term| {
+        let mut expressions = term.match_expressions.iter().flatten();
+        expressions.all(|expression| meets(labels.get(&expression.key), expression))
+            && term.match_fields.iter().flatten().all(|field| meets(Some(name), field))
+    })
+}
+
+fn meets(value: Option<&String>, requirement: &NodeSelectorRequirement) -> bool {
+    let values = requirement.values.as_deref().unwrap_or_default();
+    let numbers = value
+        .zip(values.first())
+        .and_then(|(value, bound)| Some((value.parse::<i64>().ok()?, bound.parse::<i64>().ok()?)));
+    match requirement.operator.as_str() {
+        "In" => value.is_some_and(|it| values.contains(it)),
+        "NotIn" => value.is_none_or(|it| !values.contains(it)),
+        "Exists" => value.is_some(),
+        "DoesNotExist" => value.is_none(),
+        "Gt" => numbers.is_some_and(|(value, bound)| value > bound),
+        _ => numbers.is_some_and(|(value, bound)| value < bound),
+    }
+}
+
 /// Returns the value of the annotation for drained nodes.
 pub(crate) fn drained(node: &Node) -> Option<&str> {
     node.annotations().get(DRAINED).map(String::as_str)
@@ -148,7 +186,7 @@ pub(crate) async fn machines(host: &dyn Host) -> Result<Vec<NodeMachine>> {
         Some(NodeMachine {
             node: node.name_any(),
             is_unreachable: is_unreachable(&node),
-            is_out_of_service: repelling_taints(&node).any(|taint| taint.key == OUT_OF_SERVICE),
+            is_out_of_service: is_out_of_service(&node),
             uuid: system.map(|system| system.system_uuid.clone()).unwrap_or_default(),
         })
     };

@@ -2,7 +2,9 @@
 
 use std::net::IpAddr;
 
-use k8s_openapi::api::core::v1::{ContainerStatus, Pod, PodCondition, PodSpec, Toleration, Volume};
+use k8s_openapi::api::core::v1::{
+    ContainerStatus, Pod, PodCondition, PodSpec, Taint, Toleration, Volume,
+};
 use kube::api::{EvictParams, ListParams};
 use kube::{Api, ResourceExt as _};
 use quorate_proto::NodeName;
@@ -112,6 +114,11 @@ pub(crate) fn is_movable(pod: &Pod) -> bool {
     !is_static(pod) && !is_of_daemon_set(pod)
 }
 
+/// Returns whether a pod is a replica of an application that should keep running, unlike a Job.
+pub(crate) fn is_replica(pod: &Pod) -> bool {
+    is_movable(pod) && pod.owner_references().iter().all(|owner| owner.kind != "Job")
+}
+
 /// Returns `KIND NAMESPACE/NAME` of the controller of a pod, or of a pod that has none.
 pub(crate) fn workload(pod: &Pod) -> String {
     let namespace = pod.namespace().unwrap_or_default();
@@ -151,6 +158,17 @@ pub(crate) fn own_addresses(pod: &Pod) -> Vec<IpAddr> {
 
 pub(crate) fn tolerations(pod: &Pod) -> impl Iterator<Item = &Toleration> {
     pod.spec.iter().flat_map(|spec| spec.tolerations.iter().flatten())
+}
+
+/// Returns whether a toleration matches a taint.
+pub(crate) fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
+    let covers = |own: &Option<String>, its: &str| {
+        own.as_deref().is_none_or(|it| it.is_empty() || it == its)
+    };
+    let [own, its] = [&toleration.value, &taint.value].map(|it| it.as_deref().unwrap_or_default());
+    covers(&toleration.key, &taint.key)
+        && covers(&toleration.effect, &taint.effect)
+        && (toleration.operator.as_deref() == Some("Exists") || own == its)
 }
 
 pub(crate) fn volumes(pod: &Pod) -> impl Iterator<Item = &Volume> {

@@ -14,9 +14,9 @@ use serde_json::{Value, json};
 
 use super::api;
 use crate::host::{ApiServer, Host, Result};
+pub(super) use crate::kubernetes::nodes::UNREACHABLE;
 use crate::kubernetes::{by_quorate, full_name, list, pods, unless_gone};
 
-pub(super) const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
 /// The reason of the condition Ready, by which the watch finds its own marks.
 const REASON: &str = "MachineSilent";
 /// The toleration that the API server gives to pods without one.

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::Pod;
-use kube::ResourceExt as _;
 use kube::api::ListParams;
 use quorate_proto::NodeName;
 use quorate_proto::inquiry::{DrainedNodes, Item};
@@ -31,8 +30,7 @@ pub(super) async fn find(
 async fn replicas(host: &dyn Host, label_selector: Option<String>) -> Result<Replicas> {
     let mut ready = Replicas::new();
     let count = |pod: Pod| {
-        let is_of_job = pod.owner_references().iter().any(|owner| owner.kind == "Job");
-        if pods::is_serving(&pod) && pods::is_movable(&pod) && !is_of_job {
+        if pods::is_serving(&pod) && pods::is_replica(&pod) {
             let node = pods::node(&pod)?.to_owned();
             *ready.entry(pods::workload(&pod)).or_default().entry(node).or_default() += 1;
         }

@@ -2,18 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use k8s_openapi::api::core::v1::{Node, NodeSelector, PersistentVolume};
+use k8s_openapi::api::core::v1::{Node, PersistentVolume};
 use kube::ResourceExt as _;
 use kube::api::ListParams;
 use quorate_proto::NodeName;
 use quorate_proto::inquiry::Item;
 
-use super::placement::selects;
 use crate::goal::cluster::volumes::claims;
 use crate::host::{ApiServer, Host, Result};
-use crate::kubernetes::{all, list, nodes, pods};
-
-const HOST_NAME: &str = "kubernetes.io/hostname";
+use crate::kubernetes::{all, list, nodes, pods, volumes};
 
 pub(super) async fn find(host: &dyn Host, name: &NodeName) -> Result<Vec<Item>> {
     let Some(node) = nodes::get(host, name).await? else { return Ok(Vec::new()) };
@@ -31,28 +28,8 @@ fn local(volume: &PersistentVolume, node: &Node, mounted: &BTreeSet<String>) -> 
     let spec = volume.spec.as_ref().filter(|_| is_bound)?;
     let claim = spec.claim_ref.as_ref()?;
     let claim = format!("{}/{}", claim.namespace.as_ref()?, claim.name.as_ref()?);
-    let is_directory = spec.local.is_some() || spec.host_path.is_some();
-    let is_local = match spec.node_affinity.as_ref().and_then(|affinity| affinity.required.as_ref())
-    {
-        // A CSI driver for local disks names the node under a key of its own. One for network disks
-        // names a zone, or several nodes.
-        Some(required) => {
-            selects(required, &node.name_any(), node.labels())
-                && (is_directory || names_only(required, node))
-        }
-        None => is_directory && mounted.contains(&claim),
-    };
-    is_local.then(|| Item::LocalVolume { name: volume.name_any(), claim })
-}
-
-fn names_only(selector: &NodeSelector, node: &Node) -> bool {
-    let names = [node.metadata.name.as_ref(), node.labels().get(HOST_NAME)];
-    selector.node_selector_terms.iter().all(|term| {
-        let mut requirements = term.match_expressions.iter().chain(&term.match_fields).flatten();
-        requirements.any(|requirement| {
-            matches!(requirement.values.as_deref(), Some([value]) if names.contains(&Some(value)))
-        })
-    })
+    volumes::is_local(spec, node, mounted.contains(&claim))
+        .then(|| Item::LocalVolume { name: volume.name_any(), claim })
 }
 
 #[cfg(test)]
@@ -60,6 +37,7 @@ mod tests {
     use serde_json::{Value, from_value, json};
 
     use super::*;
+    use crate::kubernetes::volumes::HOST_NAME;
 
     fn is_local(mut spec: Value, affinity: Option<(&str, &[&str])>, phase: &str) -> bool {
         spec["claimRef"] = json!({"namespace": "shop", "name": "data"});

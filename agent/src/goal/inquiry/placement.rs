@@ -7,8 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::api::core::v1::{
-    Container, Node, NodeSelector, NodeSelectorRequirement, PersistentVolume, Pod, PodAffinityTerm,
-    Taint, Toleration,
+    Container, Node, NodeSelector, PersistentVolume, Pod, PodAffinityTerm, Taint, Toleration,
 };
 use kube::ResourceExt as _;
 use kube::api::ListParams;
@@ -116,31 +115,7 @@ impl Place {
     }
 
     fn matches(&self, selector: &NodeSelector) -> bool {
-        selects(selector, &self.name, &self.labels)
-    }
-}
-
-/// Returns whether a selector matches the node with this name and these labels.
-pub(super) fn selects(selector: &NodeSelector, name: &String, labels: &Labels) -> bool {
-    selector.node_selector_terms.iter().any(|term| {
-        let mut expressions = term.match_expressions.iter().flatten();
-        expressions.all(|expression| meets(labels.get(&expression.key), expression))
-            && term.match_fields.iter().flatten().all(|field| meets(Some(name), field))
-    })
-}
-
-fn meets(value: Option<&String>, requirement: &NodeSelectorRequirement) -> bool {
-    let values = requirement.values.as_deref().unwrap_or_default();
-    let numbers = value
-        .zip(values.first())
-        .and_then(|(value, bound)| Some((value.parse::<i64>().ok()?, bound.parse::<i64>().ok()?)));
-    match requirement.operator.as_str() {
-        "In" => value.is_some_and(|it| values.contains(it)),
-        "NotIn" => value.is_none_or(|it| !values.contains(it)),
-        "Exists" => value.is_some(),
-        "DoesNotExist" => value.is_none(),
-        "Gt" => numbers.is_some_and(|(value, bound)| value > bound),
-        _ => numbers.is_some_and(|(value, bound)| value < bound),
+        nodes::selects(selector, &self.name, &self.labels)
     }
 }
 
@@ -212,7 +187,8 @@ impl Tenant {
         free: &Amounts,
         avoided: &BTreeSet<(&String, &String)>,
     ) -> Option<String> {
-        let is_tolerated = |taint: &Taint| self.tolerations.iter().any(|it| tolerates(it, taint));
+        let is_tolerated =
+            |taint: &Taint| self.tolerations.iter().any(|it| pods::tolerates(it, taint));
         let is_selected = self.selector.iter().all(|(key, it)| place.labels.get(key) == Some(it))
             && self.affinity.iter().all(|it| place.matches(it));
         let filters = [
@@ -233,16 +209,6 @@ impl Tenant {
             self.requests.iter().find(lacks).map(|(name, _)| format!("short of {name}"))
         })
     }
-}
-
-fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
-    let covers = |own: &Option<String>, its: &str| {
-        own.as_deref().is_none_or(|it| it.is_empty() || it == its)
-    };
-    let [own, its] = [&toleration.value, &taint.value].map(|it| it.as_deref().unwrap_or_default());
-    covers(&toleration.key, &taint.key)
-        && covers(&toleration.effect, &taint.effect)
-        && (toleration.operator.as_deref() == Some("Exists") || own == its)
 }
 
 #[cfg(test)]
