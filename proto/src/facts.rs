@@ -21,6 +21,7 @@ use crate::inquiry::UpdateBacklog;
 use crate::layout::OtherLayout;
 use crate::password_tag::PasswordTag;
 use crate::version::Version;
+use crate::victims::VictimFacts;
 
 /// The response to Describe.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -181,6 +182,10 @@ pub struct KubernetesFacts {
     /// `None` if the keys of the cluster were never rotated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keys: Option<KeyFacts>,
+    /// `None` unless this node's API server answers, and a Node is not Ready, out of service or
+    /// [released](NodeFacts::released).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub victims: Option<VictimFacts>,
 }
 
 impl KubernetesFacts {
@@ -347,6 +352,10 @@ pub struct NodeFacts {
     pub handed_over: bool,
     #[serde(default)]
     pub unschedulable: bool,
+    /// Whether quorate has given it the out-of-service taint, and has not removed that. A person
+    /// may have.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub released: bool,
 }
 
 impl NodeFacts {

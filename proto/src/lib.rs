@@ -44,6 +44,7 @@ pub mod stored;
 mod table;
 pub mod team;
 mod version;
+pub mod victims;
 pub mod wire;
 
 pub use agent_package::{InstalledAgent, PackageForm};

@@ -184,13 +184,21 @@ impl Worker {
         };
         let (host, began_ms) = (&*self.host, self.host.uptime_ms());
         let mut kubernetes = facts::kubernetes(host).await?;
+        let silent = kubernetes.out_of_service.clone();
+        let nodes_and_victims = Box::pin(async {
+            let nodes = facts::nodes(host).await;
+            let all = nodes.as_deref().unwrap_or_default();
+            let victims = facts::victims(host, all, &silent, began_ms).await;
+            (nodes, victims)
+        });
         // These may wait for unreachable machines.
-        let (etcd, nodes, troubled) = tokio::join!(
+        let (etcd, (nodes, victims), troubled) = tokio::join!(
             Box::pin(facts::etcd_in_detail(host, &mut kubernetes, began_ms)),
-            facts::nodes(host),
+            nodes_and_victims,
             facts::troubled_workloads(host)
         );
         kubernetes.troubled_workloads = troubled.unwrap_or_default();
+        kubernetes.victims = victims;
         Ok(Facts {
             node: node.clone(),
             agent_version: env!("CARGO_PKG_VERSION").to_owned(),

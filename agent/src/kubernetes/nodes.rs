@@ -29,6 +29,8 @@ pub(crate) const FOR_MAINTENANCE: &str = "maintenance";
 pub(crate) const FOR_SHUTDOWN: &str = "shutdown";
 /// The taint with which the pods and volumes of a machine that is off move to other nodes.
 pub(crate) const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
+/// The annotation that quorate sets with that taint, because the table of nodes has no taints.
+pub(crate) const RELEASED: &str = "quorate.dev/released";
 /// The taint that Kubernetes gives to a node whose kubelet does not report.
 pub(crate) const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
 /// kubeadm's label and taint of control planes.
@@ -259,6 +261,7 @@ impl Table {
                 drained: drained == Some(FOR_CHANGE),
                 handed_over: drained == Some(FOR_MAINTENANCE),
                 unschedulable: status.contains(&"SchedulingDisabled"),
+                released: row.object.as_ref()?.annotations().contains_key(RELEASED),
             })
         };
         self.rows.iter().flatten().map(node).collect()

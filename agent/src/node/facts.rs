@@ -3,6 +3,7 @@
 mod ca_rotation;
 mod certificates;
 pub(crate) mod mounts;
+mod victims;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -32,6 +33,7 @@ use crate::{backup, etcd_data};
 
 pub(crate) use self::ca_rotation::{authority, of as ca_rotation};
 pub(crate) use self::certificates::{of as certificates, self_signed, served};
+pub(crate) use self::victims::of as victims;
 
 /// Describe must be fast, so an API server that sends no page for so long counts as unreachable.
 const API_WITHIN: Duration = Duration::from_secs(3);

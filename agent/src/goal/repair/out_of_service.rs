@@ -74,7 +74,10 @@ pub(super) async fn set(host: &dyn Host, name: &NodeName, is_out: bool) -> Resul
     let others = taints(&node).filter(|it| it.key != KEY).map(|it| json!(it));
     let own = is_out.then(|| json!({"key": KEY, "value": VALUE, "effect": "NoExecute"}));
     let patch = json!({
-        "metadata": {"resourceVersion": node.metadata.resource_version},
+        "metadata": {
+            "resourceVersion": node.metadata.resource_version,
+            "annotations": {(nodes::RELEASED): is_out.then_some("true")},
+        },
         "spec": {"taints": Vec::from_iter(others.chain(own))},
     });
     nodes::patch(host, name, patch).await?;

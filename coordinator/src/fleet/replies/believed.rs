@@ -111,6 +111,7 @@ fn kubernetes(said: KubernetesFacts, standing: Standing) -> KubernetesFacts {
         out_of_service: standing.of_cluster(said.out_of_service),
         ca_rotation: standing.of_cluster(said.ca_rotation),
         troubled_workloads: standing.of_cluster(said.troubled_workloads),
+        victims: standing.of_cluster(said.victims),
     }
 }
 

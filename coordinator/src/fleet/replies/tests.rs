@@ -34,6 +34,7 @@ fn facts() -> Value {
         "restore": { "restore": restore, "stage": "stopping" },
         "servers": { "api_server": "v1.35.4", "etcd": "v3.6.6" },
         "etcd_database": { "alarms": ["CORRUPT"] }, "troubled_workloads": ["web"],
+        "victims": { "victims": [], "is_complete": true },
     });
     json!({
         "node": "cp-1", "agent_version": "0.3.0", "machine": quorate_proto::Machine::default(),
@@ -80,7 +81,7 @@ fn worker_is_believed_only_about_its_machine() {
 fn etcd_node_is_not_believed_about_the_api() {
     assert_eq!(
         lost::<Facts>(&facts(), Knowledge::Etcd, Knowledge::Cluster),
-        set("nodes super_admin troubled_workloads ca_rotation/next ca_rotation/cross_pem \
+        set("nodes super_admin troubled_workloads victims ca_rotation/next ca_rotation/cross_pem \
              servers/api_server etcd_pki/client_request in_force/name in_force/version \
              in_force/api_port in_force/pod_subnet in_force/service_subnet in_force/etcd_servers \
              in_force/etcd_prefix in_force/encryption in_force/token_issuer")

@@ -1,0 +1,398 @@
+//! Finds the applications that lack replicas because of lost nodes.
+//!
+//! It lists only the pods of these nodes and those without a node, from the API server's cache. It
+//! reads their controllers and volumes by name, so no request grows with the cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet, StatefulSet};
+use k8s_openapi::api::core::v1::{
+    Node, PersistentVolume, PersistentVolumeClaim, PersistentVolumeSpec, Pod, Taint,
+};
+use kube::ResourceExt as _;
+use kube::api::ListParams;
+use quorate_proto::victims::{Recovery, Replicas, Victim, VictimFacts};
+use quorate_proto::{NodeFacts, in_one_line};
+
+use crate::host::{Host, Result, within};
+use crate::kubernetes::{all, full_name, list, namespaced, nodes, pods, volumes};
+
+const READING: Duration = Duration::from_millis(1_500);
+/// The coordinator waits five seconds for the facts.
+const DESCRIBE: Duration = Duration::from_secs(4);
+const MOST_NODES: usize = 20;
+const MOST_PODS: usize = 10;
+const SIMULTANEOUS: usize = 8;
+
+/// The pods of an application that are on a lost node, or on none.
+struct Application {
+    /// See [`pods::workload`].
+    workload: String,
+    pods: Vec<Pod>,
+}
+
+/// Returns the victims; `None`, without any request, if no node is lost. The failover has taken the
+/// `silent` nodes out of service, and Describe has started at the uptime `began_ms`.
+pub(crate) async fn of(
+    host: &dyn Host,
+    nodes: &[NodeFacts],
+    silent: &BTreeSet<String>,
+    began_ms: u64,
+) -> Option<VictimFacts> {
+    let mut lost = BTreeMap::new();
+    for node in nodes {
+        let is_down = !node.ready || silent.contains(&node.name);
+        if is_down || node.released {
+            lost.insert(node.name.clone(), is_down);
+        }
+    }
+    if lost.is_empty() {
+        return None;
+    }
+    let used = Duration::from_millis(host.uptime_ms().saturating_sub(began_ms));
+    let limit = DESCRIBE.saturating_sub(used).min(READING);
+    let mut victims = Vec::new();
+    let read = within(host, limit, Box::pin(find(host, &lost, &mut victims))).await;
+    if let Some(Err(error)) = &read {
+        tracing::debug!("the victims of lost nodes are unknown: {}", in_one_line(error));
+    }
+    let is_bounded = lost.len() <= MOST_NODES && victims.len() <= VictimFacts::MOST;
+    victims.truncate(VictimFacts::MOST);
+    Some(VictimFacts { victims, is_complete: is_bounded && matches!(read, Some(Ok(()))) })
+}
+
+/// Adds each victim as soon as it is known, so that a timeout keeps it. `lost` has for each node
+/// whether it is down.
+async fn find(
+    host: &dyn Host,
+    lost: &BTreeMap<String, bool>,
+    victims: &mut Vec<Victim>,
+) -> Result<()> {
+    let mut readings = Vec::new();
+    for (name, is_down) in lost.iter().take(MOST_NODES) {
+        readings.push(read_node(host, name, *is_down));
+    }
+    let mut lost_nodes = Vec::new();
+    let mut lost_pods = Vec::new();
+    for (node, of_node) in try_join_all(readings).await?.into_iter().flatten() {
+        lost_nodes.push(node);
+        lost_pods.extend(of_node);
+    }
+    if lost_nodes.is_empty() {
+        return Ok(());
+    }
+    lost_pods.extend(pods_on(host, "").await?);
+    let applications = applications(lost_pods);
+    for some in applications.chunks(SIMULTANEOUS) {
+        let mut readings = Vec::new();
+        for application in some {
+            readings.push(examine(host, application, &lost_nodes));
+        }
+        let found = try_join_all(readings).await?;
+        victims.extend(found.into_iter().flatten());
+        if victims.len() > VictimFacts::MOST {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Returns a Node with its lost pods; `None` if it is deleted, or in service again.
+async fn read_node(host: &dyn Host, name: &str, is_down: bool) -> Result<Option<(Node, Vec<Pod>)>> {
+    let Some(node) = all::<Node>(host).await?.get_opt(name).await? else { return Ok(None) };
+    if is_down {
+        return Ok(Some((node, pods_on(host, name).await?)));
+    }
+    Ok(nodes::is_out_of_service(&node).then(|| (node, Vec::new())))
+}
+
+/// Returns the pods of applications on a node or, for an empty name, those without a node.
+async fn pods_on(host: &dyn Host, node: &str) -> Result<Vec<Pod>> {
+    let selection = ListParams::default().fields(&format!("spec.nodeName={node}")).match_any();
+    let keep = |pod: Pod| {
+        // A graceful shutdown ends the pods, and nothing replaces a bare one.
+        let is_lost = !pods::has_ended(&pod) || is_bare_and_disrupted(&pod);
+        (is_lost && pods::is_movable(&pod)).then_some(pod)
+    };
+    list(all(host).await?, selection, keep).await
+}
+
+fn is_bare_and_disrupted(pod: &Pod) -> bool {
+    let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    pod.owner_references().is_empty()
+        && conditions.any(|condition| condition.type_ == "DisruptionTarget")
+}
+
+/// Groups pods. The applications that have pods on a lost node come first.
+fn applications(lost_pods: Vec<Pod>) -> Vec<Application> {
+    let mut groups = BTreeMap::<String, Vec<Pod>>::new();
+    for pod in lost_pods {
+        groups.entry(pods::workload(&pod)).or_default().push(pod);
+    }
+    let groups = groups.into_iter().map(|(workload, pods)| Application { workload, pods });
+    let mut applications = Vec::from_iter(groups);
+    applications
+        .sort_by_key(|application| application.pods.iter().all(|pod| pods::node(pod).is_none()));
+    applications
+}
+
+async fn examine(host: &dyn Host, application: &Application, lost: &[Node]) -> Result<Vec<Victim>> {
+    let mut losses = Vec::new();
+    for pod in &application.pods {
+        let volumes = volumes_of(host, pod).await?;
+        losses.extend(Loss::of(application, pod, &volumes, lost));
+    }
+    if losses.is_empty() {
+        return Ok(Vec::new());
+    }
+    let reported = reported_replicas(host, &application.workload).await?;
+    Ok(application.victims(&losses, reported))
+}
+
+/// Returns the bound volumes of a pod. Ephemeral ones do not count, because a successor gets its own.
+async fn volumes_of(host: &dyn Host, pod: &Pod) -> Result<Vec<PersistentVolumeSpec>> {
+    let namespace = pod.namespace().unwrap_or_default();
+    let claims = pods::volumes(pod).filter_map(|volume| volume.persistent_volume_claim.as_ref());
+    let names = Vec::from_iter(claims.map(|claim| claim.claim_name.clone()));
+    let mut found = Vec::new();
+    for name in names {
+        let claims = namespaced::<PersistentVolumeClaim>(host, &namespace).await?;
+        let claim = claims.get_opt(&name).await?;
+        let Some(bound) = claim.and_then(|claim| claim.spec?.volume_name) else { continue };
+        let volume = all::<PersistentVolume>(host).await?.get_opt(&bound).await?;
+        found.extend(volume.and_then(|volume| volume.spec));
+    }
+    Ok(found)
+}
+
+/// Returns the numbers of a controller; `None` if it is deleted, or of another kind.
+async fn reported_replicas(host: &dyn Host, workload: &str) -> Result<Option<Replicas>> {
+    let (kind, name) = workload.split_once(' ').unwrap_or_default();
+    let (namespace, name) = name.split_once('/').unwrap_or_default();
+    let numbers = match kind {
+        "Pod" => Some((Some(1), Some(0))),
+        "Deployment" => {
+            let found = namespaced::<Deployment>(host, namespace).await?.get_opt(name).await?;
+            found.and_then(|found| Some((found.spec?.replicas, found.status?.ready_replicas)))
+        }
+        "StatefulSet" => {
+            let found = namespaced::<StatefulSet>(host, namespace).await?.get_opt(name).await?;
+            found.and_then(|found| Some((found.spec?.replicas, found.status?.ready_replicas)))
+        }
+        "ReplicaSet" => {
+            let found = namespaced::<ReplicaSet>(host, namespace).await?.get_opt(name).await?;
+            found.and_then(|found| Some((found.spec?.replicas, found.status?.ready_replicas)))
+        }
+        _ => None,
+    };
+    let count = |number: Option<i32>| usize::try_from(number.unwrap_or(0)).unwrap_or(0);
+    Ok(numbers.map(|(desired, ready)| Replicas { ready: count(ready), desired: count(desired) }))
+}
+
+/// A pod that does not serve because of a node.
+struct Loss<'a> {
+    pod: &'a Pod,
+    node: &'a Node,
+    recovery: Recovery,
+}
+
+impl<'a> Loss<'a> {
+    /// Returns `None` for a pod without a node that no local volume binds to a lost one.
+    fn of(
+        application: &Application,
+        pod: &'a Pod,
+        volumes: &[PersistentVolumeSpec],
+        lost: &'a [Node],
+    ) -> Option<Self> {
+        let binds = |node: &Node, is_mounted: bool| {
+            volumes.iter().any(|volume| volumes::is_local(volume, node, is_mounted))
+        };
+        let Some(name) = pods::node(pod) else {
+            let node = lost.iter().find(|node| binds(node, false))?;
+            return Some(Self { pod, node, recovery: Recovery::LocalVolume });
+        };
+        let node = lost.iter().find(|node| node.name_any() == name)?;
+        let stays = tolerates_permanently(pod, nodes::UNREACHABLE);
+        let is_held = stays || application.is("StatefulSet") || volumes.iter().any(is_exclusive);
+        let is_unschedulable = |other: &Pod| pods::unmet(other, "PodScheduled").is_some();
+        let recovery = if binds(node, true) {
+            Recovery::LocalVolume
+        } else if stays && tolerates_permanently(pod, nodes::OUT_OF_SERVICE) {
+            Recovery::NodeReturn
+        } else if application.is("Pod") {
+            Recovery::Recreate
+        } else if is_held && !nodes::is_out_of_service(node) {
+            Recovery::PoweredOff
+        } else if application.pods.iter().any(is_unschedulable) {
+            Recovery::NoOtherNode
+        } else {
+            Recovery::Automatic
+        };
+        Some(Self { pod, node, recovery })
+    }
+}
+
+fn tolerates_permanently(pod: &Pod, key: &str) -> bool {
+    let taint = Taint { key: key.to_owned(), effect: "NoExecute".to_owned(), ..Taint::default() };
+    pods::tolerations(pod).any(|toleration| {
+        toleration.toleration_seconds.is_none() && pods::tolerates(toleration, &taint)
+    })
+}
+
+/// Returns whether only one node at a time can attach a volume.
+fn is_exclusive(volume: &PersistentVolumeSpec) -> bool {
+    volume.nfs.is_none() && volume.access_modes.iter().flatten().all(|mode| !mode.ends_with("Many"))
+}
+
+impl Application {
+    fn is(&self, kind: &str) -> bool {
+        self.workload.split(' ').next() == Some(kind)
+    }
+
+    /// Returns a victim for each node and recovery, and none if the application has all replicas.
+    fn victims(&self, losses: &[Loss<'_>], reported: Option<Replicas>) -> Vec<Victim> {
+        let replicas = reported.map(|reported| self.without(losses, reported));
+        let counts = |loss: &&Loss<'_>| match replicas {
+            Some(replicas) => replicas.ready < replicas.desired,
+            // A replaced pod remains Terminating until its kubelet returns.
+            None => loss.recovery != Recovery::Automatic || !pods::is_terminating(loss.pod),
+        };
+        let mut victims = BTreeMap::new();
+        for loss in losses.iter().filter(counts) {
+            let key = (loss.node.name_any(), loss.recovery);
+            let victim = victims.entry(key).or_insert_with(|| Victim {
+                workload: self.workload.clone(),
+                node: loss.node.name_any(),
+                pods: Vec::new(),
+                replicas,
+                recovery: loss.recovery,
+                is_released: nodes::is_out_of_service(loss.node),
+            });
+            if victim.pods.len() < MOST_PODS {
+                victim.pods.push(full_name(loss.pod));
+            }
+        }
+        victims.into_values().collect()
+    }
+
+    /// Corrects the controller's numbers, which may count the pods of a dead machine as ready.
+    fn without(&self, losses: &[Loss<'_>], Replicas { ready, desired }: Replicas) -> Replicas {
+        let seem_ready = losses.iter().filter(|loss| pods::is_serving(loss.pod)).count();
+        // A StatefulSet replaces a pod only after its end.
+        let is_unreplaced =
+            |loss: &&Loss<'_>| self.is("StatefulSet") || !pods::is_terminating(loss.pod);
+        let possible = desired.saturating_sub(losses.iter().filter(is_unreplaced).count());
+        Replicas { ready: ready.saturating_sub(seem_ready).min(possible), desired }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, from_value, json};
+
+    use super::*;
+    use crate::host::fake::FakeHost;
+
+    fn node(is_released: bool) -> Node {
+        let taint = json!({"key": nodes::OUT_OF_SERVICE, "effect": "NoExecute"});
+        let spec = json!({"taints": Vec::from_iter(is_released.then_some(taint))});
+        from_value(json!({"metadata": {"name": "a", "labels": {"host": "a"}}, "spec": spec}))
+            .unwrap()
+    }
+
+    /// Returns a ready pod on the node `a`, after a change.
+    fn pod(change: impl FnOnce(&mut Value)) -> Pod {
+        let mut pod = json!({
+            "metadata": {"namespace": "shop", "name": "db-0"},
+            "spec": {"nodeName": "a", "containers": []},
+            "status": {"conditions": [{"type": "Ready", "status": "True"}]},
+        });
+        change(&mut pod);
+        from_value(pod).unwrap()
+    }
+
+    fn terminating() -> Pod {
+        pod(|pod| pod["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z".into())
+    }
+
+    fn pending() -> Pod {
+        pod(|pod| {
+            pod["spec"] = json!({"containers": []});
+            pod["status"] = json!({"conditions": [{"type": "PodScheduled", "status": "False"}]});
+        })
+    }
+
+    fn local(node: &str) -> Value {
+        let term =
+            json!({"matchExpressions": [{"key": "host", "operator": "In", "values": [node]}]});
+        let affinity = json!({"required": {"nodeSelectorTerms": [term]}});
+        json!([{"local": {"path": "/data"}, "nodeAffinity": affinity}])
+    }
+
+    /// Returns the recovery and the ready replicas of each victim, in an application of two replicas.
+    fn found(
+        kind: &str,
+        pods: Vec<Pod>,
+        volumes: Value,
+        node: Node,
+        ready: usize,
+    ) -> Vec<(Recovery, usize)> {
+        let application = Application { workload: format!("{kind} shop/db"), pods };
+        let volumes: Vec<PersistentVolumeSpec> = from_value(volumes).unwrap();
+        let lost = [node];
+        let losses =
+            application.pods.iter().filter_map(|pod| Loss::of(&application, pod, &volumes, &lost));
+        let victims =
+            application.victims(&Vec::from_iter(losses), Some(Replicas { ready, desired: 2 }));
+        victims.iter().map(|victim| (victim.recovery, victim.replicas.unwrap().ready)).collect()
+    }
+
+    #[test]
+    fn recovery_follows_controller_and_volumes() {
+        let mode = |mode: &str| json!([{"accessModes": [mode]}]);
+        for (kind, volumes, recovery) in [
+            ("Deployment", json!([]), Recovery::Automatic),
+            ("Deployment", mode("ReadWriteMany"), Recovery::Automatic),
+            ("Deployment", mode("ReadWriteOnce"), Recovery::PoweredOff),
+            ("StatefulSet", json!([]), Recovery::PoweredOff),
+            ("StatefulSet", local("a"), Recovery::LocalVolume),
+            ("Pod", json!([]), Recovery::Recreate),
+        ] {
+            assert_eq!(found(kind, vec![pod(|_| ())], volumes, node(false), 2), [(recovery, 1)]);
+        }
+    }
+
+    #[test]
+    fn pending_pod_with_local_volume_is_named() {
+        let with = |volumes| found("StatefulSet", vec![pending()], volumes, node(true), 1);
+        assert_eq!(with(local("a")), [(Recovery::LocalVolume, 1)]);
+        assert_eq!(with(local("b")), []);
+        assert_eq!(with(json!([])), []);
+    }
+
+    #[test]
+    fn replaced_pod_is_no_victim() {
+        let with = |pods, ready| found("Deployment", pods, json!([]), node(false), ready);
+        assert_eq!(with(vec![terminating()], 2), []);
+        assert_eq!(with(vec![terminating()], 1), [(Recovery::Automatic, 1)]);
+        assert_eq!(with(vec![terminating(), pending()], 1), [(Recovery::NoOtherNode, 1)]);
+    }
+
+    #[test]
+    fn pod_tolerating_all_taints_waits_for_node() {
+        let tolerant = pod(|pod| pod["spec"]["tolerations"] = json!([{"operator": "Exists"}]));
+        let victims = found("Deployment", vec![tolerant], json!([]), node(false), 2);
+        assert_eq!(victims, [(Recovery::NodeReturn, 1)]);
+    }
+
+    #[tokio::test]
+    async fn silent_node_without_api_is_incomplete() {
+        let host = FakeHost::bare();
+        let nodes = [NodeFacts { name: "a".to_owned(), ready: true, ..NodeFacts::default() }];
+        assert_eq!(of(&host, &nodes, &BTreeSet::new(), 0).await, None);
+        let silent = BTreeSet::from(["a".to_owned()]);
+        assert!(!of(&host, &nodes, &silent, 0).await.unwrap().is_complete);
+    }
+}
