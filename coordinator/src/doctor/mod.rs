@@ -51,6 +51,7 @@ use self::notices::TenantNotice;
 use self::pod_paths::PodPaths;
 use self::pod_probe::PodProbe;
 use self::young::YoungSymptom;
+use crate::health::victims::{self, Victims};
 use crate::health::{Health, exists, has_cluster};
 use crate::plan::{Observed, Step};
 use crate::run::machine::Survey;
@@ -88,6 +89,7 @@ pub struct Report {
     pub is_complete: bool,
     /// Worst first.
     pub findings: Vec<Finding>,
+    pub(crate) victims: Victims,
     pub practices: Vec<PracticeResult>,
     /// The operations that are running, which may explain findings.
     pub operations: Vec<String>,
@@ -175,14 +177,14 @@ impl Diagnosis {
         symptoms.retain(|symptom| Some(symptom.cause) != cause);
         let cases = findings::cases(spec, &symptoms, &clues);
         let mut cases = verdict::with_remedy_of_etcd(cases, cluster);
-        if let Some(objects) = &gathered.objects {
-            held_pods::add_to(&mut cases, objects);
-        }
+        let victims = victims::of(observed);
+        held_pods::add_to(&mut cases, &victims);
         let report = Report {
             cluster: spec.name.clone(),
             exists: cluster.exists(),
             is_complete: failed.clone().next().is_none() && !cluster.lacks_outcomes(),
             findings: cases.iter().map(|it| it.finding.clone()).collect(),
+            victims,
             practices: practices::of(cluster),
             operations: operations.collect(),
             not_examined: failed.chain(skipped).cloned().chain(missing).collect(),

@@ -6,6 +6,7 @@ use insta::assert_snapshot;
 use quorate_proto::diagnosis::{
     Malfunction, Obstacle, PodObject, Resources, Stuck, YoungMalfunction,
 };
+use quorate_proto::victims::Recovery;
 
 use super::*;
 use crate::status::tests::{NOW, Site};
@@ -192,13 +193,10 @@ fn lost_machine_with_a_stateful_pod_gets_its_release() {
         [case.finding.remedy, case.by_hand]
             .map(|hint| hint.contains("repair --powered-off worker-2"))
     };
-    let [name, node, owner] = ["shop/db-0", "worker-2", "ReplicaSet"].map(str::to_owned);
-    cluster.objects().pods.insert(0, PodObject { name, node, owner, ..PodObject::default() });
+    cluster.site.report_victims(&[Recovery::Automatic, Recovery::LocalVolume]);
     assert_eq!(advises(&cluster), [false; 2]);
-    cluster.objects().pods[0].owner = "StatefulSet".to_owned();
+    cluster.site.report_victims(&[Recovery::PoweredOff]);
     assert_eq!(advises(&cluster), [true; 2]);
-    cluster.objects().nodes[4].taints.push(symptoms::OUT_OF_SERVICE.to_owned());
-    assert_eq!(advises(&cluster), [false; 2], "it is released already");
 }
 
 #[test]

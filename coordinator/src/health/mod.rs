@@ -8,6 +8,7 @@ mod etcd;
 mod fault;
 #[cfg(test)]
 pub(crate) mod tests;
+pub(crate) mod victims;
 
 use std::cmp::Reverse;
 

@@ -30,6 +30,7 @@ use serde::Serialize;
 pub use virtual_ip::VirtualIpStatus;
 
 use crate::health::Health;
+use crate::health::victims::{self, Victims};
 use crate::plan::{Blocked, Observed, check_joins};
 use crate::procedure::Procedure;
 use crate::run::driver::{LockHolder, Survey};
@@ -62,6 +63,7 @@ pub struct Status {
     pub unmanaged_etcd: Vec<String>,
     /// `None` if the specification has no backups.
     pub backup: Option<BackupStatus>,
+    pub(crate) victims: Victims,
 }
 
 /// The runs of this state folder, which explain the origin of operations.
@@ -163,6 +165,7 @@ impl Status {
                 .flat_map(|it| it.endpoints.clone())
                 .collect(),
             backup: spec.backups.as_ref().map(|_| BackupStatus::of(spec, observed, now_ms)),
+            victims: victims::of(observed),
         }
     }
 

@@ -26,6 +26,7 @@ const FINDINGS: usize = 8;
 /// Returns the whole report; the last line is its result.
 pub fn text(report: &Report, remarks: &Remarks, hints: &Hints) -> String {
     let mut text = findings(&report.findings, hints);
+    text += &super::victims_text::text(&report.victims, hints);
     text.extend(remarks.young.iter().take(FINDINGS).map(|symptom| young(symptom, hints) + "\n"));
     text += &notices(&remarks.notices, hints);
     let open = report.practices.iter().filter(|it| it.verdict == Verdict::NotFollowed);

@@ -32,6 +32,7 @@ mod tests;
 pub(crate) mod timeline;
 pub mod trust_text;
 pub(crate) mod upkeep_text;
+mod victims_text;
 
 use std::io::{self, IsTerminal as _};
 use std::ops::Range;

@@ -39,7 +39,7 @@ pub(crate) fn text(
     let blocked =
         status.blocked.iter().map(|it| format!("blocked: {}\n", indented(&abridged(it), 2)));
     format!(
-        "cluster {}{versions}\n{}\n\n{}\n{notes}{}{}{}\n{}{}{}next: {}\n",
+        "cluster {}{versions}\n{}\n\n{}\n{notes}{}{}{}\n{}{}{}{}next: {}\n",
         status.cluster,
         status.summary,
         node_table::text(status, machines),
@@ -50,6 +50,7 @@ pub(crate) fn text(
             (_, urls) => format!("etcd: not managed by quorate, at {}\n", urls.join(", ")),
         },
         hints.text(&status.backup.as_ref().map(backup_text::line).unwrap_or_default()),
+        super::victims_text::text(&status.victims, hints),
         hints.text(&judged.map(health).unwrap_or_default()),
         hints.text(&blocked.collect::<String>()),
         verdict.map(hints::cause).unwrap_or_default(),
@@ -75,6 +76,7 @@ pub fn state(status: &Status) -> String {
     [summary, next, &node_table::text(status, false), &held.iter().map(virtual_ip).collect()]
         .map(String::as_str)
         .concat()
+        + &status.victims.lines().concat()
 }
 
 /// Returns which load balancer has the virtual IP address.

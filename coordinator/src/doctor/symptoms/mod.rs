@@ -19,7 +19,6 @@ use quorate_proto::NodeName;
 use quorate_proto::diagnosis::Cause;
 
 pub(super) use self::components::services;
-pub(super) use self::pods::OUT_OF_SERVICE;
 pub(super) use self::survey::add_measured;
 use super::Cluster;
 use super::symptom::{Confidence, Part, Symptom};
