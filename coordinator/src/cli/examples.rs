@@ -149,7 +149,7 @@ const EXAMPLES: &[(&str, &str, &[Example])] = &[
             ("Show the repairs without making them", "quorate repair --dry-run"),
             ("Repair one node", "quorate repair worker-2"),
             (
-                "Let pods and volumes move away from a machine that is switched off",
+                "Move the pods without local volumes away from a machine that is off",
                 "quorate repair --powered-off worker-2",
             ),
         ],

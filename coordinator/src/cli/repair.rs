@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use quorate_proto::NodeName;
 use quorate_proto::diagnosis::Remedy;
 use quorate_proto::goal::{Action, DrainedPods};
+use quorate_proto::victims::Recovery;
+use quorate_proto::{Diagnostic, NodeName};
 use quorate_trust::Role;
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -18,6 +19,7 @@ use super::install::LoginArgs;
 use super::procedure::{judge, run, show, show_or_carry_out};
 use super::{CliError, ClusterArgs, Exit};
 use crate::doctor::prescription::{RepairReport, Replaced};
+use crate::health::victims;
 use crate::procedure::{Procedure, Repair, RepairWork};
 use crate::spec::plural;
 use crate::ui::plan_text::Detail;
@@ -42,7 +44,7 @@ pub(super) struct RepairArgs {
     /// Show the remedies without changing anything
     #[arg(long)]
     dry_run: bool,
-    /// Confirm that the machine of this node is off, and let its pods and volumes move
+    /// Confirm that the machine of this node is off, and move its pods without local volumes
     ///
     /// It gets Kubernetes' out-of-service taint, and nothing else is repaired. If the machine is
     /// running after all, two pods can write to one volume. `quorate repair` removes the taint when
@@ -116,9 +118,14 @@ impl RepairArgs {
     }
 
     async fn release(&self, session: Session, node: &NodeName) -> Result<Exit, CliError> {
+        let victims = victims::of(&session.observe().await);
+        for bound in victims.of_node(node.as_str(), Recovery::LocalVolume) {
+            self.cluster.output.print_warning(&Diagnostic::new("local-volume", bound.text.clone()));
+        }
         if !self.dry_run {
             self.consent.ask(&format!(
-                "The volumes of {node} will move to other nodes. Is its machine switched off?"
+                "The pods of {node} will move to other nodes, except those with local volumes. Is \
+                 its machine switched off?"
             ))?;
         }
         let (id, action) = (Uuid::now_v7().to_string(), Action::Release(node.clone()));

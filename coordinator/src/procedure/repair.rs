@@ -94,7 +94,10 @@ impl Steps for Repair {
             RepairWork::Mend { action: Action::Release(node), .. }
             | RepairWork::Fenced { node, .. } => (
                 format!("to release the pods of {node}"),
-                format!("{node} is out of service: its pods and volumes can move"),
+                format!(
+                    "{node} is out of service: its pods without local volumes can move; run \
+                     `quorate repair` once its machine is running again"
+                ),
             ),
             RepairWork::Mend { action: Action::CopyFiles(_), nodes, .. } => (
                 format!("to copy the files of {}", listed(nodes)),
