@@ -22,6 +22,7 @@ mod practices;
 pub(crate) mod prescription;
 mod probes;
 mod remedies;
+mod spread;
 mod survey;
 mod symptom;
 mod symptoms;

@@ -8,7 +8,7 @@ use quorate_proto::{EtcdData, Facts, Version, openpgp};
 use serde::Serialize;
 
 use super::symptoms::services;
-use super::{Cluster, capacity, package_keys};
+use super::{Cluster, capacity, package_keys, spread};
 use crate::elapsed::duration;
 use crate::plan::{NodeList, containerd_releases, old_containerd};
 use crate::spec::{ClusterSpec, NodeSpec, Role, end_of_life, first_few, plural};
@@ -115,6 +115,7 @@ fn against(practice: Practice, cluster: Cluster<'_>) -> Option<Vec<String>> {
                 (!safeguards.reserves_memory).then(|| "no memory is reserved".to_owned()),
             ))
         })?,
+        Practice::ApplicationSpread => spread::at_risk(spec, objects?),
         Practice::EndOfLife => {
             end_of_life(oldest_version(cluster), cluster.now_s).into_iter().collect()
         }

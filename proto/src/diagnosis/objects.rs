@@ -53,6 +53,10 @@ pub struct PodObject {
     pub address: Option<IpAddr>,
     /// Why a container does not run, such as `CrashLoopBackOff: back-off 10s`.
     pub problem: Option<String>,
+    /// `KIND NAMESPACE/NAME` of its application; `None` for a static pod, and for those of
+    /// DaemonSets and Jobs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub workload: Option<String>,
 }
 
 impl PodObject {

@@ -120,4 +120,9 @@ table! {
         => row("kubelets keep memory from pods, for themselves and the operating system",
             "remove `systemReserved: {memory: '0'}` if cluster.yaml has it, and run `quorate apply`",
             "https://kubernetes.io/docs/tasks/administer-cluster/reserve-compute-resources/");
+    ApplicationSpread "application-spread"
+        => row("applications survive the loss of a node or a zone",
+            "run at least two replicas, and spread them over nodes and zones with \
+             `topologySpreadConstraints`",
+            "https://kubernetes.io/docs/concepts/scheduling-eviction/topology-spread-constraints/");
 }

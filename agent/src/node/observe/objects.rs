@@ -140,6 +140,7 @@ pub(super) fn pod(pod: &Pod) -> Option<PodObject> {
         problem: pods::problem(pod)
             .or_else(|| pods::why_unscheduled(pod).filter(|_| is_dns))
             .filter(|_| !pods::is_terminating(pod)),
+        workload: pods::is_replica(pod).then(|| pods::workload(pod)),
     })
 }
 
