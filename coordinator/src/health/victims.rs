@@ -6,7 +6,7 @@ use quorate_proto::goal::ApplicationStop;
 use quorate_proto::victims::{Recovery, Replicas, Victim, VictimFacts};
 use serde::Serialize;
 
-use crate::plan::{Absence, Observed};
+use crate::plan::{Absence, AbsenceCause, Observed};
 use crate::spec::first_few;
 
 /// The most victims in a text. JSON has all.
@@ -76,9 +76,11 @@ pub(crate) fn of(observed: &Observed) -> Victims {
 }
 
 fn may_be_running(observed: &Observed, node: &str) -> bool {
-    observed.nodes.iter().any(|(name, answer)| {
-        name.as_str() == node && !answer.as_ref().is_err_and(Absence::is_silence)
-    })
+    // ssh at a jump host does not report why it cannot reach a machine.
+    let may_be_off =
+        |absence: &Absence| absence.is_silence() || absence.cause == AbsenceCause::BehindJumpHost;
+    let mut answers = observed.nodes.iter();
+    answers.any(|(name, answer)| name.as_str() == node && !answer.as_ref().is_err_and(may_be_off))
 }
 
 /// Returns what an application has lost, and what brings it back. A viewer reads it too, so it names
@@ -128,7 +130,7 @@ impl Victims {
             lines.push(format!("and {more} more: `quorate status --output json` lists all"));
         }
         if self.coverage == Coverage::Partial {
-            lines.push("unknown, because not all pods of the lost nodes were examined".to_owned());
+            lines.push("this list may be incomplete: not all lost pods were examined".to_owned());
         }
         lines
     }
