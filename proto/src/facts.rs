@@ -22,6 +22,7 @@ use crate::layout::OtherLayout;
 use crate::password_tag::PasswordTag;
 use crate::version::Version;
 use crate::victims::VictimFacts;
+use crate::vitals::Vitals;
 
 /// The response to Describe.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -179,6 +180,9 @@ pub struct KubernetesFacts {
     /// The Nodes that the failover has taken out of service, and that are silent to this control plane.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub out_of_service: BTreeSet<String>,
+    /// `None` if the node has no API server that answers in time, or is running an operation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub vitals: Option<Vitals>,
     /// `None` if the keys of the cluster were never rotated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keys: Option<KeyFacts>,

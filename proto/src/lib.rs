@@ -45,6 +45,7 @@ mod table;
 pub mod team;
 mod version;
 pub mod victims;
+mod vitals;
 pub mod wire;
 
 pub use agent_package::{InstalledAgent, PackageForm};
@@ -79,6 +80,7 @@ pub use release::{Release, VERSION};
 pub use role::{NoSuchRole, Right, Role};
 pub use secret::{JoinMaterial, Secret};
 pub use version::{Version, VersionError};
+pub use vitals::{LackingWorkload, Vitals};
 
 /// Default port of agents.
 pub const AGENT_PORT: u16 = 7443;

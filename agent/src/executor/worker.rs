@@ -185,19 +185,24 @@ impl Worker {
         let (host, began_ms) = (&*self.host, self.host.uptime_ms());
         let mut kubernetes = facts::kubernetes(host).await?;
         let silent = kubernetes.out_of_service.clone();
-        let nodes_and_victims = Box::pin(async {
-            let nodes = facts::nodes(host).await;
-            let all = nodes.as_deref().unwrap_or_default();
-            let victims = facts::victims(host, all, &silent, began_ms).await;
-            (nodes, victims)
+        let of_cluster = Box::pin(async {
+            let Some(nodes) = facts::nodes(host).await else { return (None, None, None) };
+            let vitals = async {
+                // A run reads the facts often, and has checks of its own.
+                if under_way.is_none() { facts::vitals(host, &nodes, began_ms).await } else { None }
+            };
+            let (vitals, victims) =
+                tokio::join!(vitals, facts::victims(host, &nodes, &silent, began_ms));
+            (Some(nodes), vitals, victims)
         });
         // These may wait for unreachable machines.
-        let (etcd, (nodes, victims), troubled) = tokio::join!(
+        let (etcd, (nodes, vitals, victims), troubled) = tokio::join!(
             Box::pin(facts::etcd_in_detail(host, &mut kubernetes, began_ms)),
-            nodes_and_victims,
+            of_cluster,
             facts::troubled_workloads(host)
         );
         kubernetes.troubled_workloads = troubled.unwrap_or_default();
+        kubernetes.vitals = vitals;
         kubernetes.victims = victims;
         Ok(Facts {
             node: node.clone(),

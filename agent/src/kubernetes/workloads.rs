@@ -55,6 +55,11 @@ impl Id {
         Self { kind: Kind::DaemonSet, namespace: SYSTEM.to_owned(), name: "kube-proxy".to_owned() }
     }
 
+    pub(crate) fn calico_node() -> Self {
+        let namespace = "calico-system".to_owned();
+        Self { kind: Kind::DaemonSet, namespace, name: "calico-node".to_owned() }
+    }
+
     /// Returns its path in the API, as the record of the network has it.
     pub(crate) fn path(&self) -> String {
         let Self { kind, namespace, name } = self;

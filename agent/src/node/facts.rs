@@ -11,7 +11,7 @@ use std::time::Duration;
 use quorate_proto::goal::{HookPoint, kubelet_managers};
 use quorate_proto::{
     EtcdFacts, EtcdPki, InForce, KubernetesFacts, NodeFacts, NodeName, PasswordTag, Version,
-    in_one_line,
+    Vitals, in_one_line,
 };
 use serde_json::Value;
 
@@ -228,6 +228,14 @@ pub async fn nodes(host: &dyn Host) -> Option<Vec<NodeFacts>> {
     let is_arriving = AtomicBool::new(false);
     let list = nodes::list_by_pages(host, || is_arriving.store(true, Ordering::Relaxed));
     of_api_server(host, Box::pin(list), || is_arriving.swap(false, Ordering::Relaxed)).await
+}
+
+/// Returns the vitals of a cluster with these nodes; `None` if they are unknown.
+pub(crate) async fn vitals(host: &dyn Host, nodes: &[NodeFacts], began_ms: u64) -> Option<Vitals> {
+    let used = Duration::from_millis(host.uptime_ms().saturating_sub(began_ms));
+    let read = Box::pin(super::observe::vitals::of(host, nodes));
+    let read = within(host, ETCD_WITHIN.saturating_sub(used), read).await?;
+    read.inspect_err(|error| tracing::debug!("a fact is unknown: {}", in_one_line(error))).ok()
 }
 
 /// Returns the workloads of others that lack ready pods; `None` if they are unknown.

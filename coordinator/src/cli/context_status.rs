@@ -6,11 +6,11 @@ use serde_json::json;
 use super::args::OutputArgs;
 use super::{CliError, Exit};
 use crate::context::{Context, Contexts, Ports};
-use crate::health::Health;
 use crate::run::driver::{last_survey, now_ms};
 use crate::service::Ledger;
 use crate::spec::{self, Variant};
 use crate::ui::context_text::{self, ClusterLine, ContextStatus, ServiceLine};
+use crate::workflow::judging::Explained;
 use crate::workflow::{Paths, Session};
 
 /// As in the alert ServiceStalled.
@@ -18,7 +18,7 @@ const STALLED_S: i64 = 3 * 3_600;
 
 /// Show the health of each context's cluster, and when its quorate daemon last checked it
 ///
-/// Like `quorate status`, it reads the facts of nodes. `quorate doctor` examines more.
+/// It judges each cluster as `quorate status` does. `quorate doctor` examines more.
 #[derive(Debug, clap::Args)]
 pub(super) struct StatusOfAllArgs {
     /// Exit with 1 unless all clusters are healthy, no backup fails, no rotation is unfinished, and no daemon has failed or stopped
@@ -61,18 +61,15 @@ async fn complete(status: &mut ContextStatus, context: &Context) -> Result<(), C
     let paths = Paths { state: state.clone(), credentials: credentials.clone() };
     let session = Session::open(loaded, paths)?;
     let spec = &session.loaded.spec;
-    let observed = last_survey(&session.fleet, spec).await.observed;
-    let is_begun = session.has_begun_rotation(&observed).await;
-    let health = Health::of(spec, &observed, now_ms()).with_begun_rotation(is_begun);
+    let Explained { judgement, summary, .. } =
+        session.explain(last_survey(&session.fleet, spec).await).await;
+    let nodes = &judgement.status.nodes;
     status.cluster = Some(ClusterLine {
-        health: health.summary(None),
-        unprotected: health.lost_protection().map(ToString::to_string).collect(),
-        versions: observed
-            .all_facts()
-            .filter_map(|facts| facts.kubernetes.in_force.version)
-            .collect(),
-        nodes: spec.nodes.len(),
-        reachable: observed.all_facts().count(),
+        health: summary,
+        unprotected: judgement.health.lost_protection().map(ToString::to_string).collect(),
+        versions: judgement.status.versions.iter().copied().collect(),
+        nodes: nodes.len(),
+        reachable: nodes.iter().filter(|node| node.unreachable.is_none()).count(),
     });
     let ledger = Ledger::read(state, &spec.name)?;
     let now_s = i64::try_from(now_ms() / 1_000).unwrap_or(i64::MAX);

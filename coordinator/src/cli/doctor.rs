@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use quorate_proto::{Diagnose, Diagnostic, NodeName};
+use quorate_proto::{Diagnose, NodeName};
 use quorate_trust::Role;
 use serde_json::json;
 
@@ -10,7 +10,7 @@ use super::{CliError, ClusterArgs, Exit};
 use crate::bmc::{self, BmcError};
 use crate::doctor::bundle::{self, Entry};
 use crate::doctor::pod_probe::PodProbe;
-use crate::doctor::{Diagnosis, Known, gather};
+use crate::doctor::{Diagnosis, Finding, Known, gather, verdict};
 use crate::plan::Observed;
 use crate::run::driver::now_ms;
 use crate::service::fences_from;
@@ -18,7 +18,7 @@ use crate::site::replace_private;
 use crate::spec::plural;
 use crate::status::BackupStatus;
 use crate::ui::hints::Hints;
-use crate::ui::{self, doctor_text};
+use crate::ui::{self, doctor_text, status_text};
 use crate::workflow::Session;
 
 /// Find the causes of failures, and check best practices
@@ -76,34 +76,34 @@ impl DoctorArgs {
             None
         };
         let observed = &gathered.survey.observed;
-        let (has_begun_rotation, (unusable_bmcs, unchecked)) = tokio::join!(
-            session.has_begun_rotation(observed),
+        let (judgement, (unusable_bmcs, unchecked)) = tokio::join!(
+            Box::pin(session.judge(&gathered.survey)),
             Box::pin(check_bmcs(&session, observed))
         );
-        if session.is_shut_down(observed) {
-            let message = format!("cluster {} is shut down on purpose", spec.name);
-            let hint = "switch on its machines, then run `quorate cluster resume`";
-            self.cluster.output.print_warning(&Diagnostic::new("shut-down", message).hint(hint));
-        }
         probe.iter().for_each(|probe| probe.add_to(&mut gathered));
         gathered.copies = session.copies();
         let backups = BackupStatus::of(spec, &gathered.survey.observed, now_ms())
             .with_copies(gathered.copies.as_deref(), now_ms());
         further.push(("outside_copy".to_owned(), json!(backups.outside_copy)));
         let known =
-            Known { probe: probe.as_ref(), has_begun_rotation, unusable_bmcs: &unusable_bmcs };
+            Known { probe: probe.as_ref(), unusable_bmcs: &unusable_bmcs, ..Known::of(&judgement) };
         let Diagnosis { mut report, remarks, .. } = Diagnosis::of(spec, &gathered, known, now_ms());
         report.not_examined.extend(unchecked);
         further.push(("young".to_owned(), json!(remarks.young)));
         further.push(("notices".to_owned(), json!(remarks.notices)));
+        let cause = verdict::of_report(&report, spec, &gathered.survey.observed);
+        let summary =
+            judgement.summary(session.role(), cause.as_ref().map(Finding::explain).as_ref());
         let output = &self.cluster.output;
         let text = |hints: &Hints| {
             let copy = hints.text(&ui::backup_text::outside_copy(&backups));
-            probed.clone() + &copy + &doctor_text::text(&report, &remarks, hints)
+            let judged = status_text::judged(&summary, hints);
+            probed.clone() + &copy + &doctor_text::text(&report, &remarks, &judged, hints)
         };
         let all = Vec::from_iter(report.findings.iter().map(Diagnose::diagnostic));
         let verdict = report.worst().map(Diagnose::diagnostic);
-        let mut value = ui::json::diagnosed(json!(report), verdict.as_ref(), &all, &output.hints);
+        let value = ui::json::with_health(json!(report), &summary, &output.hints);
+        let mut value = ui::json::diagnosed(value, verdict.as_ref(), &all, &output.hints);
         if let Some(fields) = value.as_object_mut() {
             fields.extend(further);
         }

@@ -34,7 +34,8 @@ use crate::workflow::{Problem, Session};
 /// keeps a copy, and leaves nodes in maintenance alone. It restores the last applied specification,
 /// and ignores pending edits of cluster.yaml. It never restores a backup or chooses between two
 /// histories of etcd: it prints the command for that. Before it reports a healthy cluster, it
-/// probes like `quorate doctor --probe`, except in a dry run. The exit code is 1 if a problem remains.
+/// probes like `quorate doctor --probe`, except in a dry run. The exit code is 1 if a problem remains
+/// after the repair. A dry run exits with 0.
 #[derive(Debug, clap::Args)]
 #[command(arg = super::cluster::delete_empty_dirs_arg())]
 pub(super) struct RepairArgs {
@@ -186,6 +187,10 @@ impl Attendant for Person {
     fn conclude(&self, report: &RepairReport) {
         let mut shown = report.clone();
         shown.manual.iter_mut().for_each(|it| it.hint = self.output.hints.text(&it.hint));
+        let mut shown = serde_json::json!(shown);
+        if let Some(health) = &report.health {
+            shown = ui::json::with_health(shown, health, &self.output.hints);
+        }
         self.output.print_result(&shown, || repair_text::result(report, &self.output.hints));
     }
 }

@@ -11,6 +11,7 @@ use tracing::debug;
 use super::Case;
 use super::symptom::{Confidence, Part, Symptom};
 use crate::spec::{ClusterSpec, first_few};
+use crate::status::Action;
 
 /// So many nodes precede the clues in the evidence, of which a terminal shows only the start.
 const BEFORE_CLUES: usize = 4;
@@ -35,6 +36,9 @@ pub struct Finding {
     /// Whether it concerns only an add-on or a workload on which no node depends.
     #[serde(skip)]
     pub is_peripheral: bool,
+    /// What kind of step its remedy is; `None` if the facts alone lead to the same advice.
+    #[serde(skip)]
+    pub(crate) action: Option<Action>,
 }
 
 /// Returns the causes, worst first.
@@ -155,11 +159,7 @@ impl Group<'_> {
             nodes.dedup();
             if nodes.is_empty() { text } else { format!("{text} ({})", first_few(&nodes, 3)) }
         });
-        // Without a quorum, a lost machine cannot be removed.
-        let has_cost_quorum = first.cause == Cause::MachineDown
-            && effects.iter().any(|it| it.cause == Cause::QuorumLost);
-        let remedy = if has_cost_quorum { Cause::QuorumLost.row().remedy } else { row.remedy };
-        let remedy = first.remedy.as_deref().unwrap_or(remedy);
+        let remedy = first.remedy.as_deref().unwrap_or(row.remedy);
         Finding {
             cause: first.cause,
             severity: effects.iter().map(|it| it.cause.row().severity).fold(row.severity, Ord::max),
@@ -169,6 +169,7 @@ impl Group<'_> {
             nodes: nodes.into_iter().cloned().collect(),
             explains: explains.collect(),
             is_peripheral: roots.iter().all(|it| it.part == Part::Addons),
+            action: Some(Action::ByHand),
             text,
         }
     }

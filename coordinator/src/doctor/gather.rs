@@ -17,7 +17,7 @@ use crate::fleet::Fleet;
 use crate::health::{Health, Work};
 use crate::plan::{Blocked, Observed, Step};
 use crate::procedure::Procedure;
-use crate::run::driver::{Survey, now_ms, survey};
+use crate::run::driver::{Survey, confirmed, now_ms, survey};
 use crate::spec::ClusterSpec;
 
 /// The checks of a node take a second or two, and five more for each server that hangs.
@@ -25,7 +25,8 @@ const CHECKS: Duration = Duration::from_secs(12);
 
 /// Calls all nodes. Changes no file and no object.
 pub(crate) async fn gather(fleet: &Arc<dyn Fleet>, spec: &ClusterSpec) -> Gathered {
-    let mut gathered = gather_after(survey(fleet, spec, None).await, fleet, spec).await;
+    let survey = Box::pin(confirmed(survey(fleet, spec, None).await, fleet, spec)).await;
+    let mut gathered = gather_after(survey, fleet, spec).await;
     // Last, because a check closes the ports of a survey.
     gathered.measurements = measure(&**fleet, spec, &gathered.survey.observed).await;
     gathered

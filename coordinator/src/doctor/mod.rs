@@ -53,13 +53,11 @@ use self::pod_paths::PodPaths;
 use self::pod_probe::PodProbe;
 use self::young::YoungSymptom;
 use crate::health::victims::{self, Victims};
-use crate::health::{Health, exists, has_cluster};
+use crate::health::{Fault, Health, exists, has_cluster};
 use crate::plan::{Observed, Step};
 use crate::run::machine::Survey;
 use crate::spec::{ClusterSpec, NodeSpec, Role};
-
-/// The components of a node, its network plugin and the controllers start within this time.
-pub(crate) const BOOT_MS: u64 = 120_000;
+use crate::status::Judgement;
 
 /// The answers of all nodes.
 #[derive(Debug, Clone, Default)]
@@ -135,8 +133,20 @@ pub(crate) struct Known<'a> {
     pub(crate) probe: Option<&'a PodProbe>,
     /// Whether the record has an unfinished rotation of the backup password.
     pub(crate) has_begun_rotation: bool,
+    /// Whether machines are off on purpose.
+    pub(crate) is_shut_down: bool,
     /// The workers that could not be fenced, each with the reason.
     pub(crate) unusable_bmcs: &'a [(NodeName, String)],
+}
+
+impl Known<'_> {
+    pub(crate) fn of(judgement: &Judgement) -> Self {
+        Self {
+            has_begun_rotation: judgement.health.faults.contains(&Fault::RotatingPassword),
+            is_shut_down: judgement.is_shut_down(),
+            ..Self::default()
+        }
+    }
 }
 
 impl Diagnosis {
@@ -154,7 +164,7 @@ impl Diagnosis {
         cause: Option<Cause>,
         spec: &ClusterSpec,
         gathered: &Gathered,
-        Known { probe, has_begun_rotation, unusable_bmcs }: Known<'_>,
+        Known { probe, has_begun_rotation, is_shut_down, unusable_bmcs }: Known<'_>,
         now_ms: u64,
     ) -> Self {
         let now_s = i64::try_from(now_ms / 1_000).unwrap_or(i64::MAX);
@@ -177,13 +187,18 @@ impl Diagnosis {
         symptoms.extend(unusable_bmcs.iter().map(|(node, why)| symptoms::of_bmc(node, why)));
         symptoms.retain(|symptom| Some(symptom.cause) != cause);
         let cases = findings::cases(spec, &symptoms, &clues);
-        let mut cases = verdict::with_remedy_of_etcd(cases, cluster);
+        let mut cases = verdict::with_advice_of_status(cases, cluster);
+        if is_shut_down {
+            cases.retain(|case| case.finding.cause != Cause::MachineDown);
+        }
         let victims = victims::of(observed);
         held_pods::add_to(&mut cases, &victims);
         let report = Report {
             cluster: spec.name.clone(),
             exists: cluster.exists(),
-            is_complete: failed.clone().next().is_none() && !cluster.lacks_outcomes(),
+            is_complete: failed.clone().next().is_none()
+                && !cluster.lacks_outcomes()
+                && !is_shut_down,
             findings: cases.iter().map(|it| it.finding.clone()).collect(),
             victims,
             practices: practices::of(cluster),

@@ -6,6 +6,7 @@ use serde::Serialize;
 
 use super::Case;
 use super::young::YoungSymptom;
+use crate::status::Summary;
 
 /// The output of `quorate repair --output json`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
@@ -31,6 +32,9 @@ pub(crate) struct RepairReport {
     /// The number of problems outside of the scope that do not affect it.
     pub(crate) elsewhere: usize,
     pub(crate) replaced: Vec<Replaced>,
+    /// The judgement of the cluster; `None` after a repair that has verified it.
+    #[serde(skip)]
+    pub(crate) health: Option<Summary>,
 }
 
 /// What a remedy is about to replace on a node.

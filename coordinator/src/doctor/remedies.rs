@@ -123,6 +123,7 @@ impl Case {
         let is_sure = |remedy: &Remedy| *remedy != Remedy::StartAgent;
         if is_fault && case.remedies().any(|remedy| is_sure(&remedy)) {
             case.finding.remedy = format!("run `quorate repair`; by hand: {}", case.by_hand);
+            case.finding.action = Some(crate::status::Action::Repair);
         }
         case
     }

@@ -15,13 +15,24 @@ use crate::plan::{Clocks, ClusterState, Observed, votes};
 use crate::procedure::unfinished_restore;
 use crate::run::driver::{Survey, now_ms, survey};
 use crate::spec::{ClusterSpec, NodeSpec, Role};
-use crate::status::etcd_remedy;
+use crate::status::{Action, Explanation, etcd_remedy, if_lost};
 
 impl Diagnose for Finding {
     fn diagnostic(&self) -> Diagnostic {
         let found = Diagnostic::new(self.cause.id(), &self.text).hint(&self.remedy);
         let found = self.nodes.iter().fold(found, Diagnostic::on);
         self.evidence.iter().fold(found, Diagnostic::because)
+    }
+}
+
+impl Finding {
+    /// Returns what it adds to the judgement of the facts.
+    pub(crate) fn explain(&self) -> Explanation {
+        Explanation {
+            severity: self.severity,
+            is_certain: self.confidence == Confidence::High,
+            remedy: self.action.map(|action| action.with(&self.remedy)),
+        }
     }
 }
 
@@ -152,19 +163,23 @@ fn blocks_plans(spec: &ClusterSpec, observed: &Observed) -> bool {
         || ClusterState::of(spec, observed).is_err()
 }
 
-/// Lets the findings about etcd as a whole name the command that `status` derives from its members.
-pub(super) fn with_remedy_of_etcd(mut cases: Vec<Case>, cluster: Cluster<'_>) -> Vec<Case> {
-    let is_of_etcd = |Case { finding: it, .. }: &&mut Case| {
-        let causes = [Cause::QuorumLost, Cause::MachineDown, Cause::EtcdFull];
-        it.severity == Severity::Critical && causes.contains(&it.cause)
-    };
+/// Gives the findings about lost machines and about etcd as a whole the advice of the judgement.
+pub(super) fn with_advice_of_status(mut cases: Vec<Case>, cluster: Cluster<'_>) -> Vec<Case> {
     // Wrong data have a remedy of their own, which keeps the best copy.
-    if cluster.health.wrong_data.is_none()
-        && let Some(remedy) = etcd_remedy(cluster.spec, cluster.observed)
-    {
-        for case in cases.iter_mut().filter(is_of_etcd) {
-            (case.finding.remedy, case.by_hand) = (remedy.clone(), remedy.clone());
-        }
+    let of_etcd =
+        etcd_remedy(cluster.spec, cluster.observed).filter(|_| cluster.health.wrong_data.is_none());
+    for Case { finding, by_hand, .. } in &mut cases {
+        let is_of_etcd = finding.severity == Severity::Critical
+            && [Cause::QuorumLost, Cause::MachineDown, Cause::EtcdFull].contains(&finding.cause);
+        let advice = match &of_etcd {
+            Some(remedy) if is_of_etcd => remedy.clone(),
+            _ if finding.cause == Cause::MachineDown => {
+                finding.remedy.clone() + &if_lost(&finding.nodes, cluster.observed)
+            }
+            _ => continue,
+        };
+        by_hand.clone_from(&advice);
+        (finding.remedy, finding.action) = (advice, None);
     }
     cases
 }

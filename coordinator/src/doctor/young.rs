@@ -4,8 +4,8 @@ use quorate_proto::NodeName;
 use quorate_proto::diagnosis::Cause;
 use serde::Serialize;
 
-use super::BOOT_MS;
 use super::symptom::Symptom;
+use crate::health::BOOT_MS;
 use crate::spec::ClusterSpec;
 
 /// A symptom that is too young to judge.

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use quorate_proto::NodeName;
+use quorate_proto::{LackingWorkload, NodeName};
 
 use super::State;
 use crate::plan::wrong_data::WrongData;
@@ -35,6 +35,11 @@ pub(crate) enum Fault {
     /// An unreachable load balancer may have the address.
     VirtualIpUnseen,
     VirtualIpSplit,
+    NoDns,
+    /// A workload of the pod network, or kube-proxy.
+    Workload(LackingWorkload),
+    /// With the name of the controller.
+    Leaderless(String),
 }
 
 /// A fault of one node.
@@ -49,6 +54,9 @@ pub(crate) enum NodeFault {
     /// With the path of the first certificate that has not been renewed in time.
     CertificateExpiring(String),
     Stopped(String),
+    Crashing(String),
+    /// Its machine runs again, but still has the taint of `quorate repair --powered-off`.
+    Tainted,
     PodMissing(&'static str),
     ApiServerDown,
     NotReady,
@@ -85,12 +93,15 @@ impl Fault {
             | Self::MemberJoining(_)
             | Self::MemberUnknown(_)
             | Self::VirtualIpUnseen
-            | Self::VirtualIpSplit => State::Degraded,
+            | Self::VirtualIpSplit
+            | Self::Workload(_)
+            | Self::Leaderless(_) => State::Degraded,
             Self::WrongData(_)
             | Self::Alarm(_)
             | Self::NoLeader
             | Self::NoApiServer
-            | Self::VirtualIpMissing => State::Down,
+            | Self::VirtualIpMissing
+            | Self::NoDns => State::Down,
         }
     }
 
@@ -113,12 +124,19 @@ impl Fault {
             Self::Node { role: Role::Worker, .. }
             | Self::Node {
                 fault:
-                    NodeFault::CertificateExpired | NodeFault::Stopped(_) | NodeFault::PodMissing(_),
+                    NodeFault::CertificateExpired
+                    | NodeFault::Stopped(_)
+                    | NodeFault::PodMissing(_)
+                    | NodeFault::Crashing(_)
+                    | NodeFault::Tainted,
                 ..
             }
             | Self::VirtualIpMissing
             | Self::VirtualIpUnseen
-            | Self::VirtualIpSplit => work == Work::Reboot,
+            | Self::VirtualIpSplit
+            | Self::NoDns
+            | Self::Workload(_)
+            | Self::Leaderless(_) => work == Work::Reboot,
             Self::Node { .. }
             | Self::WrongData(_)
             | Self::Restoring
@@ -155,6 +173,14 @@ impl fmt::Display for Fault {
             Self::VirtualIpMissing => f.write_str("no load balancer has the virtual IP address"),
             Self::VirtualIpUnseen => f.write_str("no reachable node has the virtual IP address"),
             Self::VirtualIpSplit => f.write_str("several nodes have the virtual IP address"),
+            Self::NoDns => f.write_str("no pod serves the cluster's DNS"),
+            Self::Workload(LackingWorkload { name, desired: None, .. }) => {
+                write!(f, "{name} is missing")
+            }
+            Self::Workload(LackingWorkload { name, ready, desired: Some(desired) }) => {
+                write!(f, "{name} has {ready} of {desired} pods ready")
+            }
+            Self::Leaderless(controller) => write!(f, "no {controller} is leading"),
         }
     }
 }
@@ -174,6 +200,10 @@ impl fmt::Display for NodeFault {
                 write!(f, "has a certificate that expires soon, {path}")
             }
             Self::Stopped(program) => write!(f, "is not running {program}"),
+            Self::Crashing(program) => write!(f, "runs {program}, which keeps crashing"),
+            Self::Tainted => {
+                f.write_str("accepts no pods, because it has the out-of-service taint")
+            }
             Self::PodMissing(pod) => write!(f, "has no manifest for {pod}"),
             Self::ApiServerDown => f.write_str("does not serve the API"),
             Self::NotReady => f.write_str("is not Ready"),

@@ -1,21 +1,23 @@
-//! The one judgement of a cluster's health, which `status`, `doctor`, the dashboard and the service
-//! read. Pure, and from facts alone. Unknown is not healthy.
+//! The faults that the facts of a cluster show. Pure. Unknown is not healthy.
 //!
 //! Facts have no webhooks, APIServices or workloads of others, so none of these is a fault.
 
+mod absences;
 mod certificates;
 mod etcd;
 mod fault;
+mod functions;
 #[cfg(test)]
 pub(crate) mod tests;
 pub(crate) mod victims;
 
 use std::cmp::Reverse;
 
+pub(crate) use absences::{may_be_lost, quorum_may_return};
 pub(crate) use certificates::{LOOPBACK as LOOPBACK_CERTIFICATE, overdue as overdue_certificates};
 pub(crate) use etcd::judged as judged_etcd;
 pub(crate) use fault::{Fault, NodeFault, Work};
-use quorate_proto::diagnosis::Severity;
+pub(crate) use functions::vitals;
 use quorate_proto::{EtcdFacts, Facts, NodeName};
 use serde::{Serialize, Serializer};
 
@@ -27,9 +29,8 @@ use crate::spec::{ClusterSpec, NodeSpec, Role};
 const OF_CONTROL_PLANES: [&str; 3] =
     ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
 
-/// The outcomes that facts do not show. `doctor` examines them.
-const NOT_EXAMINED: &[&str] =
-    &["pod starts", "controllers", "Services", "DNS", "webhooks", "API discovery"];
+/// The components of a node, its network plugin and the controllers start within this time.
+pub(crate) const BOOT_MS: u64 = 120_000;
 
 /// The health of a cluster in one word. A later state overrides an earlier one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,12 +38,16 @@ pub(crate) enum State {
     Healthy,
     /// The API works, but a node, an etcd member or a component does not.
     Degraded,
-    /// Clients cannot rely on the API.
+    /// Clients cannot rely on the API, or applications cannot resolve names.
     Down,
     /// No node has data of a cluster.
     Absent,
     /// No control plane or etcd node answers. The cluster may still be running.
     Unknown,
+    /// A command is at work, which explains the faults. Facts alone never have this state.
+    Changing,
+    /// By `quorate cluster shutdown`. Facts alone never have this state.
+    ShutDown,
 }
 
 /// The judgement of one survey.
@@ -56,14 +61,6 @@ pub(crate) struct Health {
     pub(crate) wrong_data: Option<WrongData>,
 }
 
-/// The field `health` of `quorate status --output json`.
-#[derive(Debug, Clone, Serialize)]
-pub(crate) struct Summary {
-    pub(crate) state: State,
-    pub(crate) faults: Vec<String>,
-    pub(crate) not_examined: &'static [&'static str],
-}
-
 impl Health {
     /// Judges a survey. `now_ms` is the time in milliseconds since 1970.
     pub(crate) fn of(spec: &ClusterSpec, observed: &Observed, now_ms: u64) -> Self {
@@ -71,6 +68,7 @@ impl Health {
         let etcd = judged_etcd(observed);
         let wrong_data = WrongData::of(spec, observed);
         let objects = observed.node_list().ok();
+        let vitals = vitals(observed);
 
         // Of equally bad faults, the likelier cause comes first.
         let mut faults = Vec::from_iter(wrong_data.clone().map(Fault::WrongData));
@@ -79,6 +77,9 @@ impl Health {
             let mut found = of_node(spec, node, observed, objects.as_ref(), now_s);
             if out_of_service.contains(node.name.as_str()) && observed.facts(&node.name).is_some() {
                 found.insert(0, NodeFault::OutOfService);
+            }
+            if let Some(vitals) = vitals.filter(|_| observed.facts(&node.name).is_some()) {
+                found.extend(functions::of_node(&node.name, observed, vitals));
             }
             faults.extend(found.into_iter().map(|fault| Fault::Node {
                 node: node.name.clone(),
@@ -93,6 +94,9 @@ impl Health {
         }
         faults.extend(objects.is_none().then_some(Fault::NoApiServer));
         faults.extend(of_virtual_ip(spec, observed));
+        if let Some(vitals) = vitals {
+            faults.extend(functions::faults(spec, observed, vitals));
+        }
         faults.sort_by_key(|fault| Reverse(fault.state()));
 
         let servers = || spec.with_role(Role::ControlPlane).chain(spec.etcd_members());
@@ -115,16 +119,6 @@ impl Health {
             self.faults.push(Fault::RotatingPassword);
         }
         self
-    }
-
-    /// Returns the state together with the worst finding of `doctor`, which sees more than facts.
-    pub(crate) fn state_with(&self, worst: Option<Severity>) -> State {
-        let found = match worst {
-            None => State::Healthy,
-            Some(Severity::Critical) => State::Down,
-            Some(_) => State::Degraded,
-        };
-        self.state.max(found)
     }
 
     /// Returns the faults that make the cluster less than healthy, worst first.
@@ -153,18 +147,6 @@ impl Health {
         let mut members = led.flat_map(|(_, etcd)| &etcd.members);
         members.any(|member| member.healthy && member.is_of(&node.name, node.address))
     }
-
-    /// Returns the judgement for a report, with the worst finding of `doctor` if there is one.
-    pub(crate) fn summary(&self, worst: Option<Severity>) -> Summary {
-        let state = self.state_with(worst);
-        // Without a cluster in sight, every part of it would be listed.
-        let faults = self.failures().filter(|_| state <= State::Down);
-        Summary {
-            state,
-            faults: faults.map(Fault::to_string).collect(),
-            not_examined: NOT_EXAMINED,
-        }
-    }
 }
 
 impl State {
@@ -175,6 +157,8 @@ impl State {
             Self::Down => "down",
             Self::Absent => "absent",
             Self::Unknown => "unknown",
+            Self::Changing => "changing",
+            Self::ShutDown => "shut-down",
         }
     }
 }
@@ -192,6 +176,12 @@ pub(crate) fn exists(observed: &Observed) -> bool {
 
 pub(crate) fn has_cluster(facts: &Facts) -> bool {
     facts.kubernetes.kubelet_conf || facts.kubernetes.etcd_data
+}
+
+/// Returns whether the components of a node may still be starting.
+pub(crate) fn has_just_booted(facts: &Facts) -> bool {
+    // The oldest agents report no uptime.
+    (1..BOOT_MS).contains(&facts.machine.up_ms)
 }
 
 fn of_node(

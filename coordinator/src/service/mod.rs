@@ -218,10 +218,11 @@ impl Service<'_> {
             ledger.note_other_reboot(node, is_back, at_s);
         }
         let spec = &cluster.session.loaded.spec;
-        ledger.is_healthy =
-            Some(Health::of(spec, observed, situation.now_ms()).state == State::Healthy);
+        let is_shut_down = session.is_shut_down(observed);
+        let state_of_facts = Health::of(spec, observed, situation.now_ms()).state;
+        ledger.is_healthy = (!is_shut_down).then_some(state_of_facts == State::Healthy);
         let mut needs = due::needs(spec, &situation, &ledger);
-        if session.is_shut_down(observed) {
+        if is_shut_down {
             debug!(cluster = name, "no action: the cluster is shut down on purpose");
             needs.clear();
         }

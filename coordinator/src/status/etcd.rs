@@ -4,6 +4,7 @@ use quorate_proto::{EtcdFacts, EtcdMember, NodeName};
 use serde::Serialize;
 
 use super::names;
+use crate::health::quorum_may_return;
 use crate::plan::wrong_data::{WrongData, agreement};
 use crate::plan::{Count, Observed};
 use crate::procedure::unfinished_restore;
@@ -70,6 +71,7 @@ pub(crate) fn repair(spec: &ClusterSpec, observed: &Observed) -> Option<String> 
 
 fn without_quorum(spec: &ClusterSpec, observed: &Observed) -> Option<String> {
     const RESTORE: &str = "run `quorate restore --from-survivor`";
+    const RUNBOOK: &str = "see docs/runbooks/quorum-lost.md";
     let members = || spec.etcd_members().map(|node| &node.name);
     let has_data = |it: &&NodeName| observed.facts(it).is_some_and(|it| it.kubernetes.etcd_data);
     let survivors = members().filter(has_data).count();
@@ -78,10 +80,16 @@ fn without_quorum(spec: &ClusterSpec, observed: &Observed) -> Option<String> {
     if survivors == 0 {
         return None;
     }
+    let may_return = quorum_may_return(observed);
     if survivors * 2 > voters.unwrap_or_else(|| members().count()) {
         // After a restart without a quorum, a member does not say how many there are.
         let may_be_few = voters.is_none() && survivors <= 2 && lost.is_empty();
         return may_be_few.then(|| {
+            if may_return {
+                return format!(
+                    "wait for the members of etcd; if none answers in ten minutes, {RUNBOOK}"
+                );
+            }
             format!(
                 "no member of etcd answers: if most members are permanently lost, {RESTORE}; \
                  otherwise run `quorate apply`"
@@ -93,11 +101,14 @@ fn without_quorum(spec: &ClusterSpec, observed: &Observed) -> Option<String> {
             format!("{RESTORE}, since too few members in cluster.yaml have data for a quorum")
         });
     }
-    Some(format!(
-        "start the machines of {}, since etcd has no quorum; if they are permanently lost, remove them \
-         from cluster.yaml and {RESTORE}",
-        names(lost)
-    ))
+    let start = format!("start the machines of {}, since etcd has no quorum", names(lost));
+    Some(if may_return {
+        format!("{start}; if that is impossible, {RUNBOOK}")
+    } else {
+        format!(
+            "{start}; if they are permanently lost, remove them from cluster.yaml and {RESTORE}"
+        )
+    })
 }
 
 impl EtcdStatus {

@@ -3,10 +3,12 @@
 //!
 //! Facts do not prove that goals are satisfied: only `verify` checks that.
 
+mod advice;
 mod backups;
 mod certificates;
 mod databases;
 mod etcd;
+mod judgement;
 mod next;
 mod node;
 pub(crate) mod readiness;
@@ -22,8 +24,9 @@ pub use certificates::{AGENT, CertificateStatus, CertificatesStatus, ServedStatu
 pub use databases::{DatabaseStatus, DatabasesStatus};
 pub(crate) use etcd::repair as etcd_remedy;
 pub use etcd::{EtcdStatus, MemberState, MemberStatus};
-pub(crate) use next::Unsettled;
+pub(crate) use judgement::{Circumstances, Explanation, Judgement, Summary, Unsettled};
 pub use next::recovery;
+pub(crate) use next::{Action, Next, if_lost};
 pub use node::{NodeStatus, OperationStatus, Stage, StartedBy};
 use quorate_proto::{Diagnostic, NodeName, RunId, Version};
 use serde::Serialize;
@@ -87,24 +90,16 @@ pub struct RunningHere {
 impl Status {
     /// Derives the status. `now_ms` is the time in milliseconds since 1970 after the survey.
     pub fn of(spec: &ClusterSpec, survey: &Survey, runs: &Runs, now_ms: u64) -> Self {
-        Self::with_health(
-            spec,
-            survey,
-            &Health::of(spec, &survey.observed, now_ms),
-            runs,
-            None,
-            now_ms,
-        )
+        let circumstances = Circumstances { runs: runs.clone(), ..Circumstances::default() };
+        Judgement::of(spec, survey, &circumstances, now_ms).status
     }
 
-    /// Does the same for a survey that is already judged. `of_record` is what only the record of the
-    /// applied specification shows.
-    pub(crate) fn with_health(
+    /// Derives all but `blocked` and `next`, which are part of the judgement.
+    fn of_nodes(
         spec: &ClusterSpec,
         survey: &Survey,
         health: &Health,
-        runs: &Runs,
-        of_record: Option<Unsettled>,
+        Circumstances { runs, is_shut_down, copies, .. }: &Circumstances,
         now_ms: u64,
     ) -> Self {
         let observed = &survey.observed;
@@ -124,34 +119,16 @@ impl Status {
             for_ms: now_ms.saturating_sub(*since_ms),
         });
         let wrong = health.wrong_data.clone().filter(|_| survey.check_trusted(spec).is_ok());
-        let blocked = match &wrong {
-            // Its remedy is the next command.
-            Some(wrong) => wrong.lines(),
-            None => blocked(spec, survey).iter().map(ToString::to_string).collect(),
-        };
-        let held = CertificatesStatus::of(spec, observed, now_ms).certificates;
-        // No certificate of a kubelet keeps etcd or the API down, so none hides their repair.
-        let has_expired = held
-            .iter()
-            .any(|held| held.days_left < 0 && !held.path.starts_with("/var/lib/kubelet/"));
-        let older = spec.kubernetes_nodes().find(|node| {
-            let object = objects.as_ref().and_then(|all| all.get(&node.name));
-            object.and_then(|object| object.kubelet_version).is_some_and(|own| own < spec.version)
-        });
+        let shutdown = "shut down on purpose by `quorate cluster shutdown`; ";
+        let summary = summary::of(&nodes, wrong.as_ref());
+        let backup =
+            || BackupStatus::of(spec, observed, now_ms).with_copies(copies.as_deref(), now_ms);
         Self {
             cluster: spec.name.clone(),
             versions: versions(observed),
-            summary: summary::of(&nodes, wrong.as_ref()),
-            next: next::of(
-                &nodes,
-                health,
-                &blocked,
-                running.as_ref(),
-                has_expired && wrong.is_none(),
-                wrong.map(|it| it.remedy).or_else(|| etcd::repair(spec, observed)),
-                older.map(|node| Unsettled::Upgrade(node.name.clone())).or(of_record),
-            ),
-            blocked,
+            summary: if *is_shut_down { format!("{shutdown}{summary}") } else { summary },
+            next: String::new(),
+            blocked: Vec::new(),
             running,
             nodes,
             unspecified: observed.unspecified().map(|node| node.name.clone()).collect(),
@@ -164,36 +141,14 @@ impl Status {
                 .iter()
                 .flat_map(|it| it.endpoints.clone())
                 .collect(),
-            backup: spec.backups.as_ref().map(|_| BackupStatus::of(spec, observed, now_ms)),
+            backup: spec.backups.as_ref().map(|_| backup()),
             victims: victims::of(observed),
         }
-    }
-
-    /// Replaces the advice for failed nodes, because the cluster is shut down on purpose.
-    pub(crate) fn after_shutdown(self) -> Self {
-        let are_off = self.nodes.iter().any(|node| node.unreachable.is_some());
-        let first = if are_off { "switch on all machines, then " } else { "" };
-        let next = format!("{first}run `quorate cluster resume`");
-        Self {
-            summary: format!(
-                "shut down on purpose by `quorate cluster shutdown`; {}",
-                self.summary
-            ),
-            next: if self.running.is_some() { self.next } else { next },
-            blocked: Vec::new(),
-            ..self
-        }
-    }
-
-    /// Takes the next command from the verdict of `doctor`.
-    pub(crate) fn with_verdict(self, verdict: Option<&Diagnostic>) -> Self {
-        let next = verdict.and_then(|it| it.hints.first());
-        Self { next: next.map_or(self.next, |hint| hint.text.clone()), ..self }
     }
 }
 
 /// Returns the reasons that would block `quorate apply`, or some of its steps.
-pub(crate) fn blocked(spec: &ClusterSpec, survey: &Survey) -> Vec<Diagnostic> {
+fn blocked(spec: &ClusterSpec, survey: &Survey) -> Vec<Diagnostic> {
     let observed = &survey.observed;
     let checked = survey
         .check_trusted(spec)

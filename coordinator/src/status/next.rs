@@ -1,130 +1,96 @@
-//! The next command, as far as facts show.
+//! The one step that comes next, and its words for a reader's role.
 
-use quorate_proto::NodeName;
+use quorate_proto::{NodeName, Role};
+use serde::Serialize;
 
-use super::node::{NodeStatus, Stage};
-use super::{RunningHere, names};
-use crate::health::{Fault, Health, NodeFault};
-use crate::plan::Absence;
-use crate::plan::AbsenceCause;
+use super::names;
+use crate::health::may_be_lost;
+use crate::plan::{Absence, AbsenceCause, Observed};
 
-const IF_LOST: &str =
-    "if a node is permanently lost, remove it from cluster.yaml and run `quorate node remove NODE`";
+/// The commands in advice whose least role is not that of an operator.
+const ROLES: [(&str, Role); 13] = [
+    ("backup list", Role::Viewer),
+    ("plan", Role::Viewer),
+    ("status", Role::Viewer),
+    ("verify", Role::Viewer),
+    ("agent upgrade", Role::Admin),
+    ("backup rotate-key", Role::Admin),
+    ("certs rotate-", Role::Admin),
+    ("etcd accept", Role::Admin),
+    ("node rejoin", Role::Admin),
+    ("node remove", Role::Admin),
+    ("node replace", Role::Admin),
+    ("restore", Role::Admin),
+    ("trust", Role::Admin),
+];
 
-/// A change that is not complete, although all nodes work.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Unsettled {
-    /// The kubelet of this node is older than specified.
-    Upgrade(NodeName),
+/// What kind of step comes next.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Action {
+    None,
+    /// A command is at work, or a machine is starting.
+    Wait,
+    Resume,
+    /// A machine or its agent does not answer.
+    CheckMachines,
+    RecoverEtcd,
+    Unblock,
+    RenewCertificates,
     Apply,
-    Password,
-    /// The data of etcd are older than the last apply.
-    Restore,
+    Upgrade,
+    Uncordon,
+    CompleteRotation,
+    Repair,
+    BackUp,
+    /// `quorate repair` cannot do it.
+    ByHand,
 }
 
-impl Unsettled {
-    fn next(&self) -> String {
-        match self {
-            Self::Upgrade(node) => {
-                format!("run `quorate upgrade`, because the kubelet of {node} has an older version")
-            }
-            Self::Apply => {
-                "run `quorate apply`, because the last change is not complete".to_owned()
-            }
-            Self::Password => "run `quorate backup rotate-key`, which is not complete".to_owned(),
-            Self::Restore => {
-                "run `quorate plan` and `quorate apply`, because the data of etcd are \
-                              older than the last apply or upgrade"
-                    .to_owned()
-            }
-        }
+/// The next step.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub(crate) struct Next {
+    pub(crate) action: Action,
+    /// In one line.
+    pub(crate) text: String,
+}
+
+impl Action {
+    pub(crate) fn with(self, text: impl Into<String>) -> Next {
+        Next { action: self, text: text.into() }
     }
 }
 
-/// Returns the next command, in one line. `has_expired` says whether a certificate has expired that
-/// kubeadm renews, and `repair` is what etcd needs before any other command works.
-pub(super) fn of(
-    nodes: &[NodeStatus],
-    health: &Health,
-    blocked: &[String],
-    running: Option<&RunningHere>,
-    has_expired: bool,
-    repair: Option<String>,
-    unsettled: Option<Unsettled>,
+impl Next {
+    /// Returns the step for a reader, who has to ask for the commands that the role may not run.
+    pub(crate) fn for_role(&self, reader: Role) -> Self {
+        const RUN: &str = "run `quorate ";
+        let mut parts = self.text.split(RUN);
+        let mut text = parts.next().unwrap_or_default().to_owned();
+        for command in parts {
+            let listed = ROLES.iter().find(|(start, _)| command.starts_with(start));
+            let least = listed.map_or(Role::Operator, |(_, role)| *role);
+            if least > reader {
+                text.extend(["ask ", least.with_article(), " to "]);
+            }
+            text.extend([RUN, command]);
+        }
+        self.action.with(text)
+    }
+}
+
+/// Returns the end of a sentence about unreachable nodes, for the case that they do not return.
+pub(crate) fn if_lost<'a>(
+    unreachable: impl IntoIterator<Item = &'a NodeName>,
+    observed: &Observed,
 ) -> String {
-    let unreachable: Vec<&NodeName> =
-        nodes.iter().filter(|node| node.unreachable.is_some()).map(|node| &node.node).collect();
-    let maintained: Vec<&NodeName> =
-        nodes.iter().filter(|node| node.in_maintenance).map(|node| &node.node).collect();
-    let busy = nodes.iter().any(|node| node.under_way.is_some());
-    let up = nodes.iter().all(NodeStatus::is_up);
-    let rest_is_up = nodes.iter().all(|node| node.is_up() || node.unreachable.is_some());
-    let blank = |node: &NodeStatus| {
-        matches!(node.stage, Stage::Bare | Stage::NoMember | Stage::LoadBalancer)
-    };
-    let untouched = !busy && nodes.iter().all(blank);
-    // An apply is refused until that is complete, also for a new node.
-    let is_rotating = health.faults.contains(&Fault::RotatingPassword);
-    let how = if busy { "to follow the running operations and continue" } else { "to continue" };
-    if let Some(RunningHere { run, pid, .. }) = running {
-        format!("wait for run {run} (process {pid}) on this machine")
-    } else if let Some(repair) = repair.filter(|_| !has_expired || !unreachable.is_empty()) {
-        repair
-    } else if !blocked.is_empty() {
-        // The command that resolves them may wait for a node that is down.
-        let is_down = |node: &NodeStatus| node.unreachable.is_some() && node.ready == Some(false);
-        let lost = if nodes.iter().any(is_down) { format!("; {IF_LOST}") } else { String::new() };
-        format!("resolve the blocking reasons, then run `quorate apply`{lost}")
-    } else if has_expired {
-        "run `quorate certs renew`, because certificates have expired".to_owned()
-    } else if untouched {
-        "run `quorate apply` to initialise the cluster".to_owned()
-    } else if !maintained.is_empty() && !busy && rest_is_up {
-        format!("run `kubectl uncordon` when the work is complete on {}", names(maintained))
-    } else if !unreachable.is_empty() && (is_rotating || (!busy && rest_is_up)) {
-        let reasons = nodes.iter().filter_map(|it| Some((&it.node, it.unreachable.as_ref()?)));
-        format!("{}; {IF_LOST}", recovery(reasons))
-    } else if !unreachable.is_empty() {
-        format!(
-            "run `quorate apply` {how}; unreachable nodes are skipped: {}; {IF_LOST}",
-            names(unreachable)
-        )
-    } else if is_rotating && nodes.iter().all(|node| node.is_up() || blank(node)) {
-        Unsettled::Password.next()
-    } else if busy || !up {
-        format!("run `quorate apply` {how}")
-    } else if let Some((node, program)) = health.faults.iter().find_map(stopped) {
-        format!("run `quorate repair`, because {program} is not running on {node}")
-    } else if unsettled == Some(Unsettled::Apply) && health.failures().next().is_none() {
-        // A rotation does not continue before that.
-        Unsettled::Apply.next()
-    } else if health.faults.contains(&Fault::RotatingCa) {
-        "run `quorate certs rotate-ca`, which was interrupted".to_owned()
-    } else if health.faults.contains(&Fault::RotatingKeys) {
-        "run `quorate certs rotate-keys`, which is not complete".to_owned()
-    } else if let Some(unsettled) = unsettled.filter(|_| health.failures().next().is_none()) {
-        unsettled.next()
-    } else if nodes.iter().any(|node| node.drift().is_some()) {
-        "run `quorate repair` to undo the drift; only `quorate apply` also removes added settings"
-            .to_owned()
-    } else if let Some(fault) = health.failures().next() {
-        if matches!(fault, Fault::Node { fault: NodeFault::NotReady, .. }) {
-            // The facts do not tell a fault from the last steps of an interrupted join.
-            return format!("run `quorate verify`, then `quorate repair`, because {fault}");
-        }
-        format!("run `quorate repair`, because {fault}")
-    } else if health.faults.iter().any(|fault| matches!(fault, Fault::BackupFails(..))) {
-        "correct what `quorate backup list` reports, then run `quorate backup now`".to_owned()
-    } else {
-        "nothing to do; run `quorate verify` to check every setting, or `quorate repair` if \
-         something does not work"
-            .to_owned()
+    match unreachable.into_iter().find(|node| may_be_lost(node, observed)) {
+        Some(node) => format!(
+            "; if {node} is permanently lost, remove it from cluster.yaml and run `quorate node \
+             remove {node}`"
+        ),
+        None => "; if that does not help, see docs/runbooks/README.md".to_owned(),
     }
-}
-
-fn stopped(fault: &Fault) -> Option<(&NodeName, &String)> {
-    let Fault::Node { node, fault: NodeFault::Stopped(program), .. } = fault else { return None };
-    Some((node, program))
 }
 
 /// Returns what makes unreachable nodes reachable. A machine that refuses connections is running

@@ -163,11 +163,14 @@ impl NodeStatus {
 
     /// Whether its facts show a completed bring-up.
     pub(super) fn is_up(&self) -> bool {
-        let is_final = matches!(
+        self.has_last_stage() && self.ready != Some(false)
+    }
+
+    pub(super) fn has_last_stage(&self) -> bool {
+        matches!(
             self.stage,
             Stage::LoadBalancer | Stage::Joined | Stage::Voting | Stage::Serving | Stage::Running
-        );
-        is_final && self.ready != Some(false)
+        )
     }
 }
 

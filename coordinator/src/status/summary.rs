@@ -43,6 +43,9 @@ fn control_planes(nodes: &[NodeStatus]) -> String {
         let running = planes.clone().filter(runs).count();
         return format!("{running} of {} control planes running", planes.count());
     }
+    if planes.clone().all(|node| node.unreachable.is_some()) {
+        return "no control plane answers".to_owned();
+    }
     let unseen = planes.clone().any(|node| node.unreachable.is_some());
     if unseen { "no cluster found on reachable nodes" } else { "not initialised" }.to_owned()
 }

@@ -7,7 +7,8 @@ use serde::Serialize;
 
 use super::{duration, table};
 use crate::context::{Context, Contexts, Ports};
-use crate::health::{State, Summary};
+use crate::health::State;
+use crate::status::Summary;
 
 const NONE: &str = "no contexts yet; `quorate up` and `quorate context add` create one\n";
 
@@ -43,7 +44,8 @@ pub(crate) struct ServiceLine {
 
 impl ContextStatus {
     pub(crate) fn is_in_order(&self) -> bool {
-        self.state() == State::Healthy && self.remarks().next().is_none()
+        self.cluster.as_ref().is_some_and(|cluster| cluster.health.is_in_order())
+            && self.remarks().next().is_none()
     }
 
     fn state(&self) -> State {

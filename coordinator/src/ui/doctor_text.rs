@@ -23,8 +23,8 @@ const WIDTH: usize = 1_100;
 /// Most findings with one cause.
 const FINDINGS: usize = 8;
 
-/// Returns the whole report; the last line is its result.
-pub fn text(report: &Report, remarks: &Remarks, hints: &Hints) -> String {
+/// Returns the whole report. The lines of the judgement precede the last one, which is the result.
+pub fn text(report: &Report, remarks: &Remarks, judged: &str, hints: &Hints) -> String {
     let mut text = findings(&report.findings, hints);
     text += &super::victims_text::text(&report.victims, hints);
     text.extend(remarks.young.iter().take(FINDINGS).map(|symptom| young(symptom, hints) + "\n"));
@@ -62,7 +62,7 @@ pub fn text(report: &Report, remarks: &Remarks, hints: &Hints) -> String {
         count => format!("{result}; {} about workloads", plural(count, "notice")),
     };
     let result = hints.text(&result);
-    format!("{text}best practices: {counts}\ncluster {}: {result}\n", report.cluster)
+    format!("{text}best practices: {counts}\n{judged}cluster {}: {result}\n", report.cluster)
 }
 
 /// Returns findings, each followed by an empty line. Of many with one cause, it counts the rest.

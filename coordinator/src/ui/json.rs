@@ -10,12 +10,13 @@ use serde_json::{Value, json};
 
 use super::hints::Hints;
 use crate::fleet::{FleetError, Pushed};
+use crate::health::State;
 use crate::plan::{DesiredSteps, Findings, Observed, Plan};
 use crate::run::{PastRun, RunState, Stamped, View};
 use crate::site::{Phase, RenewError, Renewed, TrustReport};
 use crate::spec::ClusterSpec;
 use crate::spec::secrets::Secrets;
-use crate::status::VirtualIpStatus;
+use crate::status::{Judgement, Status, Summary, VirtualIpStatus};
 use crate::store::{StoredEvent, TokenRecord, TokenState};
 
 /// Prints each event in a structured format.
@@ -101,10 +102,28 @@ pub fn verdict(
     line(&verdict)
 }
 
-/// Adds the judgement of health to the result of `status`.
-pub(crate) fn with_health(mut report: Value, health: &crate::health::Summary) -> Value {
+/// The result of `status`, and of the dashboard's route for it.
+pub(crate) fn status(
+    judgement: &Judgement,
+    summary: &Summary,
+    verdict: Option<&Diagnostic>,
+    hints: &Hints,
+) -> Value {
+    let status = &judgement.status;
+    let blocked = status.blocked.iter().map(|reason| hints.text(reason)).collect();
+    let status = Status { next: hints.text(&summary.next.text), blocked, ..status.clone() };
+    let mut report = with_health(json!(status), summary, hints);
     if let Some(fields) = report.as_object_mut() {
-        fields.insert("health".to_owned(), json!(health));
+        fields.insert("shut_down".to_owned(), (summary.state == State::ShutDown).into());
+    }
+    diagnosed(report, verdict, &judgement.blocked, hints)
+}
+
+/// Adds the judgement of the cluster to a report.
+pub(crate) fn with_health(mut report: Value, summary: &Summary, hints: &Hints) -> Value {
+    if let Some(fields) = report.as_object_mut() {
+        let next = summary.next.action.with(hints.text(&summary.next.text));
+        fields.insert("health".to_owned(), json!(Summary { next, ..summary.clone() }));
     }
     report
 }

@@ -47,6 +47,7 @@ pub(crate) fn result(report: &RepairReport, hints: &Hints) -> String {
         text += &hints.text(&format!("workloads are stuck: `quorate doctor` prints {notices}\n"));
     }
     text.extend(report.replaced.iter().map(|file| replaced(file) + "\n"));
+    text.extend(report.health.as_ref().map(|health| super::status_text::judged(health, hints)));
     let scope = if report.scope.is_empty() { String::new() } else { names(&report.scope) + " of " };
     text + &format!("{scope}cluster {cluster}: {result}\n")
 }

@@ -5,12 +5,13 @@ use quorate_proto::{Diagnostic, DriftRecord, NodeName};
 use super::hints::{self, Hints};
 use super::lists::{abridged, few};
 use super::{backup_text, duration, first_few, indented, node_table, plural, table, utc, utc_s};
-use crate::health::{State, Summary};
+use crate::health::State;
 use crate::run::short;
 use crate::spec::Role;
+use crate::status::Action;
 use crate::status::{
     EtcdStatus, MemberState, MemberStatus, NodeStatus, OperationStatus, Stage, StartedBy, Status,
-    VirtualIpStatus,
+    Summary, VirtualIpStatus,
 };
 
 /// The smallest offset of a clock that is shown.
@@ -54,20 +55,33 @@ pub(crate) fn text(
         hints.text(&judged.map(health).unwrap_or_default()),
         hints.text(&blocked.collect::<String>()),
         verdict.map(hints::cause).unwrap_or_default(),
-        hints.text(&status.next),
+        hints.text(judged.map_or(&status.next, |summary| &summary.next.text)),
     )
 }
 
-fn health(Summary { state, faults, not_examined }: &Summary) -> String {
-    if *state == State::Absent {
+fn health(summary: &Summary) -> String {
+    match summary.state {
+        State::Absent => String::new(),
+        State::Healthy => {
+            let rest = summary.not_examined.join(", ");
+            format!("{}not examined: {rest}; see `quorate doctor`\n", health_line(summary))
+        }
+        _ => health_line(summary),
+    }
+}
+
+fn health_line(Summary { state, faults, .. }: &Summary) -> String {
+    let why = if faults.is_empty() { String::new() } else { format!(": {}", first_few(faults, 2)) };
+    format!("health: {}{why}\n", state.as_str())
+}
+
+/// Returns the lines of `status` about the health and the next step, for the report of another
+/// command. They are empty if there is nothing to do.
+pub(crate) fn judged(summary: &Summary, hints: &Hints) -> String {
+    if summary.next.action == Action::None || summary.state == State::Absent {
         return String::new();
     }
-    let why = if faults.is_empty() { String::new() } else { format!(": {}", first_few(faults, 2)) };
-    format!(
-        "health: {}{why}\nnot examined: {}; see `quorate doctor`\n",
-        state.as_str(),
-        not_examined.join(", ")
-    )
+    hints.text(&format!("{}next: {}\n", health_line(summary), summary.next.text))
 }
 
 /// Returns a text that changes with the state of the cluster, but not with time.

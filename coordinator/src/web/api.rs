@@ -58,14 +58,10 @@ pub(super) async fn status(
     let look = look(&app).await?;
     // The status does not wait for an examination, but agrees with the page if there is one.
     let examination = app.live.current_examination();
-    let worst =
-        examination.as_ref().and_then(|found| Some(found.report.as_ref()?.worst()?.severity));
     blocking(move || {
         let verdict = examination.as_ref().and_then(|found| verdict_for(&visitor, found));
-        let status = look.status.clone().with_verdict(verdict);
-        let report = json!(status);
-        let report = ui::json::with_health(report, &look.health.summary(worst));
-        let report = ui::json::diagnosed(report, verdict, &look.blocked, &Hints::default());
+        let summary = look.summary(&visitor, examination.as_deref());
+        let report = ui::json::status(&look.judgement, &summary, verdict, &Hints::default());
         object(&ui::json::line(&report))
     })
     .await
@@ -74,7 +70,7 @@ pub(super) async fn status(
 /// `quorate backup list`
 pub(super) async fn backups(State(app): State<Arc<App>>) -> Answer {
     let look = look(&app).await?;
-    object(&ui::json::line(&look.status.backup.clone().unwrap_or_default()))
+    object(&ui::json::line(&look.judgement.status.backup.clone().unwrap_or_default()))
 }
 
 /// `quorate doctor`
@@ -84,7 +80,12 @@ pub(super) async fn doctor(
 ) -> Answer {
     Refusal::unless_role(&visitor, Right::Examine.least(), "Reading the findings of doctor")?;
     let found = examination(&app).await?;
-    blocking(move || object(&ui::json::line(&found.report))).await
+    let summary = look(&app).await?.summary(&visitor, Some(&found));
+    blocking(move || {
+        let report = ui::json::with_health(json!(found.report), &summary, &Hints::default());
+        object(&ui::json::line(&report))
+    })
+    .await
 }
 
 /// `quorate plan`. Visitors do not have cluster.yaml, so the files in its goals are hidden.

@@ -15,11 +15,12 @@ use quorate_trust::Right;
 use super::look::Look;
 use super::pages::Changes;
 use crate::doctor::verdict::of_report;
-use crate::doctor::{Report, gather};
+use crate::doctor::{Diagnosis, Known, Report, gather};
 use crate::fleet::{Fleet, FleetError};
 use crate::plan::{Findings, Plan};
 use crate::procedure::{Procedure, Upgrade};
 use crate::run::driver::{Checks, check, now_ms, survey};
+use crate::status::Explanation;
 use crate::workflow::{Paths, Session};
 
 /// The least pause between two examinations: after a change of the cluster, and without one.
@@ -36,6 +37,8 @@ pub(super) struct Examination {
     pub(super) report: Option<Report>,
     /// The cause of the cluster's trouble, from the report.
     pub(super) verdict: Option<Diagnostic>,
+    /// What that cause adds to the judgement.
+    pub(super) explanation: Option<Explanation>,
     /// Whether a node reaches a ready API server at the endpoint; `None` if no node has tried.
     pub(super) endpoint_serves: Option<bool>,
     /// The text of each lasting goal of a node, with its finding.
@@ -57,7 +60,7 @@ impl Examination {
         let checks = checked.as_ref().map(of_nodes).unwrap_or_default();
         let findings = checked.map(|it| it.findings).unwrap_or_default();
         let reading: Arc<dyn Fleet> = Arc::new(Reading { fleet: Arc::clone(fleet), findings });
-        let (mut report, mut verdict, mut endpoint_serves) = (None, None, None);
+        let (mut report, mut cause, mut endpoint_serves) = (None, None, None);
         if session.require_role(Right::Examine.least()).is_ok() {
             let mut gathered = gather(&reading, spec).await;
             gathered.measurements = None;
@@ -67,9 +70,9 @@ impl Examination {
             }
             let tried = gathered.evidence.values().filter_map(|it| it.endpoint.as_ref());
             endpoint_serves = tried.map(|it| it.problem.is_none()).max();
-            let report = report.insert(Report::of(spec, &gathered, now_ms()));
-            let worst = of_report(report, spec, &gathered.survey.observed);
-            verdict = worst.map(|worst| worst.diagnostic());
+            let diagnosis = Diagnosis::of(spec, &gathered, Known::of(&look.judgement), now_ms());
+            cause = of_report(report.insert(diagnosis.report), spec, &gathered.survey.observed)
+                .filter(|_| !look.judgement.is_on_purpose());
         }
         let reading = Session::over(session.loaded.clone(), paths.clone(), reading);
         let assess = async |procedure: &Procedure| match &reading {
@@ -90,7 +93,8 @@ impl Examination {
             took_ms,
             state,
             report,
-            verdict,
+            verdict: cause.as_ref().map(|cause| cause.diagnostic()),
+            explanation: cause.as_ref().map(|cause| cause.explain()),
             endpoint_serves,
             checks,
             plan,

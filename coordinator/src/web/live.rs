@@ -116,9 +116,9 @@ impl Live {
         self.examination.load_full().filter(|it| it.is_current(&look, now_ms()))
     }
 
-    /// Returns whether a run is active, or was when this survey was made.
+    /// Returns whether a command of any operator is at work, or was when this survey was made.
     pub(super) fn has_run(&self, look: &Look) -> bool {
-        self.active.load().is_some() || look.status.running.is_some()
+        self.active.load().is_some() || look.judgement.is_changing
     }
 
     /// Waits until `read` returns a value, at most for `limit`.
@@ -151,7 +151,9 @@ impl Live {
         loop {
             self.await_visitor().await;
             self.trouble.store(self.reopen(&mut opened).err().map(Arc::new));
-            let look = Look::take(self.session.load_full(), &self.paths.state).await;
+            let last = self.look.load_full();
+            let look =
+                Look::take(self.session.load_full(), &self.paths.state, last.as_deref()).await;
             let pause = look.pause();
             self.look.store(Some(Arc::new(look)));
             self.changes.send_replace(());

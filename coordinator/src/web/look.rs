@@ -6,19 +6,21 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use quorate_proto::team::SharedRun;
-use quorate_proto::{Diagnostic, Sha256, in_one_line};
+use quorate_proto::{Sha256, in_one_line};
 
+use super::examination::Examination;
+use super::links::Visitor;
 use super::parts::{Badge, Tone, clean, pairs};
-use crate::health::Health;
 use crate::plan::{Absence, Observed};
-use crate::run::driver::{RunLock, now_ms, survey};
+use crate::run::driver::{confirmed, now_ms, survey};
 use crate::site::{TrustReport, history};
 use crate::spec::{NodeSpec, Role};
 use crate::status::{
-    CertificatesStatus, MemberState, MemberStatus, NodeStatus, Runs, Stage, Status, blocked,
+    CertificatesStatus, Judgement, MemberState, MemberStatus, NodeStatus, Stage, Status, Summary,
 };
 use crate::ui::status_text;
-use crate::workflow::{Applied, Session};
+use crate::workflow::Session;
+use crate::workflow::judging::Context;
 
 /// The pause between two surveys, and its increase for each node.
 const PAUSE_MS: u64 = 2_000;
@@ -31,13 +33,11 @@ pub(super) struct Look {
     /// Its start, in milliseconds since 1970.
     pub(super) at_ms: u64,
     took_ms: u64,
-    pub(super) status: Status,
-    /// The reasons of the status that block `apply`, as data.
-    pub(super) blocked: Vec<Diagnostic>,
+    pub(super) judgement: Judgement,
+    context: Context,
     /// In the order of the specification, as the nodes of the status.
     pub(super) rows: Vec<NodeRow>,
     pub(super) expiry: Option<Expiry>,
-    pub(super) health: Health,
     /// The recent runs of other state directories; `None` if they are unknown.
     pub(super) other_runs: Option<Vec<SharedRun>>,
     /// Changes with the state of the cluster, its specification and its runs, but not with time.
@@ -70,23 +70,16 @@ pub(super) struct Expiry {
 }
 
 impl Look {
-    pub(super) async fn take(session: Arc<Session>, state: &Path) -> Self {
+    pub(super) async fn take(session: Arc<Session>, state: &Path, last: Option<&Self>) -> Self {
         let (at_ms, spec) = (now_ms(), &session.loaded.spec);
-        let (survey, activity) =
-            tokio::join!(survey(&session.fleet, spec, None), Box::pin(session.activity()));
-        // The facts are shown even if these cannot be read; the pages of runs report that.
-        let recorded = session.store().ok().flatten().and_then(|store| store.runs().ok());
-        let holder = RunLock::holder(state).unwrap_or_default();
-        let runs = Runs { holder, recorded: recorded.unwrap_or_default() };
+        let survey = survey(&session.fleet, spec, None).await;
+        let survey = Box::pin(confirmed(survey, &session.fleet, spec)).await;
+        let last = last.map(|last| &last.context);
+        let context = Box::pin(session.context(&survey.observed, last)).await;
+        let judgement = Judgement::of(spec, &survey, &context.circumstances, now_ms());
+        let (status, runs) = (&judgement.status, &context.circumstances.runs);
         let own = || history(state).ok()?.runs().ok();
-        let other_runs = activity.ok().flatten().map(|it| it.others(&own().unwrap_or_default()));
-        // The cluster's record can be large, so a poll reads it only to confirm the local copy.
-        let is_begun = Applied::read(state, &spec.name)
-            .is_ok_and(|own| own.is_some_and(|own| own.is_moving()))
-            && session.has_begun_rotation(&survey.observed).await;
-        let health = Health::of(spec, &survey.observed, now_ms()).with_begun_rotation(is_begun);
-        let status = Status::with_health(spec, &survey, &health, &runs, None, now_ms());
-        let blocked = if status.blocked.is_empty() { Vec::new() } else { blocked(spec, &survey) };
+        let other_runs = context.activity.clone().map(|it| it.others(&own().unwrap_or_default()));
         let objects = survey.observed.cluster_nodes().iter();
         let cordoned: HashSet<&str> =
             objects.filter(|it| it.unschedulable).map(|it| it.name.as_str()).collect();
@@ -94,14 +87,14 @@ impl Look {
             NodeRow::of(
                 node,
                 found,
-                &status,
+                status,
                 found.is(spec.etcd_role()),
                 cordoned.contains(node.name.as_str()),
             )
         });
         let rows = Vec::from_iter(rows);
         let parts = [
-            status_text::state(&status),
+            status_text::state(status),
             rows.iter().map(|row| row.state.word).collect(),
             session.loaded.sha256.as_str().to_owned(),
             runs.recorded.first().map(|run| run.id.0.clone()).unwrap_or_default(),
@@ -111,15 +104,20 @@ impl Look {
         Self {
             at_ms,
             took_ms: now_ms().saturating_sub(at_ms),
-            status,
-            blocked,
+            judgement,
+            context,
             rows,
             expiry,
-            health,
             other_runs,
             state,
             session,
         }
+    }
+
+    /// Returns the judgement for a visitor. `examination` is `None` unless it is current.
+    pub(super) fn summary(&self, visitor: &Visitor, examination: Option<&Examination>) -> Summary {
+        let explanation = examination.and_then(|found| found.explanation.as_ref());
+        self.judgement.summary(visitor.role, explanation)
     }
 
     fn pause_ms(&self) -> u64 {
@@ -138,14 +136,15 @@ impl Look {
 
     /// Returns whether an API server or a kubelet has another version than cluster.yaml.
     pub(super) fn has_other_version(&self) -> bool {
-        let kubelets = self.status.nodes.iter().filter_map(|node| node.kubelet_version);
-        let mut versions = kubelets.chain(self.status.versions.iter().copied());
+        let kubelets = self.judgement.status.nodes.iter().filter_map(|node| node.kubelet_version);
+        let mut versions = kubelets.chain(self.judgement.status.versions.iter().copied());
         versions.any(|version| version != self.session.loaded.spec.version)
     }
 
     /// Returns the specification, the status and the row of each node.
     pub(super) fn nodes(&self) -> impl Iterator<Item = (&NodeSpec, &NodeStatus, &NodeRow)> + Clone {
-        let all = self.session.loaded.spec.nodes.iter().zip(&self.status.nodes).zip(&self.rows);
+        let all =
+            self.session.loaded.spec.nodes.iter().zip(&self.judgement.status.nodes).zip(&self.rows);
         all.map(|((node, found), row)| (node, found, row))
     }
 }

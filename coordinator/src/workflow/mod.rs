@@ -45,6 +45,7 @@ use self::commands::{
     auto_join, drill, hand_over, maintain, remove, replace, restore, rotate_roots, update, upgrade,
 };
 pub(crate) use self::commands::{bmc_test, key_risks, repair, rollout, shutdown, upgrade_check};
+pub(crate) use self::framework::judging;
 use self::framework::{
     baseline, error, flow, losses, notice, own_run, precedence, preview, roles, selection, session,
 };

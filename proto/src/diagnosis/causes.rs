@@ -360,8 +360,7 @@ table! {
             .repaired(&[ReplaceMember]);
     MachineDown "machine-down"
         => row("the machine is off, or not connected to the network",
-            "check its power and its network; if it is permanently lost, remove it from \
-             cluster.yaml and run `quorate node remove NODE`")
+            "check its power and its network")
             .manual(HARDWARE);
     JumpHostDown "jump-host-down"
         => row("the jump host of the node is unavailable, so the state of the node is unknown",

@@ -20,6 +20,7 @@ mod stuck;
 #[cfg(test)]
 mod tests;
 mod updaters;
+pub(super) mod vitals;
 
 pub(crate) use self::evidence::{examine, log_of_exit};
 pub(crate) use self::logs::log_of;

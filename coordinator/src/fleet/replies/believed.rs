@@ -109,6 +109,7 @@ fn kubernetes(said: KubernetesFacts, standing: Standing) -> KubernetesFacts {
         api_server_up_ms: standing.of_cluster(said.api_server_up_ms),
         super_admin: standing.of_cluster(said.super_admin),
         out_of_service: standing.of_cluster(said.out_of_service),
+        vitals: standing.of_cluster(said.vitals),
         ca_rotation: standing.of_cluster(said.ca_rotation),
         troubled_workloads: standing.of_cluster(said.troubled_workloads),
         victims: standing.of_cluster(said.victims),

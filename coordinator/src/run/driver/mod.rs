@@ -24,8 +24,8 @@ use std::time::Duration;
 
 pub use empty_dirs::Discarded;
 pub use lock::{LockError, LockHolder, RunLock};
-pub(crate) use observe::last_survey;
 pub use observe::{assess, check, now_ms, survey};
+pub(crate) use observe::{confirmed, last_survey};
 pub use past::past_runs;
 use quorate_proto::goal::NodeFiles;
 use quorate_proto::{Diagnostic, OperationId, RunId, Secret, Term};

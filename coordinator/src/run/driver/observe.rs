@@ -12,7 +12,7 @@ use tokio::sync::{Mutex, Semaphore};
 use tokio::time::{sleep, timeout};
 
 use crate::fleet::{Fleet, FleetError, admitted_together};
-use crate::plan::{Blocked, ClockOffset, Observation};
+use crate::plan::{AbsenceCause, Blocked, ClockOffset, NodeList, Observation};
 use crate::procedure::Procedure;
 use crate::run::machine::{Assessment, Checks, Goals, Survey};
 use crate::spec::{ClusterSpec, NodeSpec, Role};
@@ -46,6 +46,41 @@ pub(crate) async fn last_survey(fleet: &Arc<dyn Fleet>, spec: &ClusterSpec) -> S
         answer
     })
     .await
+}
+
+/// Calls those nodes once more whose failure the rest of the cluster does not see, because one
+/// missed call is no verdict. The failover notices a dead machine before a call times out.
+pub(crate) async fn confirmed(
+    mut survey: Survey,
+    fleet: &Arc<dyn Fleet>,
+    spec: &ClusterSpec,
+) -> Survey {
+    let observed = &survey.observed;
+    let (objects, out_of_service) = (observed.node_list().ok(), observed.out_of_service());
+    let is_doubtful = |node: &&NodeSpec| match observed.nodes.get(&node.name) {
+        Some(Ok(Observation { facts, .. })) => {
+            let runs_api_server = facts.kubernetes.api_server_up_ms.is_some();
+            runs_api_server && facts.nodes.is_none() && facts.under_way.is_none()
+        }
+        Some(Err(absence)) => {
+            let is_ready =
+                |objects: &NodeList<'_>| objects.get(&node.name).is_none_or(|object| object.ready);
+            matches!(absence.cause, AbsenceCause::Silent | AbsenceCause::Unknown)
+                && objects.as_ref().is_some_and(is_ready)
+                && !out_of_service.contains(node.name.as_str())
+        }
+        None => false,
+    };
+    // Without a quorum, the API servers have a reason not to answer.
+    let may_serve = objects.is_some() || observed.has_etcd_leader();
+    let doubtful = Vec::from_iter(spec.nodes.iter().filter(|_| may_serve).filter(is_doubtful));
+    let calls = Vec::from_iter(doubtful.iter().map(|node| describe(fleet, &node.name, None)));
+    for (node, answer) in doubtful.iter().zip(join_all(calls).await) {
+        if answer.is_ok() {
+            survey.take(node.name.clone(), answer);
+        }
+    }
+    survey.without_unmanaged_etcd(spec)
 }
 
 /// Lets each worker also check the goals that it watches, before its connection is closed. The

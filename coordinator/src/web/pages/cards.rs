@@ -45,8 +45,8 @@ pub(super) fn of(look: &Look, examination: Option<&Examination>, now_ms: u64) ->
 
 fn tolerance(look: &Look) -> Card {
     const LABEL: &str = "Control plane tolerates";
-    let Some(etcd) = &look.status.etcd else {
-        let is_managed = look.status.unmanaged_etcd.is_empty();
+    let Some(etcd) = &look.judgement.status.etcd else {
+        let is_managed = look.judgement.status.unmanaged_etcd.is_empty();
         let why =
             if is_managed { "No member of etcd answers." } else { "quorate does not manage etcd." };
         return Card::new(LABEL, Tone::Unknown, "Unknown", why);
@@ -55,7 +55,7 @@ fn tolerance(look: &Look) -> Card {
         (etcd.count.voters, etcd.count.voters.saturating_sub(etcd.count.unhealthy));
     let note = format!("{healthy} of {voters} etcd voters are healthy.");
     let Some(leader) = &etcd.leader else { return Card::new(LABEL, Tone::Bad, "No quorum", &note) };
-    let servers = look.status.nodes.iter().filter(|node| serves_api(node)).count();
+    let servers = look.judgement.status.nodes.iter().filter(|node| serves_api(node)).count();
     let failures = etcd.tolerance.min(servers.saturating_sub(1));
     let spec = &look.session.loaded.spec;
     let single =
@@ -70,7 +70,7 @@ fn tolerance(look: &Look) -> Card {
 
 fn backup(look: &Look, now_ms: u64) -> Card {
     const LABEL: &str = "Last verified backup";
-    let Some(status) = &look.status.backup else {
+    let Some(status) = &look.judgement.status.backup else {
         return Card::new(LABEL, Tone::Warn, "None", "cluster.yaml has no backups.");
     };
     let problem = status.problems.iter().next();
@@ -118,7 +118,7 @@ fn expiry(look: &Look, now_ms: u64) -> Card {
 
 fn drift(look: &Look, examination: Option<&Examination>) -> Card {
     const LABEL: &str = "Drift from cluster.yaml";
-    let drifted = look.status.nodes.iter().filter(|node| node.drift().is_some());
+    let drifted = look.judgement.status.nodes.iter().filter(|node| node.drift().is_some());
     let drifted = Vec::from_iter(drifted.map(|node| node.node.to_string()));
     let unknown = |note: &str| Card::new(LABEL, Tone::Unknown, "Unknown", note.trim());
     match (examination.map(|it| &it.plan), unreachable(look)) {
@@ -144,14 +144,14 @@ fn drift(look: &Look, examination: Option<&Examination>) -> Card {
         (Some(Err(_)), None) => {
             unknown("The plan is blocked.").concerning("The plan is blocked.", "plan")
         }
-        (None, None) if look.status.running.is_some() => unknown("Checked again after the run."),
+        (None, None) if look.judgement.is_changing => unknown("Checked again after the run."),
         (None, None) => unknown("Checking the nodes."),
     }
 }
 
 /// Returns a sentence about the nodes whose state is not included, after a space.
 fn unreachable(look: &Look) -> Option<String> {
-    let unseen = look.status.nodes.iter().filter(|node| node.unreachable.is_some());
+    let unseen = look.judgement.status.nodes.iter().filter(|node| node.unreachable.is_some());
     let unseen = Vec::from_iter(unseen.map(|node| node.node.to_string()));
     (!unseen.is_empty()).then(|| format!(" Not checked: {}.", first_few(&unseen, 2)))
 }

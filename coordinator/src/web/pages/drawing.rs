@@ -56,7 +56,7 @@ pub(super) struct Workers {
 impl Drawing {
     /// `examination` is `None` unless it is current.
     pub(super) fn of(look: &Look, examination: Option<&Examination>) -> Self {
-        let (spec, status) = (&look.session.loaded.spec, &look.status);
+        let (spec, status) = (&look.session.loaded.spec, &look.judgement.status);
         // Only nodes of Kubernetes can have a zone.
         let zoned = look.nodes().filter(|(node, _, _)| node.has_kubelet()).map(|it| &it.2.zone);
         let mut zones = Vec::from_iter(BTreeSet::from_iter(zoned));
@@ -187,7 +187,7 @@ fn balancer(
     } else {
         Badge { tone: Tone::Good, word: "Reachable" }
     };
-    let leads = look.status.virtual_ip.as_ref().map(|it| it.nodes.contains(&node.name));
+    let leads = look.judgement.status.virtual_ip.as_ref().map(|it| it.nodes.contains(&node.name));
     let note = match leads {
         Some(true) => "active",
         Some(false) if found.unreachable.is_none() => "standby",

@@ -106,7 +106,8 @@ pub(in crate::web) async fn nodes(
         Pager::of(&filter.page, SIZE, found.len(), &filter.query()),
         plural(look.rows.len(), "node"),
     );
-    let roles = look.status.nodes.iter().flat_map(|node| &node.roles).map(|role| role.as_str());
+    let roles =
+        look.judgement.status.nodes.iter().flat_map(|node| &node.roles).map(|role| role.as_str());
     let states = look.rows.iter().map(|row| row.state.word).chain([ATTENTION]);
     let zones = look.rows.iter().map(|row| row.zone.as_str());
     render(
@@ -126,7 +127,7 @@ pub(in crate::web) async fn nodes(
             },
             rows: found.into_iter().skip(pager.skip).take(SIZE).collect(),
             pager,
-            unspecified: clean(&first_few(&look.status.unspecified, 10)),
+            unspecified: clean(&first_few(&look.judgement.status.unspecified, 10)),
         },
     )
 }

@@ -79,11 +79,11 @@ pub(in crate::web) async fn overview(
     let current = last.as_deref().filter(|it| it.is_current(&look, now_ms));
     let sees_findings = visitor.role >= Right::Examine.least();
     let cards = cards::of(&look, current, now_ms);
-    let verdict = Verdict::of(&look, current, active.as_deref(), &cards, sees_findings, now_ms);
+    let verdict = Verdict::of(&look, current, active.is_some(), &cards, &visitor, now_ms);
     // A tab in the background shows it too.
     verdict.title.clone_into(&mut frame.title);
     // They refer to a state that the run is changing.
-    let blocked = look.status.blocked.iter().filter(|_| !app.live.has_run(&look));
+    let blocked = look.judgement.status.blocked.iter().filter(|_| !app.live.has_run(&look));
     let blocked = blocked.take(LINES).map(|it| Text::of(it)).collect();
     render(
         &app,
@@ -119,7 +119,7 @@ impl Doctor {
             None if last.is_some() => {
                 (Tone::Unknown, "Doctor needs credentials with the role operator.".to_owned())
             }
-            _ if look.status.running.is_some() => {
+            _ if look.judgement.is_changing => {
                 (Tone::Unknown, "The nodes are examined again after the active run.".to_owned())
             }
             Some(report) if is_current => result(report),
@@ -129,7 +129,7 @@ impl Doctor {
         if !sees_findings && report.is_some_and(|it| !it.is_healthy()) {
             result += " The details need the role operator.";
         }
-        let report = report.filter(|_| sees_findings && look.status.running.is_none());
+        let report = report.filter(|_| sees_findings && !look.judgement.is_changing);
         let findings = report.iter().flat_map(|it| &it.findings);
         let is_calm = findings.clone().all(|it| it.severity == Severity::Warning);
         let practices = report.iter().flat_map(|it| &it.practices);

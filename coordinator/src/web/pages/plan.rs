@@ -129,7 +129,7 @@ pub(in crate::web) async fn plan(
         Ok(plan) if plan.steps.is_empty() && plan.under_way.is_empty() => (
             Tone::Unknown,
             format!("{} blocked", plural(plan.blocked.len(), "step")),
-            look.status.next.as_str(),
+            look.judgement.status.next.as_str(),
         ),
         Ok(plan) => (Tone::Warn, format!("{} pending", plural(plan.steps.len(), "step")), command),
     };

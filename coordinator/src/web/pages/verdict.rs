@@ -1,14 +1,15 @@
-//! The state of the whole cluster in one word, its reason, and the next command.
+//! Renders the judgement of the cluster: one word, its reason, and the next step.
+
+use quorate_proto::Right;
 
 use super::cards::Card;
-use crate::doctor::{Finding, Report};
 use crate::health::{Fault, State};
 use crate::spec::{Role, first_few, plural};
-use crate::status::{NodeStatus, Stage};
+use crate::status::{Action, Next, Summary};
 use crate::web::examination::Examination;
+use crate::web::links::Visitor;
 use crate::web::look::{Look, serves_api};
 use crate::web::parts::{Text, Tone};
-use crate::web::timeline::Summary;
 
 pub(super) struct Verdict {
     pub(super) tone: Tone,
@@ -18,132 +19,123 @@ pub(super) struct Verdict {
 }
 
 impl Verdict {
-    /// Returns "Healthy" only if all is known. `examination` is `None` unless it is current.
+    /// `examination` is `None` unless it is current. `has_run` is newer than the survey.
     pub(super) fn of(
         look: &Look,
         examination: Option<&Examination>,
-        active: Option<&Summary>,
+        has_run: bool,
         cards: &[Card],
-        sees_findings: bool,
+        visitor: &Visitor,
         now_ms: u64,
     ) -> Self {
-        let status = &look.status;
-        let verdict = |tone, title, why: &str, next: &str| Self {
-            tone,
-            title,
-            why: Text::of(why),
-            next: Text::of(next),
-        };
-        let report = examination.and_then(|it| it.report.as_ref());
-        let findings = report.map_or(&[][..], |it| &it.findings);
-        let degrading = report.and_then(Report::worst);
-        let worst = degrading.or_else(|| findings.first());
-        let (found, remedy) = worst.map(|it| words(it, sees_findings)).unwrap_or_default();
-        let lacking = lacking(look);
-        // A node that a person works on, or a mere warning, leaves the next command to the status.
-        let is_running =
-            |it: &NodeStatus| it.unreachable.is_none() && it.stage != Stage::MemberRemoved;
-        let is_failure = degrading.is_some()
-            && sees_findings
-            && !status.nodes.iter().any(|it| it.in_maintenance);
-        let needs_doctor = is_failure || (worst.is_some() && status.nodes.iter().all(is_running));
-        let next = if needs_doctor { &remedy } else { &status.next };
-        let state = look.health.state_with(degrading.map(|finding| finding.severity));
-
         if look.is_stale(now_ms) {
-            verdict(
+            let why = "The last survey is outdated.";
+            return Self::new(Tone::Unknown, "Unknown", why, "wait for the next one");
+        }
+        let Summary { state, faults, next, .. } = look.summary(visitor, examination);
+        let (tone, title, why) = match state {
+            State::Unknown => (
                 Tone::Unknown,
                 "Unknown",
-                "The last survey is outdated.",
-                "wait for the next one",
-            )
-        } else if state == State::Unknown {
-            let why = "No control plane of the cluster answers quorate. The cluster may still be running.";
-            verdict(Tone::Unknown, "Unknown", why, &status.next)
-        } else if let Some(wrong) = &look.health.wrong_data {
-            verdict(
-                Tone::Bad,
-                "Wrong data in etcd",
-                &(wrong.lines().join(". ") + "."),
-                &status.next,
-            )
-        } else if active.is_none() && state == State::Absent {
-            verdict(Tone::Unknown, "No cluster yet", "No node has data of a cluster.", &status.next)
-        } else if let Some(why) = outage(look, examination) {
-            let (tone, title) = match active {
-                Some(_) => (Tone::Warn, "Changing, and not serving"),
-                None => (Tone::Bad, "Down"),
-            };
-            verdict(tone, title, &why, next)
-        } else if state == State::Down {
-            verdict(Tone::Bad, "Down", &found, next)
-        } else if let Some(run) = active {
-            let title = if look.has_other_version() { "Upgrading" } else { "Changing" };
-            let tone = if lacking.is_some() { Tone::Warn } else { Tone::Busy };
-            let why = lacking.unwrap_or_else(|| serving(look));
-            verdict(tone, title, &why, &format!("wait for the end of run {}", run.short))
-        } else if state == State::Degraded {
-            verdict(Tone::Warn, "Degraded", &lacking.unwrap_or(found), next)
-        } else if look.rows.iter().any(|row| row.state.tone == Tone::Busy) {
-            verdict(Tone::Busy, "Changing", &status.summary, &status.next)
-        } else if examination.is_some_and(|it| it.upgrade.is_some()) {
-            let why =
-                format!("cluster.yaml asks for Kubernetes {}.", look.session.loaded.spec.version);
-            verdict(Tone::Warn, "Needs attention", &why, "run `quorate upgrade`")
-        } else if !status.blocked.is_empty() {
-            verdict(Tone::Warn, "Needs attention", "Changes are blocked.", &status.next)
-        } else if let Some((fault, command)) =
-            look.health.faults.iter().find_map(|fault| Some((fault, fault.rotation()?)))
-        {
-            let why = format!("The previous keys still work: {fault}.");
-            verdict(Tone::Warn, "Needs attention", &why, &format!("run `quorate {command}`"))
-        } else if worst.is_some() {
-            verdict(Tone::Warn, "Needs attention", &found, next)
+                "No control plane of the cluster answers quorate. The cluster may still be running."
+                    .to_owned(),
+            ),
+            State::Absent => {
+                (Tone::Unknown, "No cluster yet", "No node has data of a cluster.".to_owned())
+            }
+            State::ShutDown => (
+                Tone::Unknown,
+                "Shut down",
+                "The cluster was shut down on purpose by `quorate cluster shutdown`.".to_owned(),
+            ),
+            State::Changing => {
+                let title = if look.has_other_version() { "Upgrading" } else { "Changing" };
+                (Tone::Busy, title, parts(look, &faults))
+            }
+            State::Down | State::Degraded if look.judgement.health.wrong_data.is_some() => {
+                (Tone::Bad, "Wrong data in etcd", first_few(&faults, 1) + ".")
+            }
+            State::Down => (Tone::Bad, "Down", outage(look, examination, visitor)),
+            State::Degraded if faults.is_empty() => {
+                (Tone::Warn, "Degraded", found(examination, visitor))
+            }
+            State::Degraded => (Tone::Warn, "Degraded", parts(look, &faults)),
+            State::Healthy if has_run => {
+                return Self::new(Tone::Busy, "Changing", &serving(look), "wait for the run");
+            }
+            State::Healthy => return Self::healthy(look, examination, cards, visitor, &next),
+        };
+        Self::new(tone, title, &why, &next.text)
+    }
+
+    /// Returns the verdict of a healthy cluster. It is green only if no card or finding has a concern.
+    fn healthy(
+        look: &Look,
+        examination: Option<&Examination>,
+        cards: &[Card],
+        visitor: &Visitor,
+        next: &Next,
+    ) -> Self {
+        let report = examination.and_then(|found| found.report.as_ref());
+        let attention = |why: &str, next: &str| {
+            let next = Action::ByHand.with(next).for_role(visitor.role);
+            Self::new(Tone::Warn, "Needs attention", why, &next.text)
+        };
+        if next.action != Action::None {
+            let faults =
+                Vec::from_iter(look.judgement.health.lost_protection().map(Fault::to_string));
+            Self::new(Tone::Warn, "Needs attention", &parts(look, &faults), &next.text)
+        } else if let Some(finding) = report.and_then(|report| report.findings.first()) {
+            let sees_remedy = visitor.role >= Right::Examine.least();
+            let remedy = if sees_remedy { &finding.remedy } else { "run `quorate doctor`" };
+            attention(&found(examination, visitor), remedy)
         } else if let Some((why, next)) = cards.iter().find_map(|card| card.concern.as_ref()) {
-            verdict(Tone::Warn, "Needs attention", why, next)
-        } else if report.is_some_and(|report| report.is_complete) {
-            verdict(Tone::Good, "Healthy", &serving(look), "nothing to do")
+            attention(why, next)
+        } else if examination.is_some() && report.is_none_or(|report| report.is_complete) {
+            Self::new(Tone::Good, "Healthy", &serving(look), &next.text)
         } else {
             let why = format!("{} Doctor has not examined all nodes yet.", serving(look));
-            verdict(
-                Tone::Unknown,
-                "Running",
-                &why,
-                "run `quorate doctor`, or wait for its findings",
-            )
+            Self::new(Tone::Unknown, "Running", &why, &next.text)
         }
     }
+
+    fn new(tone: Tone, title: &'static str, why: &str, next: &str) -> Self {
+        Self { tone, title, why: Text::of(why), next: Text::of(next) }
+    }
 }
 
-/// Returns the text and the remedy of a finding, as far as the visitor may see them.
-fn words(finding: &Finding, sees_findings: bool) -> (String, String) {
-    if sees_findings {
-        (format!("Doctor: {}.", finding.text), finding.remedy.clone())
+/// Returns doctor's worst finding, as far as the visitor may see it.
+fn found(examination: Option<&Examination>, visitor: &Visitor) -> String {
+    let report = examination.and_then(|found| found.report.as_ref());
+    let worst = report.and_then(|report| report.worst().or(report.findings.first()));
+    match worst.filter(|_| visitor.role >= Right::Examine.least()) {
+        Some(finding) => format!("Doctor: {}.", finding.text),
+        None => "Doctor has found a problem.".to_owned(),
+    }
+}
+
+/// Returns why the cluster is down.
+fn outage(look: &Look, examination: Option<&Examination>, visitor: &Visitor) -> String {
+    match look.judgement.health.failures().find(|fault| fault.state() == State::Down) {
+        Some(fault) => format!("The cluster does not work: {fault}."),
+        None if examination.is_some_and(|found| found.endpoint_serves == Some(false)) => {
+            "No node reaches an API server at the endpoint.".to_owned()
+        }
+        None => found(examination, visitor),
+    }
+}
+
+/// Returns which parts do not work, and which do.
+fn parts(look: &Look, faults: &[String]) -> String {
+    if faults.is_empty() {
+        serving(look)
     } else {
-        (
-            "Doctor has found a problem.".to_owned(),
-            "ask an operator to run `quorate doctor`".to_owned(),
-        )
+        format!("{}. {}", first_few(faults, 3), serving(look))
     }
-}
-
-/// Returns why clients cannot use the API.
-fn outage(look: &Look, examination: Option<&Examination>) -> Option<String> {
-    if let Some(fault) = look.health.failures().find(|fault| fault.state() == State::Down) {
-        return Some(format!("The API does not work: {fault}."));
-    }
-    let is_cut_off = examination.is_some_and(|found| found.endpoint_serves == Some(false));
-    is_cut_off.then(|| "No node reaches an API server at the endpoint.".to_owned())
-}
-
-/// Returns which parts do not work; `None` if all do.
-fn lacking(look: &Look) -> Option<String> {
-    let all = Vec::from_iter(look.health.failures().map(Fault::to_string));
-    (!all.is_empty()).then(|| format!("{}. {}", first_few(&all, 3), serving(look)))
 }
 
 fn serving(look: &Look) -> String {
-    let status = &look.status;
+    let status = &look.judgement.status;
     let planes = status.nodes.iter().filter(|node| node.is(Role::ControlPlane));
     let (serving, all) = (planes.clone().filter(|it| serves_api(it)).count(), planes.count());
     let etcd = match status.etcd.as_ref().map(|etcd| etcd.tolerance) {

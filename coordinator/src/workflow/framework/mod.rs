@@ -7,6 +7,7 @@ mod basis;
 pub(super) mod drains;
 pub(super) mod error;
 pub(super) mod flow;
+pub(crate) mod judging;
 pub(super) mod losses;
 pub(super) mod notice;
 pub(super) mod own_run;

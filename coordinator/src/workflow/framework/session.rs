@@ -272,6 +272,10 @@ impl Session {
         Err(WorkflowError::Role { name: name.clone(), role: *role, least })
     }
 
+    pub(crate) fn role(&self) -> Role {
+        self.operator.role
+    }
+
     /// Checks all nodes without a claim, and plans the pending steps of a procedure.
     pub async fn assess(&self, procedure: &Procedure) -> Result<Assessment, WorkflowError> {
         self.assess_for(procedure, None, None).await

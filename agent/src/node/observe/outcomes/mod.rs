@@ -227,7 +227,8 @@ async fn ignored_policies(host: &dyn Host) -> Result<Vec<Malfunction>> {
     Ok(Vec::from_iter(policies.first().map(malfunction)))
 }
 
-async fn leaders(host: &dyn Host, now_s: i64) -> Result<Vec<YoungMalfunction>> {
+/// Returns the Leases of the controllers whose renewal is overdue.
+pub(super) async fn leaders(host: &dyn Host, now_s: i64) -> Result<Vec<YoungMalfunction>> {
     let (leases, mut found) = (namespaced::<Lease>(host, SYSTEM).await?, Vec::new());
     for name in ["kube-controller-manager", "kube-scheduler"] {
         // The Lease of an earlier election stays.

@@ -18,9 +18,12 @@ use super::treatment::{Treatment, Verdict, choose};
 use crate::doctor::pod_probe::PodProbe;
 use crate::doctor::prescription::{Prescription, Referral, RepairReport, Trouble};
 use crate::doctor::young::YoungSymptom;
-use crate::doctor::{Case, Confidence, Diagnosis, Gathered, Known, Target, gather_after, waiting};
+use crate::doctor::{
+    Case, Confidence, Diagnosis, Finding, Gathered, Known, Target, gather_after, verdict, waiting,
+};
 use crate::plan::Blocked;
 use crate::run::driver::{now_ms, survey};
+use crate::status::{Judgement, Summary};
 use crate::workflow::baseline::{Baseline, is_upgrading};
 use crate::workflow::{Flow, Notice, Session, WorkflowError};
 
@@ -38,6 +41,8 @@ pub(super) struct Examination {
     pub(super) awaited: Option<String>,
     /// Those of all findings.
     pub(super) texts: BTreeSet<String>,
+    /// The worst of them.
+    cause: Option<Finding>,
 }
 
 impl Examination {
@@ -52,9 +57,18 @@ impl Examination {
         let Session { fleet, loaded, .. } = &baseline.session;
         let spec = &loaded.spec;
         let gathered = Box::pin(gather_after(survey(fleet, spec, None).await, fleet, spec)).await;
-        let diagnosis = Diagnosis::of(spec, &gathered, known(baseline), now_ms());
+        let diagnosis = Diagnosis::of(spec, &gathered, known(baseline, &gathered), now_ms());
         Box::pin(Self::judge(diagnosis, gathered, request, file, baseline, progress, patience))
             .await
+    }
+
+    /// Returns the judgement of the cluster, apart from the repair that is asking.
+    pub(super) async fn health(&self, session: &Session, is_dry_run: bool) -> Summary {
+        let survey = &self.gathered.survey;
+        let mut circumstances = session.context(&survey.observed, None).await.circumstances;
+        circumstances.runs.holder.take_if(|_| !is_dry_run);
+        let judgement = Judgement::of(&session.loaded.spec, survey, &circumstances, now_ms());
+        judgement.summary(session.role(), self.cause.as_ref().map(Finding::explain).as_ref())
     }
 
     /// Probes the selected nodes if nothing else is left to do, and judges them again. A person
@@ -98,7 +112,7 @@ impl Examination {
         .await;
         probe.lines().iter().for_each(|line| flow.notify(Notice::Note(line)));
         probe.add_to(&mut gathered);
-        let known = Known { probe: Some(&probe), ..known(baseline) };
+        let known = Known { probe: Some(&probe), ..known(baseline, &gathered) };
         let mut diagnosis = Diagnosis::of(spec, &gathered, known, now_ms());
         if !probe.is_complete() {
             let open = "some nodes or paths of the probe; `quorate doctor --probe` lists them";
@@ -133,6 +147,7 @@ impl Examination {
         if !diagnosis.exists && observed.unreachable().next().is_none() {
             return Err(Blocked::NoCluster.into());
         }
+        let cause = verdict::of_report(&diagnosis, spec, observed);
         let report = RepairReport {
             cluster: spec.name.clone(),
             scope: request.nodes.iter().cloned().collect(),
@@ -148,6 +163,7 @@ impl Examination {
             next: None,
             awaited: None,
             texts,
+            cause,
         };
         let waited = patience.map_or(Duration::ZERO, Patience::waited);
         // The wait of an interrupted run may be one for this very repair.
@@ -159,7 +175,7 @@ impl Examination {
             this.report.not_examined.extend(this.awaited.clone());
             return Ok(this);
         }
-        if !diagnosis.is_complete && waited < SETTLES {
+        if !diagnosis.is_complete && waited < SETTLES && !baseline.session.is_shut_down(observed) {
             this.awaited = Some("not all nodes have answered".to_owned());
         }
         let custody = Custody::of(&custody::cordoned(&**fleet, observed).await, &cases);
@@ -364,6 +380,7 @@ fn headline(Case { finding, .. }: &Case) -> String {
     format!("{node}{}; checking whether this is temporary", finding.text)
 }
 
-fn known(baseline: &Baseline) -> Known<'static> {
-    Known { has_begun_rotation: baseline.session.is_moving(), ..Known::default() }
+fn known(Baseline { session, .. }: &Baseline, gathered: &Gathered) -> Known<'static> {
+    let is_shut_down = session.is_shut_down(&gathered.survey.observed);
+    Known { has_begun_rotation: session.is_moving(), is_shut_down, ..Known::default() }
 }

@@ -134,6 +134,9 @@ impl Workflow for RepairRequest {
             first.report.not_examined.extend(open);
             first.report.verified = plan.is_complete();
         }
+        if self.is_dry_run {
+            first.report.health = Some(Box::pin(first.health(&baseline.session, true)).await);
+        }
         Ok(RepairCourse { first, baseline })
     }
 
@@ -264,6 +267,9 @@ impl RepairRequest {
                 Box::pin(self.verify(baseline, &now, flow, attendant, !applied.is_empty())).await?;
         }
         let verified = outcome == Outcome::Satisfied;
+        if !verified {
+            now.report.health = Some(Box::pin(now.health(&baseline.session, false)).await);
+        }
         Ok((outcome, Some(RepairReport { verified, applied, ..now.report })))
     }
 

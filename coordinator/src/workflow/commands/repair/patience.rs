@@ -9,7 +9,8 @@ use tokio::time::Instant;
 
 use crate::doctor::prescription::Prescription;
 use crate::doctor::young::YoungSymptom;
-use crate::doctor::{BOOT_MS, Case, Confidence};
+use crate::doctor::{Case, Confidence};
+use crate::health::has_just_booted;
 use crate::plan::{Observed, runs_control_plane};
 
 /// An uncertain finding counts only if it is still there after this time.
@@ -94,8 +95,7 @@ pub(super) fn booting<'a>(case: &Case, observed: &'a Observed) -> Option<&'a Nod
     }
     // Every node depends on the control planes.
     let may_be_effect = finding.nodes.is_empty() || finding.confidence == Confidence::Low;
-    let mut booted =
-        observed.all_facts().filter(|facts| (1..BOOT_MS).contains(&facts.machine.up_ms));
+    let mut booted = observed.all_facts().filter(|facts| has_just_booted(facts));
     let found = booted.find(|facts| {
         finding.nodes.contains(&facts.node) || (may_be_effect && runs_control_plane(facts))
     });
@@ -109,6 +109,7 @@ mod tests {
     use super::*;
     use crate::doctor::Target;
     use crate::doctor::young::{Onset, Youth};
+    use crate::health::BOOT_MS;
     use crate::workflow::repair::choice::tests::case;
 
     #[test]

@@ -219,7 +219,7 @@ fn claim_of(session: &Session, is_service: bool) -> Claim {
 
 /// Identifies the lock file of a state directory, but no copy of it. The process that has this lock
 /// knows that a holder with the same ID is dead, so a repeated command does not wait.
-fn lock_id(state: &Path) -> String {
+pub(super) fn lock_id(state: &Path) -> String {
     let file =
         state.join("apply.lock").metadata().map(|it| (it.dev(), it.ino(), it.created().ok()));
     let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id");
@@ -228,7 +228,7 @@ fn lock_id(state: &Path) -> String {
     Sha256::of(format!("{boot}{file:?}").as_bytes()).as_str().chars().take(24).collect()
 }
 
-fn doing(holder: &Holder) -> String {
+pub(super) fn doing(holder: &Holder) -> String {
     let who = who(&holder.operator, &holder.machine);
     let who = if holder.is_service { format!("the daemon of {who}") } else { who };
     match holder.command.as_str() {

@@ -22,7 +22,7 @@ use crate::store::StoredRun;
 use crate::workflow::{Applied, Notice, Observer, Problem, Session, WorkflowError};
 
 /// Who is working on a cluster, and who has.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Activity {
     pub(crate) holder: Option<Holder>,
     /// Newest first.
@@ -197,7 +197,26 @@ impl Session {
 
     /// Reads the record and the local copy. With `observed`, unreachable nodes are not called again.
     pub(crate) async fn shared(&self, observed: Option<&Observed>) -> Shared {
-        let states = Planes::of(self, observed).read_all(Reading::All).await;
+        self.verified(&Planes::of(self, observed).read_all(Reading::All).await)
+    }
+
+    /// Reads from the control planes whose API servers have just answered. Each of the others would
+    /// cost another timeout.
+    pub(in crate::workflow) async fn of_serving_planes(
+        &self,
+        observed: &Observed,
+        reading: Reading,
+    ) -> Shared {
+        self.verified(&Planes::of(self, None).serving(observed).read_all(reading).await)
+    }
+
+    /// Returns what the holder of the Lease is doing, unless it is of this state directory, whose
+    /// lock shows whether that process still lives.
+    pub(in crate::workflow) fn other_holder(&self, holder: &Holder) -> Option<String> {
+        (holder.id != lease::lock_id(&self.paths.state)).then(|| lease::doing(holder))
+    }
+
+    fn verified(&self, states: &[TeamState]) -> Shared {
         // The record replaces a damaged copy, and a viewer may have no state directory.
         let local = self.local_copy();
         let verify = |state: &TeamState| {
@@ -212,22 +231,7 @@ impl Session {
             record::open(text, &self.loaded.spec.name, &policy, confirms, SystemTime::now())
                 .map(Some)
         };
-        Shared::of(local, &states, verify)
-    }
-
-    /// Returns the change that the record shows as incomplete. The record is not read while a reachable
-    /// control plane has no API server: that fault comes first, and would cost another timeout.
-    pub(crate) async fn unsettled(&self, observed: &Observed) -> Option<Unsettled> {
-        let planes = self.loaded.spec.with_role(Role::ControlPlane);
-        if planes.filter_map(|node| observed.facts(&node.name)).any(|facts| facts.nodes.is_none()) {
-            return None;
-        }
-        Box::pin(self.shared(Some(observed))).await.unsettled()
-    }
-
-    /// Returns whether the record has an unfinished `quorate backup rotate-key`.
-    pub(crate) async fn has_begun_rotation(&self, observed: &Observed) -> bool {
-        self.unsettled(observed).await == Some(Unsettled::Password)
+        Shared::of(local, states, verify)
     }
 
     /// Makes the record the local copy, if it is current. Returns whether that has changed.

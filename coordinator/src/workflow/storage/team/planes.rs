@@ -40,6 +40,12 @@ impl Planes {
         Self { fleet: Arc::clone(&session.fleet), nodes: nodes.collect() }
     }
 
+    /// Keeps those whose API servers have just answered.
+    pub(super) fn serving(mut self, observed: &Observed) -> Self {
+        self.nodes.retain(|node| observed.facts(node).is_some_and(|facts| facts.nodes.is_some()));
+        self
+    }
+
     /// Returns the answers of all that answer.
     pub(super) async fn read_all(&self, reading: Reading) -> Vec<TeamState> {
         let calls = Vec::from_iter(self.nodes.iter().map(|it| self.fleet.team_state(it, reading)));

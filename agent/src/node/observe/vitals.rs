@@ -1,0 +1,141 @@
+//! Reads whether the cluster does its job. Each Describe of a control plane asks, so no list here
+//! grows with the cluster.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::try_join_all;
+use k8s_openapi::api::core::v1::{ContainerStatus, Node, Pod};
+use k8s_openapi::api::discovery::v1::EndpointSlice;
+use kube::ResourceExt as _;
+use kube::api::ListParams;
+use quorate_proto::{LackingWorkload, NodeFacts, Vitals};
+
+use super::outcomes::leaders;
+use crate::host::{Host, Result};
+use crate::kubernetes::workloads::{self, Id, Kind};
+use crate::kubernetes::{SYSTEM, all, list, namespaced, nodes, pods};
+
+/// The most Nodes whose objects are read.
+const MOST_NODES: usize = 20;
+const CRASHES: i32 = 3;
+/// A container that has run for this time has recovered, or had not crashed at its start.
+const STABLE_S: i64 = 120;
+
+/// Returns the vitals of a cluster with these nodes.
+pub(crate) async fn of(host: &dyn Host, nodes: &[NodeFacts]) -> Result<Vitals> {
+    let now_s = host.clock_s().await;
+    let (serves_dns, lacking, leases, crashing, objects) = tokio::try_join!(
+        Box::pin(serves_dns(host)),
+        Box::pin(lacking(host)),
+        Box::pin(leaders(host, now_s)),
+        Box::pin(crashing(host, now_s)),
+        Box::pin(objects(host, nodes)),
+    )?;
+    let expired = leases.into_iter().filter(|lease| lease.age_s >= lease.fault_from_s);
+    let leaderless = expired.map(|lease| lease.malfunction.subject).collect();
+    let tainted = objects.iter().filter(|node| nodes::is_out_of_service(node));
+    let tainted = tainted.map(Node::name_any).collect();
+    let not_ready_s = objects.iter().filter_map(|node| not_ready_s(node, now_s)).collect();
+    Ok(Vitals { serves_dns, lacking, leaderless, crashing, tainted, not_ready_s })
+}
+
+/// Selects objects from the API server's cache, which spares etcd a scan of their kind.
+fn labelled(selector: &str) -> ListParams {
+    ListParams::default().labels(selector).match_any()
+}
+
+async fn serves_dns(host: &dyn Host) -> Result<bool> {
+    let serving = |slice: EndpointSlice| {
+        let mut conditions = slice.endpoints.into_iter().map(|endpoint| endpoint.conditions);
+        // An endpoint without this condition counts as ready.
+        conditions.any(|known| known.and_then(|known| known.ready) != Some(false)).then_some(())
+    };
+    let selection = labelled("kubernetes.io/service-name=kube-dns");
+    Ok(!list(namespaced(host, SYSTEM).await?, selection, serving).await?.is_empty())
+}
+
+async fn lacking(host: &dyn Host) -> Result<Vec<LackingWorkload>> {
+    let mut ids = workloads::of_network(host).await?;
+    if ids.iter().any(|id| id.name == workloads::CALICO_OPERATOR) {
+        ids.push(Id::calico_node());
+    }
+    ids.push(Id::kube_proxy());
+    let found = try_join_all(Vec::from_iter(ids.iter().map(|id| id.get(host)))).await?;
+    let mut lacking = Vec::new();
+    for (Id { kind, name, .. }, workload) in ids.into_iter().zip(found) {
+        let ready = workload.as_ref().map_or(0, |workload| workload.ready);
+        let desired = workload.map(|workload| workload.desired);
+        let needed = if kind == Kind::Deployment { desired.min(Some(1)) } else { desired };
+        if needed.is_none_or(|needed| ready < needed) {
+            lacking.push(LackingWorkload { name, ready, desired });
+        }
+    }
+    Ok(lacking)
+}
+
+async fn crashing(host: &dyn Host, now_s: i64) -> Result<BTreeMap<String, Vec<String>>> {
+    let crashed = |pod: Pod| {
+        let container = pods::containers(&pod).find(|status| keeps_crashing(status, now_s))?;
+        Some((pods::node(&pod)?.to_owned(), container.name.clone()))
+    };
+    let mut by_node = BTreeMap::<_, Vec<_>>::new();
+    let selection = labelled("tier=control-plane");
+    for (node, component) in list(namespaced(host, SYSTEM).await?, selection, crashed).await? {
+        by_node.entry(node).or_default().push(component);
+    }
+    Ok(by_node)
+}
+
+/// The number of restarts includes those of past years, so the last two runs decide.
+fn keeps_crashing(container: &ContainerStatus, now_s: i64) -> bool {
+    let last = container.last_state.as_ref().and_then(|state| state.terminated.as_ref());
+    let has_crashed = last.filter(|last| last.exit_code != 0).and_then(|last| {
+        let started_s = last.started_at.as_ref()?.0.as_second();
+        Some(last.finished_at.as_ref()?.0.as_second() - started_s < STABLE_S)
+    });
+    let running = container.state.as_ref().and_then(|state| state.running.as_ref());
+    let started = running.and_then(|running| running.started_at.as_ref());
+    let has_recovered = started.is_some_and(|at| now_s - at.0.as_second() >= STABLE_S);
+    container.restart_count >= CRASHES && has_crashed == Some(true) && !has_recovered
+}
+
+/// Returns the Nodes about which their table does not say enough.
+async fn objects(host: &dyn Host, nodes: &[NodeFacts]) -> Result<Vec<Node>> {
+    let api = all::<Node>(host).await?;
+    let troubled = nodes.iter().filter(|node| !node.ready || node.released).take(MOST_NODES);
+    let objects = try_join_all(Vec::from_iter(troubled.map(|node| api.get_opt(&node.name))));
+    Ok(objects.await?.into_iter().flatten().collect())
+}
+
+fn not_ready_s(node: &Node, now_s: i64) -> Option<(String, u64)> {
+    let readiness = nodes::readiness(node).filter(|_| !nodes::is_ready(node))?;
+    let since_s = readiness.last_transition_time.as_ref()?.0.as_second();
+    Some((node.name_any(), u64::try_from(now_s - since_s).unwrap_or(0)))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_recent_short_runs_are_a_crash_loop() {
+        let at = |minute: u32| format!("1970-01-01T00:{minute:02}:00Z");
+        let is_crashing = |restarts: u32, code: i32, last_start: u32, now_minute: i64| {
+            let last = json!({"exitCode": code, "startedAt": at(last_start), "finishedAt": at(30)});
+            let status = json!({
+                "name": "kube-scheduler", "image": "", "imageID": "", "ready": true,
+                "restartCount": restarts,
+                "state": {"running": {"startedAt": at(31)}},
+                "lastState": {"terminated": last},
+            });
+            keeps_crashing(&serde_json::from_value(status).unwrap(), now_minute * 60)
+        };
+        assert!(is_crashing(3, 1, 29, 32));
+        assert!(!is_crashing(2, 1, 29, 32), "too few restarts");
+        assert!(!is_crashing(3, 0, 29, 32), "it was stopped");
+        assert!(!is_crashing(3, 1, 0, 32), "one failure after a long run");
+        assert!(!is_crashing(3, 1, 29, 33), "it has recovered");
+    }
+}
