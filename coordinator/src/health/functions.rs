@@ -24,7 +24,7 @@ pub(super) fn faults(spec: &ClusterSpec, observed: &Observed, vitals: &Vitals) -
     }
     let excused = nodes_without_pods(spec, observed);
     let counts = |workload: &&LackingWorkload| match workload.desired {
-        None => workload.name != "kube-proxy" || !spec.kubeadm.without_kube_proxy,
+        None => workload.name != "kube-proxy" || spec.kubeadm.kube_proxy != Some(false),
         Some(desired) => desired.saturating_sub(workload.ready) > excused,
     };
     faults.extend(vitals.lacking.iter().filter(counts).cloned().map(Fault::Workload));
