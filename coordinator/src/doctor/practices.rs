@@ -23,6 +23,8 @@ const BACKUP_S: i64 = DAY_S + 7_200;
 pub struct PracticeResult {
     pub practice: Practice,
     pub text: &'static str,
+    /// The headline for a cluster that does not follow it.
+    pub problem: &'static str,
     pub verdict: Verdict,
     /// What is against it.
     pub evidence: Vec<String>,
@@ -46,7 +48,7 @@ pub enum Verdict {
 
 pub(super) fn of(cluster: Cluster<'_>) -> Vec<PracticeResult> {
     let result = |&practice: &Practice| {
-        let Recommendation { text, remedy, source } = practice.row();
+        let Recommendation { text, problem, remedy, source } = practice.row();
         let silenced = cluster.spec.silenced.get(&practice).cloned();
         let against = against(practice, cluster);
         let verdict = match &against {
@@ -59,7 +61,7 @@ pub(super) fn of(cluster: Cluster<'_>) -> Vec<PracticeResult> {
             Some(_) => Verdict::NotFollowed,
         };
         let evidence = against.unwrap_or_default();
-        PracticeResult { practice, text, verdict, evidence, remedy, source, silenced }
+        PracticeResult { practice, text, problem, verdict, evidence, remedy, source, silenced }
     };
     Practice::ALL.iter().map(result).collect()
 }

@@ -177,10 +177,10 @@ fn survey(survey: &Measurements) -> String {
 }
 
 fn practice(result: &PracticeResult, hints: &Hints) -> String {
-    let PracticeResult { practice, text, evidence, remedy, source, .. } = result;
+    let PracticeResult { practice, problem, evidence, remedy, source, .. } = result;
     let (evidence, remedy) = (lines("  evidence", evidence), hints.text(remedy));
     format!(
-        "not followed: {text} [{practice}]\n{evidence}  hint:     {remedy}\n  source:   {source}\n\n"
+        "advice: {problem} [{practice}]\n{evidence}  hint:     {remedy}\n  source:   {source}\n\n"
     )
 }
 

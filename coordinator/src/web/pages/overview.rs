@@ -139,7 +139,7 @@ impl Doctor {
         let practices = practices.map(|it| Shown {
             id: it.practice.to_string(),
             severity: Badge { tone: Tone::Warn, word: "Not followed" },
-            text: it.text.to_owned(),
+            text: it.problem.to_owned(),
             evidence: few(&it.evidence),
             explains: String::new(),
             remedy: Text::of(it.remedy),
