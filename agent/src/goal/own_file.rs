@@ -57,6 +57,21 @@ pub(super) async fn put_with_mode(
     host.write(path, text.as_bytes(), mode).await
 }
 
+/// Returns the uptime when a file was last written, or replaced by an older one as `mv` does.
+pub(super) async fn replaced_ms(host: &dyn Host, path: &str) -> Result<u64> {
+    let now_ms = host.uptime_ms();
+    let changed_ms = host.changed_ms(path).await?;
+    // After the clock was set back, a change seems to happen now, so no restart would follow it.
+    if changed_ms < now_ms { Ok(changed_ms) } else { host.written_ms(path).await }
+}
+
+/// Returns whether a file was replaced after its program has read it, at the uptime `loaded_ms`.
+pub(super) async fn is_newer(host: &dyn Host, path: &str, loaded_ms: u64) -> Result<bool> {
+    /// The two times come from different clocks.
+    const TOLERANCE_MS: u64 = 1_000;
+    Ok(replaced_ms(host, path).await? > loaded_ms + TOLERANCE_MS)
+}
+
 /// Texts without comments, such as certificates, are in folders that only quorate writes.
 fn is_foreign(found: &str, wanted: &str) -> bool {
     is_own(wanted) && !is_own(found)

@@ -9,7 +9,7 @@ use super::{Command, Host, HostError, Result, shared};
 /// systemd's own timeout for the start of a service is 90 s.
 const DEADLINE: Duration = Duration::from_secs(100);
 const ENABLED: &str = "UnitFileState=enabled";
-const PROPERTIES: &str = "--property=Type,LoadState,ActiveState,UnitFileState,InvocationID,ExecMainStartTimestampMonotonic";
+const PROPERTIES: &str = "--property=Type,LoadState,ActiveState,UnitFileState,InvocationID,ExecMainStartTimestampMonotonic,StateChangeTimestampMonotonic";
 
 /// The units that the checks of most nodes read. One query returns all of them.
 const USUAL: [&str; 7] = [
@@ -123,6 +123,8 @@ pub(crate) struct ServiceState {
     pub(crate) invocation: String,
     /// The uptime at its last start; 0 if it has had none.
     pub(crate) started_ms: u64,
+    /// The uptime at its last change of state, which for an active service is a start or a reload.
+    pub(crate) loaded_ms: u64,
 }
 
 impl ServiceState {
@@ -135,6 +137,7 @@ impl ServiceState {
             value.unwrap_or_default().to_owned()
         };
         let started_us: u64 = value("ExecMainStartTimestampMonotonic").parse().unwrap_or_default();
+        let loaded_us: u64 = value("StateChangeTimestampMonotonic").parse().unwrap_or_default();
         Ok(Self {
             unit: unit.to_owned(),
             kind: value("Type"),
@@ -143,6 +146,7 @@ impl ServiceState {
             enabled: value("UnitFileState"),
             invocation: value("InvocationID"),
             started_ms: started_us / 1_000,
+            loaded_ms: loaded_us / 1_000,
         })
     }
 

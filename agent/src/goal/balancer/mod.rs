@@ -18,7 +18,7 @@ use quorate_proto::{Finding, Secret};
 use self::haproxy::HaProxy;
 use self::nginx::Nginx;
 use super::own_file::WRITTEN;
-use super::{Work, modules};
+use super::{Work, modules, own_file};
 use crate::host::{Command, Host, HostError, Profile, Result, Unit};
 
 /// Returns the implementation of a program.
@@ -80,14 +80,13 @@ pub(in crate::goal) trait Balancer: Sync {
         }
     }
 
-    /// Returns whether a worker has started since the configuration was last written.
+    /// Returns whether a worker has started since the configuration was last replaced.
     async fn has_read_file(&self, host: &dyn Host) -> Result<bool> {
-        /// The two times come from different clocks.
-        const TOLERANCE_MS: u64 = 1_000;
-        let written_ms = host.written_ms(self.path()).await?;
         let workers = host.processes(self.worker()).await?;
-        let newest_ms = workers.iter().map(|worker| worker.started_ms).max();
-        Ok(newest_ms.is_none_or(|started_ms| started_ms + TOLERANCE_MS >= written_ms))
+        let Some(newest_ms) = workers.iter().map(|worker| worker.started_ms).max() else {
+            return Ok(true);
+        };
+        Ok(!own_file::is_newer(host, self.path(), newest_ms).await?)
     }
 }
 

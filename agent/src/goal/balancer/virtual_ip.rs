@@ -60,6 +60,9 @@ pub(super) async fn check(host: &dyn Host, goal: &VirtualIp) -> Result<Finding> 
     if drifts.is_empty() && pending_restart::is_due(host, &service).await? {
         drifts.push(Drift::of_service(UNIT, "runs with an older configuration", "restarted"));
     }
+    if drifts.is_empty() && pending_restart::has_missed(host, &service, CONFIG).await? {
+        drifts.push(Drift::of_service(UNIT, "runs with an older configuration", "reloaded"));
+    }
     Ok(Finding::from_drifts(drifts))
 }
 
@@ -104,10 +107,14 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &VirtualIp) ->
     own_file::put(host, &drop_in_path(UNIT), &drop_in()).await?;
     reload_units(host).await?;
     service.enable(host).await?;
-    if service.active() && !pending_restart::is_due(host, &service).await? {
-        return Ok(());
+    if !service.active() || pending_restart::is_due(host, &service).await? {
+        systemctl(host, "restart", UNIT).await?;
+    } else if found.as_ref() == Some(&wanted)
+        && pending_restart::has_missed(host, &service, CONFIG).await?
+    {
+        systemctl(host, "reload", UNIT).await?;
     }
-    systemctl(host, "restart", UNIT).await
+    pending_restart::confirm(host, UNIT, CONFIG).await
 }
 
 /// The units of Debian and of keepalived itself do not restart it.

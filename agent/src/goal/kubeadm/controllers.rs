@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_proto::goal::KubeNode;
 use quorate_proto::{ActivityKind, Drift, Finding};
 
-use crate::goal::{Work, wait};
+use crate::goal::{Work, own_file, wait};
 use crate::host::{Host, Process, Result};
 use crate::kubeadm::{CONTROLLER_MANAGER_CONF, SCHEDULER_CONF, manifest};
 
@@ -66,9 +66,9 @@ async fn running(host: &dyn Host) -> Result<Finding> {
 async fn outdated_processes(host: &dyn Host) -> Result<Vec<(&'static str, &'static str, Process)>> {
     let mut found = Vec::new();
     for (component, path) in CONTROLLERS {
-        let written_ms = host.written_ms(path).await?;
+        let replaced_ms = own_file::replaced_ms(host, path).await?;
         let processes = processes(host, component, path).await?.into_iter();
-        let outdated = processes.filter(|process| process.started_ms < written_ms);
+        let outdated = processes.filter(|process| process.started_ms < replaced_ms);
         found.extend(outdated.map(|process| (component, path, process)));
     }
     Ok(found)

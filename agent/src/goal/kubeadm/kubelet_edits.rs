@@ -91,8 +91,8 @@ pub(super) async fn not_loaded(
 ) -> Result<Vec<&'static str>> {
     let mut files = Vec::new();
     for path in [KUBELET_CONFIG, KUBELET_FLAGS] {
-        let written_ms = host.written_ms(path).await?;
-        if running.is_empty() || running.iter().any(|process| process.started_ms >= written_ms) {
+        let changed_ms = host.changed_ms(path).await?;
+        if running.is_empty() || running.iter().any(|process| process.started_ms >= changed_ms) {
             continue;
         }
         // Without a usable record, it is unknown what the kubelet has loaded.

@@ -46,7 +46,7 @@ pub(super) async fn check(host: &dyn Host, goal: &Containerd) -> Result<Finding>
     let mut drifts: Vec<Drift> = changes.iter().map(drift).collect();
     if !service.active() {
         drifts.push(Drift::stopped_service("containerd", "not active"));
-    } else if drifts.is_empty() && pending_restart::is_due(host, &service).await? {
+    } else if drifts.is_empty() && is_outdated(host, &service).await? {
         drifts.push(Drift::of_service(
             "containerd",
             "runs with an older configuration",
@@ -75,7 +75,7 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &Containerd) -
         }
         write(host, change.path, change.wanted.as_ref().map(String::as_bytes)).await?;
     }
-    if service.active() && !pending_restart::is_due(host, &service).await? {
+    if service.active() && !is_outdated(host, &service).await? {
         return Ok(());
     }
     work.progress.doing(ActivityKind::Own, "restarting containerd");
@@ -93,6 +93,11 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, goal: &Containerd) -
     }
 }
 
+async fn is_outdated(host: &dyn Host, service: &ServiceState) -> Result<bool> {
+    Ok(pending_restart::is_due(host, service).await?
+        || pending_restart::has_missed(host, service, CONFIG).await?)
+}
+
 /// The configuration may have passwords of registries; systemd warns of private drop-ins.
 async fn write(host: &dyn Host, path: &str, content: Option<&[u8]>) -> Result<()> {
     let mode = if path.starts_with("/etc/containerd/") { 0o600 } else { 0o644 };
@@ -105,7 +110,8 @@ async fn write(host: &dyn Host, path: &str, content: Option<&[u8]>) -> Result<()
 async fn restart(host: &dyn Host) -> Result<()> {
     reload_units(host).await?;
     systemctl(host, "restart", UNIT).await?;
-    check_cri(host).await
+    check_cri(host).await?;
+    pending_restart::confirm(host, UNIT, CONFIG).await
 }
 
 /// containerd also runs if its CRI has rejected the configuration.

@@ -420,7 +420,7 @@ fn packages() -> Goal {
     Goal::Host(HostGoal::Packages(Packages { packages }))
 }
 
-pub(super) fn containerd() -> Goal {
+pub(in crate::goal) fn containerd() -> Goal {
     Goal::Runtime(RuntimeGoal::Containerd(Containerd {
         sandbox_image: "registry.k8s.io/pause:3.10.1".to_owned(),
         systemd_cgroup: true,

@@ -11,5 +11,5 @@ mod packages;
 mod parts;
 mod refusals;
 
-pub(in crate::goal) use conformance::{apply, balanced, balancer_of, virtual_ip};
+pub(in crate::goal) use conformance::{apply, balanced, balancer_of, containerd, virtual_ip};
 pub(super) use foreign::{copies, shown};

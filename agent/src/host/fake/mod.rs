@@ -58,6 +58,8 @@ pub struct State {
     pub files: BTreeMap<String, Vec<u8>>,
     /// The uptime when each file was written.
     pub written_ms: BTreeMap<String, u64>,
+    /// The uptime when a file was replaced by an older one.
+    moved_ms: BTreeMap<String, u64>,
     /// Modes of the files that were written through the host.
     pub modes: BTreeMap<String, u32>,
     pub machine: Machine,
@@ -216,6 +218,14 @@ impl State {
         self.store(path, content.into());
     }
 
+    /// Replaces a file as `mv` does, by one that was written before the boot. A second passes.
+    pub fn move_in(&mut self, path: &str, content: &str) {
+        self.put(path, content);
+        self.written_ms.remove(path);
+        self.moved_ms.insert(path.to_owned(), self.uptime_ms);
+        self.uptime_ms += 1_000;
+    }
+
     fn store(&mut self, path: &str, content: Vec<u8>) {
         if path == CA_KEY {
             self.cluster.shared().signing_key.clone_from(&content);
@@ -281,7 +291,8 @@ impl Files for FakeHost {
     }
 
     async fn changed_ms(&self, path: &str) -> Result<u64, HostError> {
-        self.written_ms(path).await
+        let moved_ms = self.state().moved_ms.get(path).copied().unwrap_or_default();
+        Ok(self.written_ms(path).await?.max(moved_ms))
     }
 
     async fn sync_times_us(&self, _: &str) -> Result<Vec<u64>, HostError> {

@@ -219,12 +219,13 @@ fn show(systemd: &Systemd, name: &str) -> String {
     };
     format!(
         "Type={}\nLoadState={}\nActiveState={}\nUnitFileState={}\nInvocationID={:032x}\n\
-         ExecMainStartTimestampMonotonic={}\n",
+         ExecMainStartTimestampMonotonic={}\nStateChangeTimestampMonotonic={}\n",
         if service.ends { "oneshot" } else { "notify" },
         if service.masked { "masked" } else { "loaded" },
         if service.active { "active" } else { "inactive" },
         if service.enabled { "enabled" } else { "disabled" },
         service.invocation,
         service.started_ms * 1_000,
+        service.loaded_ms * 1_000,
     )
 }
