@@ -2,6 +2,7 @@
 //! longer than a check, or show more than every role may see.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
@@ -41,7 +42,7 @@ pub enum Inquiry {
     AppliedFiles,
     /// Whether a pod of this image starts on each of these nodes in time. The pods are deleted again.
     Probe { nodes: Vec<NodeName>, image: String, timeout_s: u16 },
-    /// The same with two pods on each node, which stay until `EndProbe` or for half a minute.
+    /// The same with a Service and two pods on each node, which stay until `EndProbe` or for half a minute.
     StartProbe { id: String, nodes: Vec<NodeName>, image: String, timeout_s: u16 },
     /// Has a process listen in the network of a pod on this node, until that pod is deleted.
     ListenInPod(ProbePod),
@@ -154,6 +155,8 @@ pub enum Item {
     AppliedFiles(Vec<NodeFile>),
     Probed(NodeName, ProbeResult),
     ProbePod(NodeName, ProbePod),
+    /// The address of the probe's own Service, or why it has none.
+    ProbeService(Result<IpAddr, String>),
     Paths(PathReport),
     /// A policy as `KIND NAME`, with the paths that it can forbid.
     Policy(String, Vec<PodPath>),

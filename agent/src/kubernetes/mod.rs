@@ -13,6 +13,7 @@ pub(crate) mod nodes;
 pub(crate) mod operator_access;
 pub(crate) mod pods;
 pub(crate) mod probe;
+pub(crate) mod probe_service;
 pub(crate) mod removals;
 pub(crate) mod servers;
 pub(crate) mod signing_requests;

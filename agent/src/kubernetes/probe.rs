@@ -116,7 +116,7 @@ pub(crate) fn labels(id: &str) -> BTreeMap<String, String> {
     BTreeMap::from([(LABEL.to_owned(), id.to_owned())])
 }
 
-fn own(id: &str) -> ListParams {
+pub(super) fn own(id: &str) -> ListParams {
     ListParams::default().labels(&format!("{LABEL}={id}"))
 }
 

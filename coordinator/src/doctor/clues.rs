@@ -39,7 +39,7 @@ const PROGRAMS: [(&[&str], &[Cause]); 7] = [
     (&["etcd"], &[Cause::MemberUnhealthy]),
     (&["kube-apiserver"], &[Cause::ApiServerNotReady]),
     (&["coredns"], &[Cause::DnsDown, Cause::NamesUnresolved, Cause::OutsideNamesUnresolved]),
-    (&["kube-proxy"], &[Cause::ServicesUnreachable, Cause::PodPathBlocked]),
+    (&["kube-proxy"], &[Cause::ServicesUnreachable, Cause::PodPathBlocked, Cause::ProxyStale]),
     (
         &["kube-flannel", "calico-node", "cilium-agent"],
         &[

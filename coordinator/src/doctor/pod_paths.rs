@@ -1,7 +1,7 @@
 //! Has each node test the paths of a pod, from the pods that a probe has started there.
 //!
 //! One pod of a node listens, and the other one connects to it, to the listener of the next node,
-//! to the API's Service and to its name server.
+//! to the API's Service, to a new Service and to its name server.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -42,6 +42,8 @@ pub(super) struct Held<'a> {
     pub(super) by: &'a NodeName,
     /// One or two for each node.
     pub(super) pods: BTreeMap<NodeName, Vec<ProbePod>>,
+    /// The address of its own Service, or why it has none.
+    pub(super) service: Result<IpAddr, String>,
 }
 
 /// The address of each node's listener, or why it has none.
@@ -109,6 +111,7 @@ impl Held<'_> {
         let peers = [(PodPath::SameNode, own), (PodPath::OtherNode, other)];
         let api = SocketAddr::new(self.spec.network.service_subnet.address(1), 443);
         let mut tests = PathTests::new(from.clone(), api, patience_s);
+        tests.new_service = self.service.as_ref().ok().copied();
         tests.peers.extend(peers.iter().filter_map(|(path, peer)| Some((*path, peer.ok()?))));
         let mut report =
             match self.ask(node, Inquiry::TestFromPod(Box::new(tests))).await.as_deref() {
@@ -119,6 +122,9 @@ impl Held<'_> {
         let lacking =
             peers.iter().filter_map(|(path, peer)| Some((*path, not_tested(peer.err()?))));
         report.results.extend(lacking);
+        if let Err(why) = &self.service {
+            report.results.insert(PodPath::NewService, not_tested(why));
+        }
         NodePaths { report, other_node: next.map(|(other, _)| other.clone()) }
     }
 
@@ -197,7 +203,12 @@ impl PodPaths {
                 first.other_node.clone_from(&again.other_node);
             }
             for (path, result) in &mut first.report.results {
-                let Some(later) = again.result(*path) else { continue };
+                let Some(later) = again.result(*path) else {
+                    if result.is_failure() {
+                        *result = not_tested("the second round has not reached it");
+                    }
+                    continue;
+                };
                 if result.is_failure() {
                     *result = later.clone();
                 } else if let Some(why) = policies.get(path).filter(|_| later.is_failure()) {
@@ -220,7 +231,8 @@ impl PodPaths {
         let is_worker =
             |node: &NodeName| spec.node(node).is_some_and(|own| own.main_role() == Role::Worker);
         for (path, why) in reasons {
-            self.excuse(*path, why, |node| *path != PodPath::Api || is_worker(node));
+            let leads_to_api = matches!(path, PodPath::Api | PodPath::NewService);
+            self.excuse(*path, why, |node| !leads_to_api || is_worker(node));
         }
     }
 

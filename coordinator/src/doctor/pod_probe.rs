@@ -2,6 +2,7 @@
 //! that writes to the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use quorate_proto::NodeName;
 use quorate_proto::diagnosis::{Cause, Malfunction, ProbePod, ProbeResult};
@@ -50,7 +51,7 @@ impl PodProbe {
         };
         let image = spec.containerd.sandbox_image.clone();
         let inquiry = Inquiry::Probe { nodes: nodes.clone(), image, timeout_s };
-        probe.start(fleet, by, inquiry, nodes).await;
+        drop(probe.start(fleet, by, inquiry, nodes).await);
         probe
     }
 
@@ -70,8 +71,8 @@ impl PodProbe {
         let image = spec.containerd.sandbox_image.clone();
         let inquiry =
             Inquiry::StartProbe { id: id.clone(), nodes: nodes.clone(), image, timeout_s };
-        let pods = probe.start(fleet, by, inquiry, nodes).await;
-        let mut paths = Held { fleet, spec, id: &id, by, pods }.test().await;
+        let (pods, service) = probe.start(fleet, by, inquiry, nodes).await;
+        let mut paths = Held { fleet, spec, id: &id, by, pods, service }.test().await;
         if let Err(error) = fleet.inquire(by, Inquiry::EndProbe(id)).await {
             tracing::warn!(
                 "the pods of the probe stay until their deadline: {by}: {}",
@@ -96,14 +97,15 @@ impl PodProbe {
         Some((self.by.clone()?, nodes))
     }
 
-    /// Takes the results of the pods' start, and returns those pods that keep running.
+    /// Takes the results of the pods' start, and returns those that keep running, and their Service.
     async fn start(
         &mut self,
         fleet: &dyn Fleet,
         plane: &NodeName,
         inquiry: Inquiry,
         nodes: &[NodeName],
-    ) -> BTreeMap<NodeName, Vec<ProbePod>> {
+    ) -> (BTreeMap<NodeName, Vec<ProbePod>>, Result<IpAddr, String>) {
+        let mut service = Err("the probe has no Service".to_owned());
         let mut pods = BTreeMap::<NodeName, Vec<ProbePod>>::new();
         self.skip(nodes, "it has no result");
         match fleet.inquire(plane, inquiry).await {
@@ -113,12 +115,14 @@ impl PodProbe {
                         self.nodes.insert(node, result);
                     } else if let Item::ProbePod(node, pod) = item {
                         pods.entry(node).or_default().push(pod);
+                    } else if let Item::ProbeService(created) = item {
+                        service = created;
                     }
                 }
             }
             Err(error) => self.skip(nodes, &format!("{plane}: {}", error.why())),
         }
-        pods
+        (pods, service)
     }
 
     /// Returns whether no node was skipped, and no path of a started pod is left untested.

@@ -117,6 +117,18 @@ fn without_sandbox() -> Malfunction {
 }
 
 #[test]
+fn hanging_proxy_is_found_beside_other_faults() {
+    let mut cluster = Examined::healthy();
+    let found = |cause| Malfunction::new(cause, "", "evidence".to_owned());
+    cluster.node("cp-1").outcomes.cluster = Some(vec![found(Cause::SecretsUnreadable)]);
+    cluster.node("worker-1").outcomes.machine =
+        vec![found(Cause::ProxyStale), found(Cause::SearchDomainWildcard)];
+    let expected =
+        ["secrets-unreadable", "kube-proxy-stale worker-1", "search-domain-wildcard worker-1"];
+    assert_eq!(cluster.findings(), expected);
+}
+
+#[test]
 fn young_symptom_is_shown_once_and_fails_nothing() {
     let mut cluster = Examined::healthy();
     for plane in ["cp-1", "cp-2"] {

@@ -787,6 +787,26 @@ table! {
             "compare clusterDNS and clusterDomain of the node's kubelet with the Service kube-dns and \
              the Corefile, and check that UDP and TCP port 53 pass from its pods to that server")
             .manual(NETWORK);
+    ProxyStale "kube-proxy-stale"
+        => row("kube-proxy does not follow the changes of Services",
+            "read the log of kube-proxy on this node; `kubectl delete pod` restarts it")
+            .repaired(&[RestartProxy]);
+    SecretsUnreadable "secrets-unreadable"
+        => row("Secrets cannot be listed, because an API server cannot decrypt or read one",
+            "restart no API server, because it may not become ready; give all of them the missing \
+             key again, or repair their KMS plugin; if the key is lost, restore a backup, or delete \
+             that Secret's key in etcd with `etcdctl del`")
+            .manual(CHOICE);
+    SearchDomainWildcard "search-domain-wildcard"
+        => row("the search domain {} answers every name, so pods get wrong addresses",
+            "remove its wildcard record, or remove the domain from the resolv.conf that the kubelet \
+             gives to pods; then restart the pods, which keep the search list of their start")
+            .manual(NETWORK);
+    NameServerAbsent "name-server-absent"
+        => row("CoreDNS forwards to a name server that is off, or has another address",
+            "start that server, or correct resolv.conf on the nodes and run `kubectl -n kube-system \
+             rollout restart deployment coredns`")
+            .manual(NETWORK);
     BmcUnusable "bmc-unusable"
         => row("the daemon could not fence the node if it failed",
             "correct `bmc` of the node, spec.fencing or the BMC itself: see docs/tasks/fencing.md")

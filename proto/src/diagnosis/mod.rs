@@ -85,7 +85,9 @@ impl Cause {
                 | Self::ApiServiceDown
                 | Self::HostPortClosed
                 | Self::IssuerUnusable
+                | Self::NameServerAbsent
                 | Self::NamespaceStuck
+                | Self::SearchDomainWildcard
                 | Self::StartupTaintLeft
         )
     }

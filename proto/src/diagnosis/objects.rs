@@ -31,6 +31,9 @@ pub struct NodeObject {
     /// The keys of the taints that keep pods off it.
     pub taints: Vec<String>,
     pub allocatable: Resources,
+    /// The address to which flannel on other nodes sends the packets for its pods.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub flannel_address: Option<IpAddr>,
 }
 
 /// A Pod.

@@ -12,6 +12,7 @@ table! {
     PodPath: &'static str;
 
     Api "api" => "the API's Service";
+    NewService "new-service" => "a Service that was just created";
     SameNode "same-node" => "a pod on the same node";
     OtherNode "other-node" => "a pod on another node";
     InsideName "inside-name" => "the name of a Service";
@@ -39,6 +40,9 @@ pub struct PathTests {
     pub from: ProbePod,
     /// The Service `kubernetes`.
     pub api: SocketAddr,
+    /// The probe's own Service, which has the same port and the same endpoints.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub new_service: Option<IpAddr>,
     /// The listening pods at the ends of the paths between pods.
     pub peers: BTreeMap<PodPath, IpAddr>,
     /// How long a test that fails is repeated.
@@ -48,7 +52,7 @@ pub struct PathTests {
 impl PathTests {
     /// Returns the tests that need no other pod.
     pub fn new(from: ProbePod, api: SocketAddr, patience_s: u8) -> Self {
-        Self { from, api, peers: BTreeMap::new(), patience_s }
+        Self { from, api, new_service: None, peers: BTreeMap::new(), patience_s }
     }
 }
 

@@ -48,18 +48,20 @@ fn filter(cluster: &Cluster, rule: &str) {
 fn all_paths_work_and_nothing_stays(cluster: &Cluster) {
     let output = cluster.quorate(&["doctor", "--probe", "--output", "json"]);
     let report: Value = serde_json::from_slice(&output.stdout).unwrap();
-    for path in ["api", "same-node", "other-node", "inside-name", "outside-name"] {
+    for path in ["api", "new-service", "same-node", "other-node", "inside-name", "outside-name"] {
         let nodes = report["probe"]["paths"].as_object().unwrap().values();
         let working = nodes.filter(|node| node["results"][path]["result"] == "works");
         assert_eq!(working.count(), 5, "{path}");
     }
     assert_eq!(cluster.typed("get jobs,pods -A -l quorate.dev/probe -o name"), "");
+    let services = || cluster.typed("get services,endpointslices -A -l quorate.dev/probe -o name");
+    until(Duration::from_secs(20), || services().is_empty().then_some(())).unwrap();
     let units =
         || cluster.in_node(NODE, "systemctl list-units --all --no-legend 'quorate-probe-*'");
     until(Duration::from_secs(20), || units().is_empty().then_some(())).unwrap();
     assert!(!cluster.must(&["repair", "--dry-run"]).contains("probe:"));
     let repaired = cluster.must(&["repair", "--yes"]);
-    assert!(repaired.contains("25 of 25 paths") && repaired.contains("nothing to repair"));
+    assert!(repaired.contains("30 of 30 paths") && repaired.contains("nothing to repair"));
 }
 
 fn firewall_that_rejects_pods_is_named(cluster: &Cluster) {

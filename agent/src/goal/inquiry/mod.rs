@@ -20,9 +20,11 @@ use super::addon::release;
 use super::difference;
 use super::host::updated;
 use super::repair::{cordons, obstacles, replaced};
-use crate::host::{Host, Result};
+use crate::host::{Host, Result, redacted};
 use crate::kubernetes::gates::{Reader, Reading};
-use crate::kubernetes::{all, budgets, full_name, list, network_policies, nodes, probe};
+use crate::kubernetes::{
+    all, budgets, full_name, list, network_policies, nodes, probe, probe_service,
+};
 use crate::node::{drift, pod_network};
 
 pub(crate) async fn answer(host: &dyn Host, inquiry: &Inquiry) -> Result<Vec<Item>> {
@@ -73,9 +75,11 @@ pub(crate) async fn answer(host: &dyn Host, inquiry: &Inquiry) -> Result<Vec<Ite
         Inquiry::StartProbe { id, nodes, image, timeout_s } => {
             let (results, pods) =
                 Box::pin(probe::hold(host, id, nodes, image, (*timeout_s).into())).await?;
+            let service = Box::pin(probe_service::create(host, id)).await;
             let results = results.into_iter().map(|(node, result)| Item::Probed(node, result));
             Ok(results
                 .chain(pods.into_iter().map(|(node, pod)| Item::ProbePod(node, pod)))
+                .chain([Item::ProbeService(service.map_err(|error| redacted(&error)))])
                 .collect())
         }
         Inquiry::ListenInPod(pod) => pod_network::listen(host, pod).await.map(|()| Vec::new()),

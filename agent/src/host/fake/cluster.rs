@@ -229,15 +229,18 @@ pub(super) fn etcd(state: &mut State, _peers: &[String]) -> Result<EtcdFacts, Ho
 
 pub(super) fn resolve(
     state: &mut State,
-    _name: &str,
+    name: &str,
     _server: SocketAddr,
 ) -> Result<usize, HostError> {
+    let wildcard = state.text("/fake/wildcard");
+    let exists =
+        !name.contains(".example.com") || (!wildcard.is_empty() && name.ends_with(&wildcard));
     let coredns = "/apis/apps/v1/namespaces/kube-system/deployments/coredns";
     let mut shared = state.cluster.shared();
     shared.queries_with_dead_pod = shared.queries_with_dead_pod.map(|queries| queries + 1);
     let answers = shared.objects.contains_key(coredns)
         && shared.queries_with_dead_pod.is_none_or(|queries| queries % 2 == 1);
-    if answers { Ok(1) } else { Err(unreachable("DNS")) }
+    if answers { Ok(exists.into()) } else { Err(unreachable("DNS")) }
 }
 
 fn answer(status: u16, body: Value) -> ApiAnswer {

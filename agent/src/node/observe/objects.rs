@@ -25,6 +25,7 @@ const REPLY_BYTES: usize = MESSAGE_BYTES / 4 * 3;
 /// Nearly every pod tolerates these taints, which would fill a fifth of the reply. No diagnosis
 /// places a pod on such a node.
 const OF_LOST_NODES: [&str; 2] = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
+const FLANNEL_ADDRESS: &str = "flannel.alpha.coreos.com/public-ip";
 
 /// Returns the objects of the cluster.
 ///
@@ -105,6 +106,7 @@ pub(super) fn node(node: &Node) -> NodeObject {
         labels: node.labels().clone(),
         taints: nodes::repelling_taints(node).map(|taint| taint.key.clone()).collect(),
         allocatable: resources(node.status.as_ref().and_then(|it| it.allocatable.as_ref())),
+        flannel_address: node.annotations().get(FLANNEL_ADDRESS).and_then(|text| text.parse().ok()),
     }
 }
 

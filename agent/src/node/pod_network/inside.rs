@@ -20,6 +20,8 @@ const LIFETIME: Duration = Duration::from_secs(75);
 /// The kernel repeats a lost first packet after one second.
 const ATTEMPT: Duration = Duration::from_millis(1_500);
 const PAUSE: Duration = Duration::from_millis(200);
+/// A new Service gets this multiple of the patience, because kube-proxy is slow with many Services.
+const SYNC_FACTOR: u32 = 4;
 /// Bytes that fit any packet, and bytes that fill a jumbo frame.
 const SMALL: usize = 16;
 const LARGE: usize = 10_000;
@@ -79,15 +81,29 @@ async fn test(
     let patience = Duration::from_secs(tests.patience_s.into());
     let peers =
         tests.peers.values().map(|&peer| to_pod(host, SocketAddr::new(peer, PORT), patience));
-    let (api, peers, inside, outside) = tokio::join!(
-        to_api(host, tests.api, patience),
+    let (services, peers, inside, outside) = tokio::join!(
+        to_services(host, tests, patience),
         join_all(peers),
         patiently(host, patience, || resolver.inside(host)),
         patiently(host, patience, || resolver.outside(host)),
     );
-    let others =
-        [(PodPath::Api, api), (PodPath::InsideName, inside), (PodPath::OutsideName, outside)];
-    tests.peers.keys().copied().zip(peers).chain(others).collect()
+    let others = [(PodPath::InsideName, inside), (PodPath::OutsideName, outside)];
+    tests.peers.keys().copied().zip(peers).chain(services).chain(others).collect()
+}
+
+/// The new Service leads to the API too, so it is tested only if the API's own Service works.
+async fn to_services(
+    host: &dyn Host,
+    tests: &PathTests,
+    patience: Duration,
+) -> Vec<(PodPath, PathResult)> {
+    let api = to_api(host, tests.api, patience).await;
+    let Some(address) = tests.new_service.filter(|_| api == PathResult::Works) else {
+        return vec![(PodPath::Api, api)];
+    };
+    let service = SocketAddr::new(address, tests.api.port());
+    let new = patiently(host, patience * SYNC_FACTOR, || connect(service, 0)).await;
+    vec![(PodPath::Api, api), (PodPath::NewService, new)]
 }
 
 /// Repeats an attempt that fails. A network plugin may need a moment until it knows a new pod.

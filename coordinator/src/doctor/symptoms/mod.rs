@@ -37,6 +37,7 @@ pub(super) fn of(cluster: Cluster<'_>) -> (Vec<Symptom>, Vec<Symptom>) {
         young.extend(symptoms.extract_if(.., |symptom| symptom.youth.is_some()));
         pod_paths::add(cluster, &mut symptoms);
         pods::blame_deleted_nodes(&mut symptoms);
+        network::name_flannel_addresses(cluster, &mut symptoms);
         rotations::add(cluster, &mut symptoms);
     }
     settings::add(cluster, &mut symptoms);

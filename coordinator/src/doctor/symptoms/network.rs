@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use quorate_proto::NodeName;
 use quorate_proto::diagnosis::{Cause, PortState};
 
 use super::{connections, culprits};
@@ -13,6 +14,29 @@ use crate::doctor::{Cluster, majority};
 pub(super) fn add(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
     ports(cluster, found);
     mtus(cluster, found);
+}
+
+/// Adds a lead to each blocked pod network whose flannel has chosen another interface. That alone
+/// is no fault, because the nodes may have a second network.
+pub(super) fn name_flannel_addresses(cluster: Cluster<'_>, found: &mut [Symptom]) {
+    for symptom in found.iter_mut().filter(|symptom| symptom.cause == Cause::PodNetworkBlocked) {
+        let lead = symptom.node.as_ref().and_then(|node| other_flannel_address(cluster, node));
+        symptom.evidence.extend(lead);
+    }
+}
+
+fn other_flannel_address(cluster: Cluster<'_>, node: &NodeName) -> Option<String> {
+    let own = cluster.spec.node(node)?.address;
+    let used = cluster.object(node.as_str())?.flannel_address?;
+    if used == own || used.is_ipv4() != own.is_ipv4() {
+        return None;
+    }
+    let mut links = cluster.gathered.evidence.get(node).into_iter().flat_map(|found| &found.links);
+    let link = links.find(|link| link.addresses.contains(&used));
+    let interface = link.map(|link| format!(" on {}", link.name)).unwrap_or_default();
+    Some(format!(
+        "; flannel uses {used}{interface} instead of {own}, so check its argument --iface"
+    ))
 }
 
 /// The network is at fault if the server's own node can connect to a port, and another one cannot.

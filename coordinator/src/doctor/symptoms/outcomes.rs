@@ -146,6 +146,9 @@ fn of_machines(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
                 Some(cause @ Cause::PodResolverDown) if at_service == Some(&DnsAnswer::Always) => {
                     (cause, Part::Dns, Low)
                 }
+                // Without any rules, kube-proxy has a finding already, with the same remedy.
+                Some(cause @ Cause::ProxyStale) if !lacks_services => (cause, Part::Dns, Medium),
+                Some(cause @ Cause::SearchDomainWildcard) => (cause, Part::Addons, High),
                 Some(cause @ Cause::IdentityIncomplete) => (cause, Part::Agent, High),
                 Some(cause @ Cause::HostPortClosed) => (cause, Part::Addons, High),
                 _ => continue,
@@ -169,6 +172,9 @@ fn of_cluster(cluster: Cluster<'_>, malfunction: &Malfunction) -> Option<Symptom
     };
     if cause == Cause::ControllerStalled {
         return Some(symptom(Part::Controllers, Low));
+    }
+    if cause == Cause::SecretsUnreadable {
+        return Some(symptom(Part::Controllers, High));
     }
     if cause == Cause::ControllerIdle {
         let uptimes =

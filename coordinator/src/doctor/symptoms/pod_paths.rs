@@ -26,6 +26,7 @@ pub(super) fn add(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
         let own = [
             local(paths, PodPath::Api),
             local(paths, PodPath::SameNode),
+            new_service(cluster, node, paths),
             names(paths).filter(|_| !lacks_dns),
         ];
         // Its pods fail towards other nodes too, which says nothing about those.
@@ -63,6 +64,25 @@ fn local(paths: &NodePaths, path: PodPath) -> Option<Symptom> {
     // A fault of kube-proxy has the part of DNS, by which the nodes notice it.
     let part = if path == PodPath::Api { Part::Dns } else { Part::PodNetwork };
     let symptom = Symptom::new(Cause::PodPathBlocked, part, Low, evidence).about(path.row());
+    Some(Symptom { explains_nothing: true, ..symptom })
+}
+
+/// Returns the symptom of a node whose pods reach an old Service, but not a new one with the same
+/// endpoints.
+fn new_service(cluster: Cluster<'_>, node: &NodeName, paths: &NodePaths) -> Option<Symptom> {
+    let path = PodPath::NewService;
+    let PathResult::Fails { why } = paths.result(path)? else { return None };
+    if paths.result(PodPath::Api) != Some(&PathResult::Works) {
+        return None;
+    }
+    let evidence = format!("a pod reaches the API's Service, but at a new one it gets {why}");
+    let mut pods = cluster.gathered.objects.iter().flat_map(|objects| &objects.pods);
+    if pods.any(|pod| pod.node == node.as_str() && pod.name.starts_with("kube-system/kube-proxy-"))
+    {
+        return Some(Symptom::new(Cause::ProxyStale, Part::Dns, Medium, evidence));
+    }
+    // The network plugin has replaced kube-proxy.
+    let symptom = Symptom::new(Cause::PodPathBlocked, Part::Dns, Low, evidence).about(path.row());
     Some(Symptom { explains_nothing: true, ..symptom })
 }
 

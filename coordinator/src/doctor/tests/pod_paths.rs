@@ -26,6 +26,8 @@ struct Agents {
     result: fn(&Attempt<'_>) -> PathResult,
     policy: Vec<PodPath>,
     filters: Vec<String>,
+    service: Result<IpAddr, String>,
+    has_proxy: bool,
     asked: Mutex<Vec<(String, Inquiry)>>,
 }
 
@@ -39,11 +41,25 @@ fn fails_if(is_blocked: bool) -> PathResult {
 
 impl Agents {
     fn with(result: fn(&Attempt<'_>) -> PathResult) -> Self {
-        Self { result, policy: Vec::new(), filters: Vec::new(), asked: Mutex::default() }
+        Self {
+            result,
+            policy: Vec::new(),
+            filters: Vec::new(),
+            service: Ok([10, 96, 0, 77].into()),
+            has_proxy: true,
+            asked: Mutex::default(),
+        }
     }
 
     async fn diagnose(&self) -> (PodProbe, Diagnosis) {
-        let Examined { site, gathered } = Examined::healthy();
+        let mut cluster = Examined::healthy();
+        let proxies = NODES.map(|node| PodObject {
+            name: format!("kube-system/kube-proxy-{node}"),
+            node: node.to_owned(),
+            ..PodObject::default()
+        });
+        cluster.objects().pods.extend(proxies.into_iter().filter(|_| self.has_proxy));
+        let Examined { site, gathered } = cluster;
         let nodes = site.spec.nodes.iter().map(|node| node.name.clone()).collect();
         let probe =
             Box::pin(PodProbe::with_paths(self, &site.survey.observed, &site.spec, &nodes, 30))
@@ -71,8 +87,9 @@ impl Agents {
         let peers = tests.peers.iter().map(|(path, address)| (*path, Some(listener(address))));
         let others =
             [PodPath::Api, PodPath::InsideName, PodPath::OutsideName].map(|path| (path, None));
+        let new = tests.new_service.map(|_| (PodPath::NewService, None));
         let mut report = PathReport::default();
-        for (path, to) in peers.chain(others) {
+        for (path, to) in peers.chain(others).chain(new) {
             report.results.insert(path, (self.result)(&Attempt { from, path, to, is_first }));
         }
         report.filters.clone_from(&self.filters);
@@ -86,6 +103,7 @@ impl crate::fleet::RestrictedFleet for Agents {
     async fn inquire(&self, node: &NodeName, inquiry: Inquiry) -> Result<Vec<Item>, FleetError> {
         let mut items = Vec::new();
         if let Inquiry::StartProbe { nodes, .. } = &inquiry {
+            items.push(Item::ProbeService(self.service.clone()));
             for (subnet, node) in (0..).zip(nodes) {
                 items.push(Item::Probed(node.clone(), ProbeResult::Started));
                 let pod =
@@ -184,4 +202,16 @@ async fn air_gap_is_no_fault() {
     let on_one =
         Agents::with(|test| fails_if(test.path == PodPath::OutsideName && test.from == "cp-2"));
     assert_eq!(on_one.findings().await, ["pod-names-unresolved cp-2"]);
+}
+
+#[tokio::test]
+async fn stale_services_blame_kube_proxy_if_it_runs() {
+    let stale = || {
+        Agents::with(|test| fails_if(test.path == PodPath::NewService && test.from == "worker-2"))
+    };
+    assert_eq!(stale().findings().await, ["kube-proxy-stale worker-2"]);
+    let replaced = Agents { has_proxy: false, ..stale() };
+    assert_eq!(replaced.findings().await, ["pod-path-blocked worker-2"]);
+    let rejected = Agents { service: Err("exceeded quota".to_owned()), ..stale() };
+    assert_eq!(rejected.findings().await, [""; 0]);
 }

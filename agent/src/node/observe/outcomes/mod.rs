@@ -4,9 +4,12 @@ mod admission;
 mod issuers;
 mod kubelets;
 mod names;
+mod proxy;
 mod resolver;
 mod safeguards;
 mod sandboxes;
+mod search;
+mod secrets;
 mod workloads;
 
 use std::collections::BTreeMap;
@@ -60,6 +63,8 @@ pub(super) async fn of(
         of_runtime,
         of_ports,
         of_resolver,
+        of_search,
+        of_proxy,
         to_services,
         routes,
         rules,
@@ -70,6 +75,8 @@ pub(super) async fn of(
         timed(host, "the runtime", runtime::malfunctions(host)),
         host_ports::closed(host).boxed(),
         timed(host, "the kubelet's resolver", resolver::of_kubelet(host, dns)),
+        timed(host, "the search domains", search::wildcards(host, dns)),
+        timed(host, "the health of kube-proxy", proxy::hanging(host)),
         packets::missing_service_route(host, dns).boxed(),
         packets::missing_routes(host).boxed(),
         timed(host, "the firewall", packets::dropping_rules(host)),
@@ -81,6 +88,8 @@ pub(super) async fn of(
     outcomes.machine.extend(or_note(identity::lost(host).await, missing));
     outcomes.machine.extend(or_note(host_name::changed(host).await, missing));
     outcomes.machine.extend(or_note(of_resolver, missing));
+    outcomes.machine.extend(or_note(of_search, missing));
+    outcomes.machine.extend(or_note(of_proxy, missing));
     outcomes.machine.extend(routes.into_iter().chain(to_services));
     outcomes.shared_keys = or_note(shared_keys(host).await, missing);
     outcomes.forwards = packets::forwards(host, dns).await;
@@ -135,6 +144,7 @@ async fn of_cluster(
         ("the list of namespaces", Awaits::Api, admission::stuck_namespaces(host).boxed()),
         ("the list of NetworkPolicies", Awaits::Api, ignored_policies(host).boxed()),
         ("the Service kube-dns", Awaits::Api, resolver::unselected(host).boxed()),
+        ("the list of Secrets", Awaits::Others, secrets::unreadable(host).boxed()),
         ("a call of the kubelets", Awaits::Others, kubelets::unreachable(host).boxed()),
         (
             "the review of an OIDC token",
@@ -182,7 +192,7 @@ async fn old_ones(
 #[derive(Clone, Copy, PartialEq)]
 enum Awaits {
     Api,
-    /// Also webhooks, kubelets or upstream name servers.
+    /// Also webhooks, kubelets, a KMS or upstream name servers.
     Others,
 }
 

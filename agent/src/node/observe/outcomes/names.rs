@@ -1,20 +1,21 @@
 //! Whether CoreDNS resolves names outside the cluster.
 
 use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
 use quorate_proto::diagnosis::{Cause, DnsProbes, Malfunction};
 
-use crate::host::{Host, HostError, Result};
+use crate::host::{Command, Host, HostError, Result};
 use crate::kubernetes::{SYSTEM, full_name, list, namespaced, pods};
 
 /// With systemd-resolved, kubeadm gives pods the first file.
 const RESOLVERS: [&str; 2] = ["/run/systemd/resolve/resolv.conf", "/etc/resolv.conf"];
 /// Each waits a second. CoreDNS leaves a dead upstream server for the next one after two.
 const QUERIES: usize = 4;
-const NOERROR: u8 = 0;
+pub(super) const NOERROR: u8 = 0;
 const SERVFAIL: u8 = 2;
 const NXDOMAIN: u8 = 3;
 const REFUSED: u8 = 5;
@@ -28,9 +29,18 @@ pub(super) async fn unresolved(
     let map = namespaced::<ConfigMap>(host, SYSTEM).await?.get_opt("coredns").await?;
     let corefile = map.and_then(|map| map.data?.remove("Corefile")).unwrap_or_default();
     let Some(upstream) = upstream(&corefile) else { return Ok(Vec::new()) };
-    // No cache has this name, and resolvers do not answer for it by themselves (RFC 6761).
-    let name = format!("quorate-{}.example.com", host.clock_ms().await);
-    let Some(own) = answering_server(host, &name).await? else {
+    let name = unknown_name(host).await;
+    let of_node = name_servers(host).await?;
+    let Some(own) = answering_server(host, &of_node, &name).await else {
+        if upstream == "/etc/resolv.conf"
+            && answering_server(host, &inside.servers, &name).await.is_none()
+            && are_absent(host, &of_node).await
+        {
+            let message = format!(
+                "no machine has the addresses {of_node:?} of a control plane's resolv.conf, and CoreDNS resolves no outside name"
+            );
+            return Ok(vec![Malfunction::new(Cause::NameServerAbsent, "", message)]);
+        }
         let why = "names outside the cluster, as no name server of the node answers for them";
         return Err(HostError::WaitTimeout(why.to_owned()));
     };
@@ -54,6 +64,30 @@ pub(super) async fn unresolved(
         Malfunction::new(Cause::OutsideNamesUnresolved, "", message).on(node)
     });
     Ok(found.collect())
+}
+
+/// Returns a name that no cache has, and for which resolvers do not answer by themselves (RFC 6761).
+pub(super) async fn unknown_name(host: &dyn Host) -> String {
+    format!("quorate-{}.example.com", host.clock_ms().await)
+}
+
+/// Returns whether all these servers belong to the node's own network, and no machine there has
+/// their addresses. An air gap does not explain that. The caller must have just sent them packets.
+async fn are_absent(host: &dyn Host, servers: &[IpAddr]) -> bool {
+    let show = Command::new("ip", &["neighbour"]).within(Duration::from_secs(2));
+    let neighbours = host.output_of(&show).await.unwrap_or_default();
+    !servers.is_empty() && servers.iter().all(|server| is_absent(*server, &neighbours))
+}
+
+fn is_absent(server: IpAddr, neighbours: &str) -> bool {
+    // With a default route that has no gateway, the kernel also asks for public addresses.
+    let is_private = match server {
+        IpAddr::V4(address) => address.is_private(),
+        IpAddr::V6(address) => address.is_unique_local(),
+    };
+    let start = format!("{server} ");
+    let is_unanswered = |line: &str| line.contains(" FAILED") || line.contains(" INCOMPLETE");
+    is_private && neighbours.lines().any(|line| line.starts_with(&start) && is_unanswered(line))
 }
 
 /// Returns whether CoreDNS need not resolve a public name: its upstream server knows only internal ones,
@@ -83,7 +117,7 @@ fn upstream(corefile: &str) -> Option<String> {
     None
 }
 
-async fn answering_server(host: &dyn Host, name: &str) -> Result<Option<IpAddr>> {
+async fn name_servers(host: &dyn Host) -> Result<Vec<IpAddr>> {
     let mut servers = Vec::<IpAddr>::new();
     for path in RESOLVERS {
         let text = host.text(path).await?.unwrap_or_default();
@@ -94,12 +128,16 @@ async fn answering_server(host: &dyn Host, name: &str) -> Result<Option<IpAddr>>
     }
     // Pods cannot reach a local stub.
     servers.retain(|server| !server.is_loopback());
+    Ok(servers)
+}
+
+async fn answering_server(host: &dyn Host, servers: &[IpAddr], name: &str) -> Option<IpAddr> {
     let mut queries = Vec::new();
-    for server in &servers {
+    for server in servers {
         queries.push(answers(host, *server, name));
     }
     let answered = join_all(queries).await;
-    Ok(servers.into_iter().zip(answered).find_map(|(server, answers)| answers.then_some(server)))
+    servers.iter().zip(answered).find_map(|(server, answers)| answers.then_some(*server))
 }
 
 pub(super) async fn answers(host: &dyn Host, server: IpAddr, name: &str) -> bool {
@@ -120,7 +158,16 @@ async fn fails_only_outside(host: &dyn Host, server: IpAddr, outside: &str, insi
 
 #[cfg(test)]
 mod tests {
-    use super::upstream;
+    use super::{is_absent, upstream};
+
+    #[test]
+    fn server_behind_an_air_gap_is_not_absent() {
+        let neighbours = "10.0.0.98 dev eth0 FAILED\n10.0.0.1 dev eth0 lladdr 02:00:00:00:00:01 STALE\n\
+                          8.8.8.8 dev eth0 FAILED\nfd00::53 dev eth0 INCOMPLETE\n";
+        let servers = ["10.0.0.98", "fd00::53", "10.0.0.1", "10.0.0.9", "8.8.8.8"];
+        let found = servers.map(|server| is_absent(server.parse().unwrap(), neighbours));
+        assert_eq!(found, [true, true, false, false, false]);
+    }
 
     #[test]
     fn only_the_root_zone_counts() {
