@@ -1,4 +1,4 @@
-//! `quorate doctor` notices the faults of public bug reports. The cases in `reports/*.yaml` were
+//! `quorate doctor` notices the faults of public bug reports. The first 40 cases in `reports/*.yaml` were
 //! written without knowledge of its checks.
 
 use std::fs;

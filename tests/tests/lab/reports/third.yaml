@@ -212,3 +212,74 @@
   proof: tenant_event 'snapshot.*no such file'
   undo: |
     on_node 'cd /var/lib/containerd; mv -T kept io.containerd.snapshotter.v1.overlayfs/snapshots'
+
+- part: r41
+  fault: kube-proxy hangs, and keeps its previous rules
+  source: kubernetes/kubernetes#38372
+  words: [kube-proxy-stale]
+  must_name_cause: true
+  provoke: |
+    on_node 'pkill -STOP -x kube-proxy'
+    kubectl create service clusterip late --tcp=80
+  # A node that knows a Service without endpoints has a rule that rejects its connections.
+  proof: |
+    address=$(kubectl get service late -o 'jsonpath={.spec.clusterIP}')
+    rules='{ nft list ruleset; iptables-save; } 2>/dev/null || true'
+    on cp-1 "$rules" | grep -wF "$address" && ! on_node "$rules" | grep -wF "$address"
+  undo: |
+    on_node 'pkill -CONT -x kube-proxy'
+    kubectl delete service late --ignore-not-found
+
+- part: r42
+  fault: a Secret was encrypted with a key that no API server has
+  source: kubernetes/kubernetes#66844
+  words: [decrypt]
+  must_name_cause: true
+  # Writing the value with etcdctl saves two restarts of each API server.
+  provoke: |
+    cat >"$KEPT/functions" <<'SCRIPT'
+    etcd() {
+      local pki=/etc/kubernetes/pki/etcd
+      kubectl -n kube-system exec etcd-cp-1 -- etcdctl --endpoints=https://127.0.0.1:2379 --cacert=$pki/ca.crt \
+        --cert=$pki/healthcheck-client.crt --key=$pki/healthcheck-client.key "$@"
+    }
+    SCRIPT
+    . "$KEPT/functions"
+    etcd put /registry/secrets/default/lost "k8s:enc:aescbc:v1:previous:$(printf '%096d' 0)"
+  proof: kubectl get secrets -A --request-timeout=5s 2>&1 | grep transform
+  undo: |
+    . "$KEPT/functions"
+    etcd del /registry/secrets/default/lost
+
+- part: r43
+  fault: a search domain of the nodes answers every name
+  source: kubernetes/kubernetes#49113
+  words: [search domain lan.test]
+  must_name_cause: true
+  # A program on the load balancer stands in for the name server of that domain.
+  provoke: |
+    keep_file /etc/resolv.conf
+    on_node 'echo search lan.test >>/etc/resolv.conf'
+    edit_object kube-system configmap/coredns '.data.Corefile += "\nlan.test:53 {\n  forward . 10.77.0.10\n}\n"'
+    program='use IO::Socket::INET;
+      my $socket = IO::Socket::INET->new(LocalAddr => "10.77.0.10:53", Proto => "udp") or die $!;
+      while (defined $socket->recv(my $query, 512)) {
+        my $question = substr $query, 12, index($query, "\0", 12) - 7;
+        my $is_a = unpack("n", substr $question, -4) == 1 ? 1 : 0;
+        my $record = $is_a ? pack("n3NnC4", 0xc00c, 1, 1, 5, 4, 10, 77, 0, 97) : "";
+        $socket->send(substr($query, 0, 2) . pack("n5", 0x8180, 1, $is_a, 0, 0) . $question . $record);
+      }'
+    on lb-1 "printf %s ${program@Q} >/run/wildcard.pl; systemd-run --collect --unit=wildcard perl /run/wildcard.pl"
+    replace_dns
+    await_rollout kube-system deployment/coredns
+  # The node resolves an outside name with the settings of a pod.
+  proof: |
+    dns=$(kubectl -n kube-system get service kube-dns -o 'jsonpath={.spec.clusterIP}')
+    on_node "{ echo nameserver $dns; echo options ndots:5; grep ^search /etc/resolv.conf; } >/run/of-pod
+      unshare --mount sh -c 'mount --bind /run/of-pod /etc/resolv.conf && getent ahostsv4 www.example.org'" | grep -F 10.77.0.97
+  undo: |
+    on lb-1 'systemctl stop wildcard; rm /run/wildcard.pl'
+    restore_file /etc/resolv.conf
+    restore_object
+    replace_dns
+    await_rollout kube-system deployment/coredns
