@@ -92,7 +92,7 @@ try {
     await step("without a quorum and the API, the page and logs still work", async () => {
       await lab("kill", second);
       await tab.until("h1", /^Down$/);
-      await tab.until(".next", /quorate restore --from-survivor/);
+      await tab.until(".next", /start the machines of/);
       assert.equal(await tab.go(`/nodes/${survivor}/logs/etcd`), 200);
       await tab.until("#log", /raft/);
       await tab.isAccessible();

@@ -18,7 +18,7 @@ use crate::site::replace_private;
 use crate::spec::plural;
 use crate::status::BackupStatus;
 use crate::ui::hints::Hints;
-use crate::ui::{self, doctor_text, status_text};
+use crate::ui::{self, doctor_text};
 use crate::workflow::Session;
 
 /// Find the causes of failures, and check best practices
@@ -87,18 +87,19 @@ impl DoctorArgs {
         further.push(("outside_copy".to_owned(), json!(backups.outside_copy)));
         let known =
             Known { probe: probe.as_ref(), unusable_bmcs: &unusable_bmcs, ..Known::of(&judgement) };
-        let Diagnosis { mut report, remarks, .. } = Diagnosis::of(spec, &gathered, known, now_ms());
+        let Diagnosis { mut report, mut remarks, .. } =
+            Diagnosis::of(spec, &gathered, known, now_ms());
         report.not_examined.extend(unchecked);
         further.push(("young".to_owned(), json!(remarks.young)));
         further.push(("notices".to_owned(), json!(remarks.notices)));
         let cause = verdict::of_report(&report, spec, &gathered.survey.observed);
         let summary =
             judgement.summary(session.role(), cause.as_ref().map(Finding::explain).as_ref());
+        remarks.health = Some(summary.clone());
         let output = &self.cluster.output;
         let text = |hints: &Hints| {
             let copy = hints.text(&ui::backup_text::outside_copy(&backups));
-            let judged = status_text::judged(&summary, hints);
-            probed.clone() + &copy + &doctor_text::text(&report, &remarks, &judged, hints)
+            probed.clone() + &copy + &doctor_text::text(&report, &remarks, hints)
         };
         let all = Vec::from_iter(report.findings.iter().map(Diagnose::diagnostic));
         let verdict = report.worst().map(Diagnose::diagnostic);

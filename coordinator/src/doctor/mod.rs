@@ -57,7 +57,7 @@ use crate::health::{Fault, Health, exists, has_cluster};
 use crate::plan::{Observed, Step};
 use crate::run::machine::Survey;
 use crate::spec::{ClusterSpec, NodeSpec, Role};
-use crate::status::Judgement;
+use crate::status::{Judgement, Summary};
 
 /// The answers of all nodes.
 #[derive(Debug, Clone, Default)]
@@ -124,6 +124,8 @@ pub(crate) struct Diagnosis {
 pub struct Remarks {
     pub(crate) young: Vec<YoungSymptom>,
     pub(crate) notices: Vec<TenantNotice>,
+    /// The judgement of the cluster, which the command adds.
+    pub(crate) health: Option<Summary>,
 }
 
 /// What only some commands know of a cluster, beside what is gathered.
@@ -208,7 +210,7 @@ impl Diagnosis {
         };
         let young = young::unexplained(young, &symptoms, spec);
         let notices = notices::of(cluster, &cases, &young);
-        Self { report, cases, remarks: Remarks { young, notices } }
+        Self { report, cases, remarks: Remarks { young, notices, health: None } }
     }
 }
 

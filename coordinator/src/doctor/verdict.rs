@@ -15,7 +15,7 @@ use crate::plan::{Clocks, ClusterState, Observed, votes};
 use crate::procedure::unfinished_restore;
 use crate::run::driver::{Survey, now_ms, survey};
 use crate::spec::{ClusterSpec, NodeSpec, Role};
-use crate::status::{Action, Explanation, etcd_remedy, if_lost};
+use crate::status::{Explanation, etcd_remedy, if_lost};
 
 impl Diagnose for Finding {
     fn diagnostic(&self) -> Diagnostic {

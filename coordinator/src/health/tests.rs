@@ -1,6 +1,5 @@
 //! The rules of health, and a cluster for the tests of their readers.
 
-use quorate_proto::diagnosis::Severity;
 use quorate_proto::{CertificateFacts, EtcdDatabase, EtcdMember};
 
 use super::{Health, OF_CONTROL_PLANES, State, Work};
@@ -117,12 +116,4 @@ fn unseen_cluster_is_neither_healthy_nor_down() {
     let lost = after(|site| PLANES.into_iter().for_each(|plane| site.set_unreachable(plane)));
     assert_eq!(lost, (State::Unknown, [true; 2]));
     assert_eq!(after(|site| *site = Site::bare()), (State::Absent, [true; 2]));
-}
-
-#[test]
-fn finding_of_doctor_worsens_the_state() {
-    let health = Site::healthy().health();
-    let findings = [None, Some(Severity::Error), Some(Severity::Critical)];
-    let states = findings.map(|worst| health.state_with(worst));
-    assert_eq!(states, [State::Healthy, State::Degraded, State::Down]);
 }

@@ -199,3 +199,6 @@ fn is_too_early_to_give_up(observed: &Observed) -> bool {
         absent.peek().is_some() && quorum_may_return(observed)
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -6,7 +6,7 @@ use quorate_proto::diagnosis::Severity;
 use quorate_proto::plain;
 
 use super::hints::Hints;
-use super::{first_few, plural};
+use super::{first_few, plural, status_text};
 use crate::doctor::notices::TenantNotice;
 use crate::doctor::young::{Onset, YoungSymptom};
 use crate::doctor::{
@@ -24,7 +24,7 @@ const WIDTH: usize = 1_100;
 const FINDINGS: usize = 8;
 
 /// Returns the whole report. The lines of the judgement precede the last one, which is the result.
-pub fn text(report: &Report, remarks: &Remarks, judged: &str, hints: &Hints) -> String {
+pub fn text(report: &Report, remarks: &Remarks, hints: &Hints) -> String {
     let mut text = findings(&report.findings, hints);
     text += &super::victims_text::text(&report.victims, hints);
     text.extend(remarks.young.iter().take(FINDINGS).map(|symptom| young(symptom, hints) + "\n"));
@@ -62,6 +62,8 @@ pub fn text(report: &Report, remarks: &Remarks, judged: &str, hints: &Hints) -> 
         count => format!("{result}; {} about workloads", plural(count, "notice")),
     };
     let result = hints.text(&result);
+    let judged = remarks.health.as_ref().map(|health| status_text::judged(health, hints));
+    let judged = judged.unwrap_or_default();
     format!("{text}best practices: {counts}\n{judged}cluster {}: {result}\n", report.cluster)
 }
 

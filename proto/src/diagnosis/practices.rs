@@ -151,6 +151,7 @@ table! {
             "https://kubernetes.io/docs/tasks/administer-cluster/reserve-compute-resources/");
     ApplicationSpread "application-spread"
         => row("applications survive the loss of a node or a zone",
+            "the loss of one node or zone would stop some applications",
             "run at least two replicas, and spread them over nodes and zones with \
              `topologySpreadConstraints`",
             "https://kubernetes.io/docs/concepts/scheduling-eviction/topology-spread-constraints/");

@@ -86,6 +86,7 @@ mod trust;
 mod upgrade;
 mod upgrade_chain;
 mod upkeep;
+mod views;
 mod waves;
 mod web;
 mod webhook;

@@ -7,6 +7,7 @@ use crate::doctor::{Gathered, Report};
 use crate::health::State;
 use crate::plan::{Findings, pending};
 use crate::procedure::Procedure;
+use crate::status::Circumstances;
 use crate::status::tests::{NOW, Site};
 use crate::test_log::assert_logs;
 use crate::ui::status_text;
@@ -56,7 +57,8 @@ fn status_doctor_and_service_agree_on_health() {
         // cp-3 still names the dead leader.
         (without(&["cp-1", "cp-2"]), State::Down, Some(Severity::Critical), 2),
     ] {
-        let health = site.health().summary(None);
+        let health =
+            site.judged(&Circumstances::default()).summary(quorate_proto::Role::Admin, None);
         assert_eq!(health.state, state, "{health:?}");
         let report = doctor(&site);
         assert_eq!(report.worst().map(|worst| worst.severity), severity, "{:?}", report.findings);
@@ -65,7 +67,7 @@ fn status_doctor_and_service_agree_on_health() {
         let status = site.status();
         let text = status_text::text(&status, false, Some(&health), None, &Default::default());
         assert!(text.contains(&format!("\nhealth: {}", state.as_str())), "{text}");
-        assert!(text.contains("\nnot examined: "), "{text}");
+        assert_eq!(text.contains("\nnot examined: "), state == State::Healthy, "{text}");
         assert_eq!(status.next.starts_with("nothing to do"), state == State::Healthy, "{text}");
         let etcd = status.etcd.unwrap();
         assert_eq!(
