@@ -79,7 +79,7 @@ impl ApplyArgs {
         session.require_role(Procedure::BringUp.least_role())?;
         let (spec, plan) = (&session.loaded.spec, session.assess(&Procedure::BringUp).await?.plan);
         // The window for reboots, for example, changes without a step.
-        if !plan.steps.is_empty() || Applied::undone_in(&plan).is_some() {
+        if plan.all_steps() > 0 || Applied::undone_in(&plan).is_some() {
             self.cluster.output.print_proposal(spec, &plan);
             announce_losses(&self.cluster.output, session, &plan).await;
             self.consent.ask(&format!("Apply this plan to cluster {}?", spec.name))?;

@@ -53,7 +53,7 @@ impl PlanArgs {
             print_plan(cluster, &session, &title, (&plan, verdict.as_ref()), defaults, detail);
         }
         let exit = exit_of(&plan);
-        let is_pending = self.detailed_exitcode && !plan.is_complete();
+        let is_pending = self.detailed_exitcode && !plan.is_idle();
         Ok(if exit == Exit::Success && is_pending { Exit::Pending } else { exit })
     }
 }

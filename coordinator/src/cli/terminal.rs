@@ -70,7 +70,7 @@ impl Observer for Terminal {
                 }
             }
             Notice::Planned(spec, plan) => {
-                let has_news = !plan.is_complete() || !plan.warnings.is_empty();
+                let has_news = !plan.is_idle() || !plan.warnings.is_empty();
                 if !self.output.is_structured() && has_news {
                     self.output.print_report(&plan_text::brief(spec, plan));
                 }

@@ -44,7 +44,7 @@ impl UpArgs {
         let guard = Guard { terminal, session: &session, seen: OnceLock::new() };
         let confirm = async |plan: &Plan| {
             guard.seen.get_or_init(|| Seen::Confirmed(SavedPlan::of(&session, plan)));
-            if plan.steps.is_empty() && Applied::undone_in(plan).is_none() {
+            if plan.all_steps() == 0 && Applied::undone_in(plan).is_none() {
                 return Ok(());
             }
             cluster.output.print_proposal(spec, plan);

@@ -69,7 +69,10 @@ use quorate_proto::{
     BackupRecord, EtcdData, EtcdFacts, Facts, Finding, Goal, NodeFacts, NodeName, StepId,
 };
 pub use quorum::{Change, Count, Refusal};
-pub use result::{BlockedStep, PendingStep, Plan, SlotHolder, TakenSlot, Tolerance, Warning};
+pub use result::{
+    BlockedStep, LaterKind, LaterStage, PendingStep, Plan, SlotHolder, TakenSlot, Tolerance,
+    Warning,
+};
 pub(crate) use rolling::{gates, interrupts_nothing, stop_each_once};
 pub use scope::Scope;
 use serde::{Deserialize, Serialize};

@@ -30,12 +30,81 @@ pub struct Plan {
     /// Failures that etcd tolerates; `None` if its membership does not change.
     pub tolerance: Option<Tolerance>,
     pub warnings: Vec<Warning>,
+    /// The stages that the same command runs after these steps, in their order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub later: Vec<LaterStage>,
+    /// A sentence for each change that cannot be taken back, also of a later stage.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub irreversible: Vec<String>,
 }
 
 impl Plan {
     /// Whether every step is satisfied.
     pub fn is_complete(&self) -> bool {
         self.steps.is_empty() && self.blocked.is_empty() && self.under_way.is_empty()
+    }
+
+    /// Returns whether the command would change nothing, not even in a later stage.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.is_complete() && self.later.is_empty()
+    }
+
+    /// Returns the number of steps of all stages, as far as they are known.
+    pub fn all_steps(&self) -> usize {
+        self.steps.len() + self.later.iter().filter_map(|stage| stage.steps).sum::<usize>()
+    }
+
+    /// Returns each interruption of the pending steps, with its nodes in their natural order.
+    pub fn restarts(&self) -> BTreeMap<String, Vec<NodeName>> {
+        let mut restarts: BTreeMap<String, Vec<NodeName>> = BTreeMap::new();
+        for PendingStep { step, .. } in &self.steps {
+            let Some(interruption) = &step.restarts else { continue };
+            let node = step.drained_node().unwrap_or(&step.id.node);
+            restarts.entry(interruption.clone()).or_default().push(node.clone());
+        }
+        for nodes in restarts.values_mut() {
+            nodes.sort_by_cached_key(|node| (node.as_str().len(), node.clone()));
+            nodes.dedup();
+        }
+        restarts
+    }
+}
+
+/// A stage whose steps can be checked only after those before it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LaterStage {
+    pub kind: LaterKind,
+    /// `None` if the stage cannot be planned in the cluster's present state.
+    pub steps: Option<usize>,
+    /// Each interruption, with its nodes.
+    pub restarts: BTreeMap<String, Vec<NodeName>>,
+}
+
+/// The work of a later stage.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum LaterKind {
+    Backends,
+    ApiServers,
+    Secrets,
+    Defragmentation,
+    Backup,
+}
+
+impl LaterKind {
+    pub(crate) fn doing(self) -> &'static str {
+        match self {
+            Self::Backends => "draining HAProxy backends again, for the kubelets of control planes",
+            Self::ApiServers => "giving the API servers the settings that need the first stage",
+            Self::Secrets => "writing all Secrets again, with the new key",
+            Self::Defragmentation => "compacting and defragmenting etcd",
+            Self::Backup => "backing up the cluster",
+        }
+    }
+
+    /// Returns whether the stage is a run of its own.
+    pub(crate) fn is_run(self) -> bool {
+        matches!(self, Self::Defragmentation | Self::Backup)
     }
 }
 

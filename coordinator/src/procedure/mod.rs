@@ -24,6 +24,7 @@ mod forget;
 mod hand_over;
 mod join;
 mod key_rotation;
+mod later;
 mod maintain;
 mod password_rotation;
 mod rehearse;

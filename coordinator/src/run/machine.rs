@@ -236,7 +236,8 @@ impl Machine {
         turn: &mut Turn<'_>,
     ) {
         let Assessment { observed, mut plan } = assessment;
-        let later_steps = stop_each_once(&mut plan);
+        let of_later_rounds = self.target.planner.later_steps(&self.target.spec, &observed, &plan);
+        let later_steps = stop_each_once(&mut plan) + of_later_rounds;
         let stage = self.target.planner.stage(&self.target.spec, &observed);
         let outlook = Outlook { later_steps, stage };
         let unreachable = survey::unreachable(&observed, |_| true);

@@ -14,9 +14,9 @@ pub use self::grouped::commands;
 pub use self::markdown::{failure, markdown};
 pub(crate) use self::window::window;
 use super::hints::{self, Hints};
-use super::lists::few;
+use super::lists::{few, ranges};
 use super::{blocked, duration, plural};
-use crate::plan::{Absence, Count, Observed, PendingStep, Plan, Tolerance, Warning};
+use crate::plan::{Absence, Count, LaterStage, Observed, PendingStep, Plan, Tolerance, Warning};
 use crate::procedure::Title;
 use crate::spec::{ClusterSpec, NodeSpec, first_few};
 use crate::status::recovery;
@@ -40,7 +40,7 @@ pub fn text(
     verdict: Option<&Diagnostic>,
     hints: &Hints,
 ) -> String {
-    if plan.is_complete() {
+    if plan.is_idle() {
         let satisfied = plural(plan.satisfied.len(), "step");
         let rest = blocked_and_warnings(plan) + &verdict.map(hints::verdict).unwrap_or_default();
         return format!(
@@ -51,7 +51,7 @@ pub fn text(
     }
     let next = if let Some(verdict) = verdict {
         hints::verdict(verdict)
-    } else if plan.steps.is_empty() && plan.under_way.is_empty() {
+    } else if plan.steps.is_empty() && plan.under_way.is_empty() && plan.later.is_empty() {
         format!("next: {}, then run the same command again\n", recovery(absent(plan)))
     } else {
         format!("next: run `{}`\n", title.command)
@@ -61,14 +61,53 @@ pub fn text(
 
 /// Returns the plan without a next command, to ask whether it is to be applied.
 pub(crate) fn proposal(spec: &ClusterSpec, plan: &Plan, detail: Detail, hints: &Hints) -> String {
-    format!("{}{}{}\n", head(spec, plan), changes(spec, plan, detail), hints.text(&around(plan)))
+    let top = head(spec, plan) + &irreversible(plan);
+    let stages = changes(spec, plan, detail) + &later(plan);
+    format!("{top}{stages}{}\n", hints.text(&around(plan)))
+}
+
+/// Returns the number of pending steps of all stages.
+pub(crate) fn pending(plan: &Plan) -> String {
+    let all = plural(plan.all_steps(), "step");
+    if plan.later.is_empty() {
+        return format!("{all} pending");
+    }
+    let is_known = plan.later.iter().all(|stage| stage.steps.is_some());
+    let least = if is_known { "" } else { "at least " };
+    let stages = plan.later.len() + usize::from(!plan.steps.is_empty());
+    format!("{least}{all} pending in {}", plural(stages, "stage"))
+}
+
+fn irreversible(plan: &Plan) -> String {
+    let changes: String = plan.irreversible.iter().map(|change| format!("  {change}\n")).collect();
+    if changes.is_empty() { changes } else { format!("\nthis cannot be taken back:\n{changes}") }
+}
+
+fn later(plan: &Plan) -> String {
+    let stage = |stage: &LaterStage| {
+        let restarts = stage.restarts.iter();
+        let restarts = restarts.map(|(what, nodes)| format!("      {what}: {}\n", listed(nodes)));
+        format!("  {}: {}\n{}", stage.kind.doing(), steps_of(stage), restarts.collect::<String>())
+    };
+    let stages: String = plan.later.iter().map(stage).collect();
+    if stages.is_empty() { stages } else { format!("\nlater stages:\n{stages}") }
+}
+
+/// Returns the number of steps of a later stage.
+pub(crate) fn steps_of(stage: &LaterStage) -> String {
+    stage.steps.map_or_else(|| "planned when it starts".to_owned(), |steps| plural(steps, "step"))
+}
+
+/// Returns the names of nodes as ranges.
+pub(crate) fn listed(nodes: &[NodeName]) -> String {
+    first_few(&ranges(nodes.iter().map(NodeName::as_str)), 8)
 }
 
 fn head(spec: &ClusterSpec, plan: &Plan) -> String {
     let open = if plan.steps.is_empty() && !plan.blocked.is_empty() {
         format!("{} blocked", plural(plan.blocked.len(), "step"))
     } else {
-        format!("{} pending", plural(plan.steps.len(), "step"))
+        pending(plan)
     };
     format!("cluster {}: {open}, {} satisfied\n", spec.name, plan.satisfied.len())
 }
@@ -101,7 +140,9 @@ fn each(spec: &ClusterSpec, plan: &Plan) -> String {
 
 /// Returns a summary of the plan in a few lines.
 pub fn brief(spec: &ClusterSpec, plan: &Plan) -> String {
-    grouped::counts(spec, plan) + &around(plan)
+    let top = irreversible(plan);
+    let top = if top.is_empty() { top } else { format!("{}\n", top.trim_start()) };
+    format!("{top}{}{}{}", grouped::counts(spec, plan), later(plan), around(plan))
 }
 
 /// Returns blocked steps, warnings, and the failures that etcd tolerates.

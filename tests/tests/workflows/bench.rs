@@ -42,10 +42,19 @@ pub(super) struct Bench {
 
 impl Bench {
     pub(super) fn running() -> Self {
+        Self::of(SPEC)
+    }
+
+    /// Returns a cluster with backups, whose Secrets are not encrypted.
+    pub(super) fn unencrypted() -> Self {
+        Self::of(&SPEC.replace("backup: none", "encryption: none"))
+    }
+
+    fn of(text: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();
         Site::create(&folder.path().join("state"), SystemTime::now()).unwrap();
         let file = folder.path().join("cluster.yaml");
-        fs::write(&file, SPEC).unwrap();
+        fs::write(&file, text).unwrap();
         let (world, _) = running(spec::load(&file).unwrap().spec);
         Self { folder, fleet: Arc::new(SimFleet::of(world)) }
     }

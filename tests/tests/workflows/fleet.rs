@@ -10,12 +10,12 @@ use quorate::plan::AbsenceCause;
 use quorate::run::driver::now_ms;
 use quorate_proto::diagnosis::{Evidence, Objects, Probes};
 use quorate_proto::drill::{Measurement, STEADY, Sample};
-use quorate_proto::goal::{ClusterGoal, DrainPurpose, EtcdGoal, HostGoal, Kind};
+use quorate_proto::goal::{ClusterGoal, DrainPurpose, EtcdGoal, HostGoal, Kind, KubeadmGoal};
 use quorate_proto::inquiry::{Inquiry, Item};
 use quorate_proto::wire::OperationRequest;
 use quorate_proto::{
-    Activity, ActivityKind, Drift, Event, Facts, Finding, Goal, InstalledAgent, NodeName,
-    PackageForm, RepositoryFile, Sha256, StepId, Term,
+    Activity, ActivityKind, Drift, EtcdDatabase, Event, Facts, Finding, Goal, InstalledAgent,
+    NodeName, PackageForm, RepositoryFile, Sha256, StepId, Term,
 };
 use quorate_tests::sim::{Random, SimCluster};
 use serde_json::json;
@@ -36,6 +36,8 @@ pub(super) struct Nodes {
     /// Goals that their checks refuse.
     pub refused: BTreeSet<String>,
     pub machines: BTreeMap<NodeName, Extras>,
+    /// Whether the files of encryption keys and etcd's databases are modelled.
+    pub models_encryption: bool,
     random: Random,
 }
 
@@ -60,6 +62,9 @@ impl Nodes {
         }
         match self.own_check(node, goal) {
             Some(true) => Finding::Satisfied,
+            Some(false) if goal.kind() == Kind::EtcdDefragmented => {
+                Finding::Drifted(vec![Drift::new("database", "as before", "defragmented").in_use()])
+            }
             Some(false) => Finding::Drifted(vec![Drift::new("operation", "missing", "done")]),
             None => self.world.answer_check(node, goal),
         }
@@ -74,6 +79,20 @@ impl Nodes {
         if matches!(goal.kind(), Kind::AgentInstalled | Kind::AgentConfirmed) {
             let is_done = self.operations.iter().any(|(on, done)| on == node && done == goal);
             return Some(is_done && !self.failing.contains(&goal.id().to_string()));
+        }
+        if self.models_encryption {
+            if goal.kind() == Kind::EtcdDisarmed {
+                return Some(true);
+            }
+            let mut own = self.operations.iter().filter(|(on, _)| on == node).map(|(_, done)| done);
+            if goal.kind() == Kind::EtcdDefragmented {
+                return Some(own.any(|done| done == goal));
+            }
+            if let Some(keys) = written_keys(goal) {
+                return Some(
+                    own.any(|done| done.kind() == goal.kind() && written_keys(done) == Some(keys)),
+                );
+            }
         }
         if let Some((node, wanted)) = hand_over(goal) {
             return Some(self.handed_over.contains_key(node) == wanted);
@@ -125,6 +144,16 @@ impl Nodes {
     }
 }
 
+/// Returns the encryption keys that a goal writes to a file, or names in kubeadm's configuration.
+fn written_keys(goal: &Goal) -> Option<&[u16]> {
+    let (Goal::Kubeadm(KubeadmGoal::EncryptionConfig, node)
+    | Goal::Cluster(ClusterGoal::ClusterConfig(node))) = goal
+    else {
+        return None;
+    };
+    Some(&node.cluster.encryption)
+}
+
 /// Returns the node that a goal hands over to a person (`true`), or takes back.
 fn hand_over(goal: &Goal) -> Option<(&NodeName, bool)> {
     if let Goal::Cluster(ClusterGoal::NodeDrained(drain)) = goal {
@@ -144,6 +173,7 @@ impl SimFleet {
             failing,
             refused,
             machines,
+            models_encryption: false,
             random: Random::new(1),
         }))
     }
@@ -167,6 +197,11 @@ impl quorate::fleet::RestrictedFleet for SimFleet {
         let nodes = self.reach(node)?;
         let mut facts = nodes.world.answer_describe(node);
         facts.machine.clock_ms = now_ms();
+        if nodes.models_encryption && facts.kubernetes.etcd_data {
+            let version = "3.6.8".to_owned();
+            facts.kubernetes.etcd_database =
+                Some(EtcdDatabase { version, has_leader: true, ..EtcdDatabase::default() });
+        }
         if let Some(Extras { backups, is_old, .. }) = nodes.machines.get(node) {
             facts.machine.architecture = "x86_64".to_owned();
             if *is_old {

@@ -7,6 +7,7 @@ mod fleet;
 mod maintain;
 mod service;
 mod stored;
+mod whole;
 
 use quorate::procedure::Outside;
 use quorate::procedure::{Procedure, Removal, Restoration, RestoreFrom};

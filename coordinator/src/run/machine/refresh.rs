@@ -52,6 +52,11 @@ pub trait Planner: Debug + Send + Sync {
         None
     }
 
+    /// Returns the number of steps in the rounds that are known to follow a plan.
+    fn later_steps(&self, _: &ClusterSpec, _: &Observed, _: &Plan) -> usize {
+        0
+    }
+
     /// Plans the pending steps.
     fn pending(
         &self,
@@ -74,6 +79,10 @@ impl Planner for Procedure {
 
     fn stage(&self, spec: &ClusterSpec, observed: &Observed) -> Option<procedure::Stage> {
         Self::stage(self, spec, observed)
+    }
+
+    fn later_steps(&self, spec: &ClusterSpec, observed: &Observed, plan: &Plan) -> usize {
+        self.later_rounds(spec, observed, plan).iter().filter_map(|stage| stage.steps).sum()
     }
 
     fn spares_workers(&self) -> bool {

@@ -1,6 +1,6 @@
 //! Steps or checks of many nodes, each text once.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_proto::{Drift, NodeName};
 
@@ -9,7 +9,7 @@ use crate::plan::{DesiredSteps, Plan, Step};
 use crate::spec::{ClusterSpec, NodeSpec, first_few};
 use crate::ui::{lists, plural};
 
-/// The most differences that are listed for several nodes; otherwise only their number is shown.
+/// The most differences that are listed for several nodes, unless a running component changes.
 const FEW: usize = 4;
 
 /// A step with the nodes on which it is pending, in the order of the specification.
@@ -33,7 +33,21 @@ impl Group<'_> {
         let differences = plural(most, "difference");
         let differences =
             if least == most { differences } else { format!("{least} to {differences}") };
-        format!("  {doing}: {differences} on each\n{}", self.foreign(spec))
+        format!("  {doing}: {differences} on each\n{}{}", self.settings(), self.foreign(spec))
+    }
+
+    /// Returns each setting of a running component that changes, by name.
+    fn settings(&self) -> String {
+        let running = self.nodes.values().filter(|drifts| drifts.iter().any(|drift| drift.in_use));
+        let mut settings: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
+        for drift in running.copied().flatten().filter(|drift| !drift.foreign) {
+            settings.entry(&drift.what).or_default().insert(change(drift));
+        }
+        let line = |(name, changes): (&str, BTreeSet<String>)| match changes.first() {
+            Some(only) if changes.len() == 1 => format!("      {only}\n"),
+            _ => format!("      {name}: the values depend on the node\n"),
+        };
+        settings.into_iter().map(line).collect()
     }
 
     /// Returns each difference that concerns something of the administrator, with its nodes.
@@ -155,7 +169,7 @@ mod tests {
     use quorate_proto::{Finding, Goal, StepId};
 
     use super::*;
-    use crate::plan::{ConcurrencyGroup, PendingStep};
+    use crate::plan::{ConcurrencyGroup, LaterKind, LaterStage, PendingStep};
     use crate::procedure::Procedure;
     use crate::spec;
     use crate::ui::plan_text::{Detail, brief, markdown, text};
@@ -217,6 +231,33 @@ mod tests {
         ]);
         let page = markdown(&spec(), &Plan { steps: vec![step], ..Plan::default() }, Detail::Full);
         assert!(!page.contains("sesame") && page.contains("version: 1 -> 2"), "{page}");
+    }
+
+    #[test]
+    fn plan_with_stages_shows_the_whole_change() {
+        let step = |node: &str| {
+            let mut step = pending(node, Goal::Host(HostGoal::SwapOff), &[]);
+            let flags = ["--a", "--b", "--c", "--d"].map(|flag| Drift::new(flag, "not set", "1"));
+            let drifts = flags.into_iter().chain([Drift::new("--name", "not set", node)]);
+            step.finding = Finding::from_drifts(drifts.map(Drift::in_use));
+            step.step.restarts = Some("restarts the kubelet".to_owned());
+            step
+        };
+        let mut plan =
+            Plan { steps: ["worker-08", "worker-09"].map(step).to_vec(), ..Plan::default() };
+        let stage = |kind, steps, restarts| LaterStage { kind, steps, restarts };
+        plan.later = vec![
+            stage(LaterKind::ApiServers, Some(4), plan.restarts()),
+            stage(LaterKind::Backup, None, BTreeMap::new()),
+        ];
+        plan.irreversible.push("Secrets are encrypted".to_owned());
+        let hints = crate::ui::hints::Hints::default();
+        let title = Procedure::BringUp.title("lab");
+        let shown = [
+            text(&spec(), &title, &plan, Detail::Grouped, None, &hints),
+            markdown(&spec(), &plan, Detail::Grouped),
+        ];
+        assert_snapshot!(shown.join("\n"));
     }
 
     #[test]

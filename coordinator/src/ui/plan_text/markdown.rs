@@ -1,31 +1,31 @@
 //! A plan as Markdown, for a comment on a pull request.
 
-use std::collections::BTreeMap;
-
 use quorate_proto::redact::{HIDDEN, may_name_secret};
-use quorate_proto::{Drift, Finding};
+use quorate_proto::{Drift, Finding, NodeName};
 
-use super::{Detail, changes};
+use super::{Detail, changes, later, listed, pending};
 use crate::plan::Plan;
-use crate::spec::{ClusterSpec, first_few};
-use crate::ui::lists::ranges;
-use crate::ui::plural;
+use crate::spec::ClusterSpec;
 
 /// The most bytes of the steps. GitHub rejects comments of more than 65,536 characters.
 const LONGEST: usize = 50_000;
 
 /// Returns the result, the interruptions and the warnings, with the steps folded below them.
 pub fn markdown(spec: &ClusterSpec, plan: &Plan, detail: Detail) -> String {
-    let result = match (plan.steps.len(), plan.blocked.len()) {
-        _ if plan.is_complete() => "nothing to do".to_owned(),
-        (pending, 0) => format!("{} pending", plural(pending, "step")),
-        (pending, blocked) => format!("{} pending, {blocked} blocked", plural(pending, "step")),
+    let result = match plan.blocked.len() {
+        _ if plan.is_idle() => "nothing to do".to_owned(),
+        0 => pending(plan),
+        blocked => format!("{}, {blocked} blocked", pending(plan)),
     };
     let mut page = format!("### Plan for cluster `{}`: {result}\n", spec.name);
-    if !plan.steps.is_empty() {
+    if !plan.irreversible.is_empty() {
+        page += "\n**This cannot be taken back:**\n\n";
+        page.extend(plan.irreversible.iter().map(|change| format!("- {change}\n")));
+    }
+    if plan.all_steps() > 0 {
         page += &interruptions(plan);
     }
-    let around = super::around(plan);
+    let around = later(plan) + &super::around(plan);
     if !around.is_empty() {
         page.extend(["\n", &fenced(&around)]);
     }
@@ -63,23 +63,17 @@ pub fn failure(details: Option<&str>, error: &str) -> String {
 }
 
 fn interruptions(plan: &Plan) -> String {
-    let mut nodes: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for step in plan.steps.iter().map(|pending| &pending.step) {
-        let Some(what) = &step.restarts else { continue };
-        nodes.entry(what).or_default().push(step.drained_node().unwrap_or(&step.id.node).as_str());
+    let row = |what: &str, nodes: &[NodeName]| format!("| {what} | `{}` |\n", listed(nodes));
+    let mut rows: String = plan.restarts().iter().map(|(what, nodes)| row(what, nodes)).collect();
+    for stage in &plan.later {
+        for (what, nodes) in &stage.restarts {
+            rows += &row(&format!("{what}, in a later stage"), nodes);
+        }
     }
-    if nodes.is_empty() {
+    if rows.is_empty() {
         return "\nNo running service is interrupted.\n".to_owned();
     }
-    let row = |(what, mut nodes): (&str, Vec<&str>)| {
-        nodes.sort_by_key(|name| (name.len(), *name));
-        nodes.dedup();
-        format!("| {what} | `{}` |\n", first_few(&ranges(nodes), 8))
-    };
-    format!(
-        "\n| interruption | nodes |\n|---|---|\n{}",
-        nodes.into_iter().map(row).collect::<String>()
-    )
+    format!("\n| interruption | nodes |\n|---|---|\n{rows}")
 }
 
 /// Returns a block of code that no value in the text can end.

@@ -9,16 +9,17 @@ use axum::extract::State;
 use quorate_proto::{Drift, Finding};
 
 use super::{Frame, Page, Waiting, last_look, render};
-use crate::plan::{PendingStep, Plan, Tolerance};
+use crate::plan::{LaterStage, PendingStep, Plan, Tolerance};
 use crate::run::driver::now_ms;
 use crate::spec::{first_few, plural};
+use crate::ui::plan_text;
 use crate::web::App;
 use crate::web::links::Visitor;
 use crate::web::parts::{Age, Text, Tone, clean};
 
 /// The most changes, the most differences of each, and the most notes. `quorate plan` has all.
 const CHANGES: usize = 150;
-const DIFFERENCES: usize = 8;
+const DIFFERENCES: usize = 40;
 const NOTES: usize = 10;
 
 /// The pending steps, with equal ones of several nodes once.
@@ -26,6 +27,15 @@ const NOTES: usize = 10;
 pub(in crate::web) struct Changes {
     shown: Vec<Change>,
     omitted: usize,
+    later: Vec<Later>,
+    irreversible: Vec<Text>,
+}
+
+/// A later stage.
+struct Later {
+    doing: &'static str,
+    steps: String,
+    restarts: Vec<String>,
 }
 
 #[derive(Default)]
@@ -65,6 +75,21 @@ impl Changes {
         Self {
             shown: groups.iter().take(CHANGES).map(|group| Change::of(group)).collect(),
             omitted: groups.len().saturating_sub(CHANGES),
+            later: plan.later.iter().map(Later::of).collect(),
+            irreversible: plan.irreversible.iter().map(|change| Text::of(change)).collect(),
+        }
+    }
+}
+
+impl Later {
+    fn of(stage: &LaterStage) -> Self {
+        let restarts = stage.restarts.iter();
+        let restarts =
+            restarts.map(|(what, nodes)| clean(&format!("{what}: {}", plan_text::listed(nodes))));
+        Self {
+            doing: stage.kind.doing(),
+            steps: plan_text::steps_of(stage),
+            restarts: restarts.collect(),
         }
     }
 }
@@ -123,15 +148,17 @@ pub(in crate::web) async fn plan(
         if found.upgrade.is_some() { "run `quorate upgrade`" } else { "run `quorate apply`" };
     let (tone, headline, next) = match shown {
         Err(_) => (Tone::Warn, "The plan is blocked".to_owned(), "resolve the reasons below"),
-        Ok(plan) if plan.is_complete() => {
+        Ok(plan) if plan.is_idle() => {
             (Tone::Good, "The cluster matches cluster.yaml".to_owned(), "nothing to do")
         }
-        Ok(plan) if plan.steps.is_empty() && plan.under_way.is_empty() => (
-            Tone::Unknown,
-            format!("{} blocked", plural(plan.blocked.len(), "step")),
-            look.judgement.status.next.as_str(),
-        ),
-        Ok(plan) => (Tone::Warn, format!("{} pending", plural(plan.steps.len(), "step")), command),
+        Ok(plan) if plan.steps.is_empty() && plan.under_way.is_empty() && plan.later.is_empty() => {
+            (
+                Tone::Unknown,
+                format!("{} blocked", plural(plan.blocked.len(), "step")),
+                look.judgement.status.next.as_str(),
+            )
+        }
+        Ok(plan) => (Tone::Warn, plan_text::pending(plan), command),
     };
     let notes = match shown {
         Ok(plan) => plan.warnings.iter().take(NOTES).map(|it| Text::of(&it.to_string())).collect(),
@@ -154,6 +181,8 @@ pub(in crate::web) async fn plan(
 
 fn summary(plan: &Plan) -> String {
     let interrupting = plan.steps.iter().filter(|it| it.step.restarts.is_some()).count();
+    let later = plan.later.iter().flat_map(|stage| stage.restarts.values());
+    let interrupting = interrupting + later.map(Vec::len).sum::<usize>();
     let counts = [
         (interrupting, "with an interruption"),
         (plan.blocked.len(), "blocked by unreachable nodes"),

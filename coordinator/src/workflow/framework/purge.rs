@@ -9,9 +9,10 @@ use uuid::Uuid;
 use crate::plan::Observed;
 use crate::procedure::{BackUp, Defrag, Procedure};
 use crate::run::Outcome;
+use crate::run::driver::Assessment;
 use crate::spec::{ClusterSpec, first_few};
 use crate::workflow::storage::unpurged;
-use crate::workflow::{Flow, Notice, WorkflowError};
+use crate::workflow::{Flow, Notice, Session, WorkflowError};
 
 /// Returns whether a procedure has Secrets written with another key than an API server uses now.
 pub(super) fn changes_key(procedure: &Procedure, spec: &ClusterSpec, observed: &Observed) -> bool {
@@ -24,6 +25,14 @@ pub(super) fn changes_key(procedure: &Procedure, spec: &ClusterSpec, observed: &
         used.encryption.as_deref().and_then(encryption_keys).and_then(|keys| keys.first().copied())
     });
     procedure.applies_specification() && writers.any(|key| key != Some(wanted))
+}
+
+/// Returns whether a command ends with the purge, if its run with this plan is complete.
+pub(super) fn follows(session: &Session, procedure: &Procedure, found: &Assessment) -> bool {
+    let spec = &session.loaded.spec;
+    let begins = || !found.plan.steps.is_empty() && changes_key(procedure, spec, &found.observed);
+    // A viewer may have no state directory, and then has no unfinished purge.
+    settles_key(procedure) && (begins() || unpurged::is_noted(session).unwrap_or_default())
 }
 
 /// Returns whether all Secrets have the specified key after a complete run.

@@ -10,6 +10,7 @@ use quorate_proto::{Diagnose as _, Diagnostic, NodeName, PasswordTag, Secret, Se
 use quorate_trust::{Credentials, Leaf, Right, Role, SiteId};
 
 use super::basis::Basis;
+use super::purge;
 use crate::doctor::verdict;
 use crate::fleet::{Channels, Fleet, FleetError, GrpcFleet, Pushed, Statuses, TrustCalls};
 use crate::plan::{Observed, Warning, backup_password, fitness_warnings};
@@ -365,6 +366,8 @@ impl Session {
         if matches!(traits.advice, Advice::Fitness | Advice::Both) {
             found.plan.warnings.extend(fitness_warnings(&loaded.spec, &found.observed));
         }
+        let purges = purge::follows(self, procedure, &found);
+        procedure.foresee(&loaded.spec, &found.observed, purges, &mut found.plan);
         Ok(found)
     }
 

@@ -11,7 +11,7 @@ use quorate_proto::{Finding, Sha256, stored};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::plan::{PendingStep, Plan};
+use crate::plan::{LaterStage, PendingStep, Plan};
 use crate::spec::first_few;
 use crate::workflow::{Problem, Session};
 
@@ -22,6 +22,11 @@ pub(crate) struct SavedPlan {
     cluster: String,
     site: String,
     spec_sha256: String,
+    /// For the reviewer, like `later`. Both follow from the steps, so no check compares them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    irreversible: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    later: Vec<LaterStage>,
     /// The pending steps, as `NODE/GOAL`.
     steps: BTreeMap<String, SavedStep>,
     /// The steps that wait for an unreachable node.
@@ -46,6 +51,8 @@ impl SavedPlan {
             cluster: session.loaded.spec.name.clone(),
             site: session.site_id().to_string(),
             spec_sha256: session.loaded.sha256.to_string(),
+            irreversible: plan.irreversible.clone(),
+            later: plan.later.clone(),
             steps: plan.steps.iter().map(step).collect(),
             blocked: plan.blocked.iter().map(|it| it.step.to_string()).collect(),
         }
