@@ -29,6 +29,19 @@ pub struct Holder {
     pub is_service: bool,
     /// Whether a person waits for the service.
     pub is_wanted: bool,
+    /// It changes with each renewal. The daemon and earlier releases may report none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub progress: Option<Progress>,
+}
+
+/// How far a command has come, over all its runs.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Progress {
+    /// It never decreases, and stays below 100.
+    pub percent: usize,
+    /// Such as "run 2 of 5, 3 of 6 steps".
+    pub text: String,
 }
 
 /// A run of any operator.
@@ -47,14 +60,36 @@ pub struct SharedRun {
     pub outcome: Option<String>,
     /// The node that a service drains, and that another one takes back after its failure.
     pub reboots: Option<NodeName>,
+    /// The first run of its command, if that may have several.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_run: Option<RunId>,
+    /// That of its command, while it runs. Readers take it from the [`Holder`], so it is not stored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub progress: Option<Progress>,
 }
 
 impl SharedRun {
     /// Returns a run that the holder starts.
     pub fn of(run: RunId, holder: &Holder, started_ms: u64) -> Self {
         let Holder { operator, machine, command, .. } = holder.clone();
-        let (purpose, ended_ms, outcome, reboots) = Default::default();
-        Self { run, operator, machine, command, purpose, started_ms, ended_ms, outcome, reboots }
+        Self {
+            run,
+            operator,
+            machine,
+            command,
+            purpose: None,
+            started_ms,
+            ended_ms: None,
+            outcome: None,
+            reboots: None,
+            first_run: None,
+            progress: None,
+        }
+    }
+
+    /// Returns the ID that all runs of its command share.
+    pub fn command_id(&self) -> &RunId {
+        self.first_run.as_ref().unwrap_or(&self.run)
     }
 }
 

@@ -7,9 +7,9 @@ use quorate_proto::NodeName;
 use quorate_proto::goal::Evictions;
 
 use super::steps::ClusterSteps;
-use super::{Steps, Title, encryption, key_rotation};
-use crate::plan::{Blocked, DesiredSteps, Observed};
-use crate::spec::ClusterSpec;
+use super::{Procedure, Steps, Title, encryption, key_rotation};
+use crate::plan::{Blocked, DesiredSteps, Observed, Plan};
+use crate::spec::{ClusterSpec, NodeSpec, first_few};
 
 /// Creates the cluster, or updates it to match its specification.
 pub(super) struct BringUp {
@@ -34,6 +34,39 @@ impl Steps for BringUp {
 
     fn steps(&self, spec: &ClusterSpec, observed: &Observed) -> Result<DesiredSteps, Blocked> {
         Ok(self.list(ClusterSteps::checked(spec, observed, &[])?))
+    }
+}
+
+impl Procedure {
+    /// Returns the changes of a bring-up in a few words, because its command does not name them.
+    pub(crate) fn change(
+        &self,
+        spec: &ClusterSpec,
+        observed: &Observed,
+        plan: &Plan,
+    ) -> Option<String> {
+        if *self.plain() != Self::BringUp {
+            return None;
+        }
+        if !spec.nodes.iter().any(|node| observed.has_joined(&node.name)) {
+            return Some("to create the cluster".to_owned());
+        }
+        let is_new = |node: &&NodeSpec| {
+            node.has_kubelet()
+                && observed.is_reachable(&node.name)
+                && !observed.has_joined(&node.name)
+        };
+        let new = spec.nodes.iter().filter(is_new).map(|node| node.name.to_string());
+        let new = Vec::from_iter(new);
+        if !new.is_empty() {
+            return Some(format!("to join {}", first_few(&new, 3)));
+        }
+        let steps = plan.steps.iter().map(|pending| &pending.step);
+        let changes = steps.filter(|step| !step.transient && !step.goal.is_awaited());
+        let mut seen = BTreeSet::new();
+        let texts = changes.map(|step| step.goal.doing()).filter(|text| seen.insert(text.clone()));
+        let texts = Vec::from_iter(texts);
+        Some(if texts.is_empty() { "no changes".to_owned() } else { first_few(&texts, 3) })
     }
 }
 

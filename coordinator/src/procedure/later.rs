@@ -132,7 +132,7 @@ fn complete_round(spec: &ClusterSpec, state: &ClusterState, signs: bool, observe
             kubernetes.kubelet_conf = true;
             kubernetes.in_force.encryption = (!keys.is_empty()).then(|| encryption_path(keys));
             if !kubernetes.static_pods.iter().any(|pod| pod == API_SERVER) {
-                kubernetes.static_pods.extend([API_SERVER.to_owned()]);
+                kubernetes.static_pods.push(API_SERVER.to_owned());
             }
         }
     }

@@ -77,7 +77,7 @@ pub use restore_source::{From as RestoreFrom, Outside};
 pub use shutdown::Shutdown;
 pub(crate) use shutdown::ShutdownStage;
 pub(crate) use table::{Advice, During, Password, Record, Source};
-pub use title::{Stage, Title};
+pub use title::{Part, Stage, Title};
 pub use update::Update;
 pub use upgrade::{Upgrade, UpgradedNodes};
 pub use upgrade_preparation::UpgradePreparation;

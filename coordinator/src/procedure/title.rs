@@ -1,6 +1,6 @@
 //! The texts of a run: its purpose, its result, and the command that repeats it.
 
-use quorate_proto::NodeName;
+use quorate_proto::{NodeName, RunId};
 use serde::{Deserialize, Serialize};
 
 /// The texts of a run, stored with it, so that any version shows it unchanged.
@@ -24,9 +24,52 @@ pub struct Title {
     /// An additional hint for a blocked run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub blocked: Option<String>,
+    /// The changes of a run without a purpose, such as "to create the cluster".
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub change: Option<String>,
+    /// `None` if the run is the whole command.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub part: Option<Box<Part>>,
+}
+
+/// The place of a run in the command that has started it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Part {
+    /// The command that a person has typed, such as `quorate cluster shutdown`.
+    pub command: String,
+    /// It identifies the command.
+    pub first_run: RunId,
+    /// From 1 on.
+    pub number: usize,
+    /// The number of the command's runs; `None` if that is not known in advance.
+    pub of: Option<usize>,
+    /// The command's progress at the start of this run.
+    pub from_percent: usize,
+    /// The command's progress at the end of this run.
+    pub to_percent: usize,
+}
+
+impl Part {
+    /// The progress after the last run. A command still probes nodes or copies backups then.
+    pub(crate) const LAST_PERCENT: usize = 95;
 }
 
 impl Title {
+    /// Returns the command that a person has typed.
+    pub fn whole_command(&self) -> &str {
+        self.part.as_ref().map_or(&self.command, |part| &part.command)
+    }
+
+    /// Returns the run's part, unless its command has no other run.
+    pub(crate) fn among_several(&self) -> Option<&Part> {
+        self.part.as_deref().filter(|part| part.of != Some(1))
+    }
+
+    /// Returns the purpose of the run, or else its changes.
+    pub(crate) fn description(&self) -> Option<&str> {
+        self.purpose.as_deref().or(self.change.as_deref())
+    }
+
     /// Returns the texts for `quorate node VERB NODE`. `done` is the past participle of the verb.
     pub(crate) fn of_node(cluster: &str, node: &NodeName, verb: &str, done: &str) -> Self {
         Self {

@@ -3,18 +3,24 @@
 use std::fmt;
 
 use crate::procedure::Stage;
+use crate::spec::plural;
 
-/// The steps of the whole command or, if it has stages, of the present one.
+/// The progress of the whole command, and the steps of the present run or stage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Completion {
+    /// It never decreases, and stays below 100.
+    pub(crate) percent: usize,
+    /// The run's number and that of all runs, if the command has several.
+    pub(super) run: Option<(usize, Option<usize>)>,
     pub(super) stage: Option<Stage>,
     pub(super) done: usize,
     pub(super) all: usize,
 }
 
 impl Completion {
-    /// Returns the completed part as a numerator and a denominator. All stages weigh the same.
-    pub(crate) fn fraction(self) -> (usize, usize) {
+    /// Returns the completed part of the run as a numerator and a denominator. All stages weigh the
+    /// same.
+    pub(super) fn fraction(self) -> (usize, usize) {
         let Some(Stage { number, of }) = self.stage else { return (self.done, self.all) };
         let all = self.all.max(1);
         (number.saturating_sub(1) * all + self.done, of * all)
@@ -28,10 +34,18 @@ impl Completion {
 
 impl fmt::Display for Completion {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.run {
+            Some((number, Some(of))) => write!(formatter, "run {number} of {of}, ")?,
+            Some((number, None)) => write!(formatter, "run {number}, ")?,
+            None => {}
+        }
         if let Some(Stage { number, of }) = self.stage {
             write!(formatter, "stage {number} of {of}, ")?;
         }
-        write!(formatter, "{} of {} steps", self.done, self.all)
+        if self.all == 0 {
+            return formatter.write_str("no pending steps");
+        }
+        write!(formatter, "{} of {}", self.done, plural(self.all, "step"))
     }
 }
 
@@ -72,6 +86,17 @@ mod tests {
         assert_eq!(state.completion().to_string(), "45 of 70 steps");
         round(&mut state, (5, 25), None);
         assert_eq!(state.completion().to_string(), "50 of 70 steps");
+    }
+
+    #[test]
+    fn unexpected_round_keeps_the_percentage() {
+        let mut state = RunState::default();
+        round(&mut state, (3, 4), None);
+        assert_eq!(state.completion().percent, 71);
+        round(&mut state, (1, 20), None);
+        assert_eq!(state.completion().percent, 71);
+        round(&mut state, (19, 19), None);
+        assert_eq!(state.completion().percent, 95);
     }
 
     #[test]

@@ -7,12 +7,13 @@ use quorate_proto::{
 };
 
 use super::{
-    Account, Completion, Outlook, PendingSteps, RunEvent, RunStarted, Stamped, UnreachableNode,
+    Account, Completion, Outcome, Outlook, PendingSteps, RunEvent, RunStarted, Stamped,
+    UnreachableNode,
 };
 use crate::event::Working;
 use crate::plan::ConcurrencyGroup;
 use crate::plan::{Absence, AbsenceCause};
-use crate::procedure::{Stage, Title};
+use crate::procedure::{Part, Stage, Title};
 
 /// The state of a run after some of its events. Only [`RunState::fold`] changes it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -41,6 +42,8 @@ pub struct RunState {
     outlook: Outlook,
     /// The newest stage, and the number of steps that were done before it.
     stage_start: Option<(Stage, usize)>,
+    /// The highest percentage of this run so far. A new plan may have more steps than were known.
+    reached: usize,
     working: Working,
     /// The length of the longest name of a node.
     name_width: usize,
@@ -182,6 +185,7 @@ impl RunState {
             }
             RunEvent::Interrupted => self.interrupted = true,
             RunEvent::Diagnosed { diagnostics } => self.diagnostics.clone_from(diagnostics),
+            RunEvent::Finished { outcome: Outcome::Satisfied, .. } => self.reached = 100,
             RunEvent::Finished { .. } => {}
         }
     }
@@ -189,9 +193,16 @@ impl RunState {
     /// Returns how far the whole command has come.
     pub(crate) fn completion(&self) -> Completion {
         let Outlook { later_steps, stage } = self.outlook;
+        let run = self.title.among_several().map(|part| (part.number, part.of));
+        // The stages of such a command are its runs.
+        let stage = stage.filter(|_| run.is_none());
         let before = stage.and(self.stage_start).map_or(0, |(_, before)| before);
         let done = self.done - before;
-        Completion { stage, done, all: done + self.pending.len() + later_steps }
+        let part = self.title.part.as_ref();
+        let (from, to) =
+            part.map_or((0, Part::LAST_PERCENT), |part| (part.from_percent, part.to_percent));
+        let percent = from + to.saturating_sub(from) * self.reached / 100;
+        Completion { percent, run, stage, done, all: done + self.pending.len() + later_steps }
     }
 
     /// Returns the time spent until this moment.
@@ -263,6 +274,8 @@ impl RunState {
                 if finding.is_satisfied() {
                     self.done += 1;
                     self.pending.remove(step);
+                    let (part, whole) = self.completion().fraction();
+                    self.reached = self.reached.max(part * 100 / whole.max(1));
                 } else {
                     self.failed.push(Failed {
                         step: step.clone(),

@@ -10,7 +10,7 @@ use quorate_proto::{Event, NodeName, Tone};
 
 use super::hints::Hints;
 use super::{duration, escaped, plain, summary};
-use crate::run::{NodeState, RunEvent, RunState, Stamped, View};
+use crate::run::{NodeState, Outcome, RunEvent, RunState, Stamped, View};
 
 /// The most nodes that have a line. A terminal cannot update lines that have left its screen.
 const ROWS: usize = 20;
@@ -82,6 +82,10 @@ impl View for Live {
     fn show(&mut self, state: &RunState, stamped: &Stamped) {
         if let RunEvent::Finished { outcome, account } = &stamped.event {
             self.draw(state, stamped.at_ms);
+            if *outcome == Outcome::Satisfied && state.title.among_several().is_some() {
+                // The next run continues the same display.
+                self.rows.iter().chain([&self.head]).for_each(ProgressBar::finish_and_clear);
+            }
             self.close();
             super::print(&self.hints.text(&summary::text(state, outcome, account)));
             if self.timings {
@@ -148,7 +152,11 @@ fn bar() -> ProgressBar {
 
 fn head(state: &RunState, at_ms: u64) -> String {
     let end = if state.interrupted { ", interrupted" } else { "" };
-    format!("cluster {}: {}, {}{end}", state.cluster, state.completion(), duration(at_ms))
+    let completion = state.completion();
+    if let Some(part) = state.title.among_several() {
+        return format!("{}: {} %, {completion}{end}", part.command, completion.percent);
+    }
+    format!("cluster {}: {completion}, {}{end}", state.cluster, duration(at_ms))
 }
 
 /// Returns a line for each node or, in a large cluster, for the first ones that are not idle.

@@ -65,6 +65,11 @@ pub(super) fn lines(state: &RunState, stamped: &Stamped, hints: &Hints) -> Strin
             let nodes = plural(nodes.len(), "node");
             let purpose = title.purpose.as_ref().map(|purpose| format!(", {purpose}"));
             let purpose = purpose.unwrap_or_default();
+            if let Some(part) = title.among_several() {
+                let of = part.of.map(|of| format!(" of {of}")).unwrap_or_default();
+                let place = format!("run {}{of} on cluster {cluster}", part.number);
+                return at("", &format!("{}: {place}{purpose}", part.command));
+            }
             at("", &format!("run {run} on cluster {cluster}, {nodes} (term {term}){purpose}"))
         }
         RunEvent::Planned { pending, blocked: steps, unreachable } => {

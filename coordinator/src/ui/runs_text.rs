@@ -22,7 +22,7 @@ pub fn list(runs: &[PastRun], older: usize, now_ms: u64) -> String {
             run.state.done.to_string(),
             run.state.failed.len().to_string(),
             outcome(run),
-            run.state.title.purpose.clone().unwrap_or_default(),
+            run.state.title.description().unwrap_or_default().to_owned(),
         ]
     });
     let rows: Vec<[String; 8]> = std::iter::once(head.map(str::to_owned)).chain(rows).collect();

@@ -9,7 +9,7 @@ use quorate_proto::{RunId, in_one_line};
 use super::refusal::Refusal;
 use super::timeline::{Summary, Timeline};
 use crate::drill::DrillReport;
-use crate::run::driver::{LockHolder, RunLock, now_ms, past_runs};
+use crate::run::driver::{ActiveCommand, LockHolder, RunLock, now_ms, past_runs};
 use crate::run::{Fate, PastRun, find};
 use crate::store::{Store, StoredEvent, StoredRun};
 
@@ -35,6 +35,13 @@ struct Reader {
 pub(super) struct Stamp {
     version: i64,
     pub(super) holder: Option<LockHolder>,
+}
+
+/// The command that holds the lock of the state folder.
+pub(super) struct Ongoing {
+    pub(super) command: ActiveCommand,
+    /// `None` before its first run.
+    pub(super) newest: Option<Summary>,
 }
 
 fn unreadable(error: impl std::error::Error + 'static) -> Refusal {
@@ -92,17 +99,64 @@ impl History {
         })
     }
 
-    /// Returns some of the runs, newest first, and the number of all.
+    fn command(&self) -> Result<Option<ActiveCommand>, Refusal> {
+        RunLock::command(&self.state).map_err(unreadable)
+    }
+
+    /// Returns the active command, also while it has no active run.
+    pub(super) fn ongoing(&self) -> Result<Option<Ongoing>, Refusal> {
+        let Some(command) = self.command()? else { return Ok(None) };
+        let newest = self.runs_of(&command.first_run.0)?.pop();
+        Ok(Some(Ongoing { command, newest }))
+    }
+
+    /// Returns the runs of a command, oldest first.
+    pub(super) fn runs_of(&self, first_run: &str) -> Result<Vec<Summary>, Refusal> {
+        self.with(|reader| {
+            let oldest_first = self.runs(&reader.store)?.into_iter().rev();
+            let mut found = Vec::new();
+            for (run, fate) in oldest_first.skip_while(|(run, _)| run.id.0 != first_run) {
+                let summary = reader.summary(run, fate)?;
+                if summary.first_run != first_run {
+                    break;
+                }
+                found.push(summary);
+            }
+            Ok(found)
+        })
+    }
+
+    /// Returns the commands whose newest runs are among some of the runs, newest first, and the
+    /// number of all runs.
     pub(super) fn list(&self, skip: usize, most: usize) -> Result<(Vec<Summary>, usize), Refusal> {
         self.with(|reader| {
             let runs = self.runs(&reader.store)?;
             reader.summaries.retain(|id, _| runs.iter().any(|(run, _)| run.id == *id));
             let count = runs.len();
-            let shown = runs.into_iter().skip(skip).take(most);
-            Ok((
-                shown.map(|(run, fate)| reader.summary(run, fate)).collect::<Result<_, _>>()?,
-                count,
-            ))
+            if most == 0 {
+                return Ok((Vec::new(), count));
+            }
+            // The run before the page shows whether the previous page has the first command.
+            let (mut commands, mut previous) = (Vec::<Vec<Summary>>::new(), None);
+            for (at, (run, fate)) in runs.into_iter().enumerate().skip(skip.saturating_sub(1)) {
+                let summary = reader.summary(run, fate)?;
+                let continues = previous.as_ref() == Some(&summary.first_run);
+                previous = Some(summary.first_run.clone());
+                if continues {
+                    if let Some(command) = commands.last_mut() {
+                        command.push(summary);
+                    }
+                } else if at >= skip.saturating_add(most) {
+                    break;
+                } else if at >= skip {
+                    commands.push(vec![summary]);
+                }
+            }
+            let active = self.command()?.map(|command| command.first_run.0);
+            let combined = commands.iter().filter_map(|runs| {
+                Summary::of_command(runs, active.as_ref() == Some(&runs.first()?.first_run))
+            });
+            Ok((combined.collect(), count))
         })
     }
 

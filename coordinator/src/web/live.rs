@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::ReadSpec;
 use super::examination::Examination;
-use super::history::History;
+use super::history::{History, Ongoing};
 use super::look::Look;
 use super::timeline::Summary;
 use crate::run::driver::now_ms;
@@ -34,6 +34,8 @@ pub(super) struct Live {
     pub(super) examination: ArcSwapOption<Examination>,
     /// The active run of the state folder.
     pub(super) active: ArcSwapOption<Summary>,
+    /// The active command of the state folder, also between its runs.
+    pub(super) ongoing: ArcSwapOption<Ongoing>,
     /// Why the session is not that of the present cluster.yaml.
     pub(super) trouble: ArcSwapOption<String>,
     pub(super) history: History,
@@ -81,6 +83,7 @@ impl Live {
             look: ArcSwapOption::empty(),
             examination: ArcSwapOption::empty(),
             active: ArcSwapOption::empty(),
+            ongoing: ArcSwapOption::empty(),
             trouble: ArcSwapOption::empty(),
             readers: Semaphore::new(READERS),
             wanted: watch::Sender::new(None),
@@ -207,6 +210,7 @@ impl Live {
             if stamp != shown || (is_running && shown_at.elapsed() >= Duration::from_secs(1)) {
                 (shown, shown_at) = (stamp, Instant::now());
                 self.active.store(self.history.active().ok().flatten().map(Arc::new));
+                self.ongoing.store(self.history.ongoing().ok().flatten().map(Arc::new));
                 self.changes.send_replace(());
             }
             sleep(FOLLOW).await;

@@ -8,6 +8,7 @@ use super::parts::{Badge, Tone, clean, share, wide};
 use crate::procedure::Title;
 use crate::run::attempts::{Attempts, Ending};
 use crate::run::{Completion, Fate, Outcome, PastRun, RunEvent, RunState, short};
+use crate::spec::first_few;
 use crate::store::{StoredEvent, StoredRun};
 
 pub(super) struct Timeline {
@@ -25,7 +26,12 @@ pub(super) struct Timeline {
 pub(super) struct Summary {
     pub(super) id: String,
     pub(super) short: String,
+    /// The command that a person has typed.
     pub(super) command: String,
+    /// It identifies that command.
+    pub(super) first_run: String,
+    /// Whether the command is known to need a further run.
+    pub(super) has_successor: bool,
     /// Such as "to remove cp-3"; empty if the command says all.
     pub(super) purpose: String,
     pub(super) result: Badge,
@@ -39,11 +45,39 @@ pub(super) struct Summary {
 }
 
 impl Summary {
-    /// Returns the width of the run's progress bar.
+    /// Returns the width of the command's progress bar.
     pub(super) fn meter(&self) -> String {
-        let (part, whole) = self.completion.fraction();
-        share(wide(part), wide(whole))
+        meter(self.completion.percent)
     }
+
+    /// Combines the runs of a command, newest first. `is_active` is whether it still holds the lock.
+    pub(super) fn of_command(runs: &[Self], is_active: bool) -> Option<Self> {
+        let (newest, oldest) = (runs.first()?, runs.last()?);
+        let mut purposes = Vec::from_iter(runs.iter().rev().map(|run| run.purpose.clone()));
+        purposes.retain(|purpose| !purpose.is_empty());
+        purposes.dedup();
+        let result = if is_active {
+            Badge { tone: Tone::Busy, word: "Running" }
+        } else if newest.has_successor && newest.result.tone == Tone::Good {
+            Badge { tone: Tone::Warn, word: "Incomplete" }
+        } else {
+            newest.result
+        };
+        Some(Self {
+            purpose: first_few(&purposes, 3),
+            result,
+            started_ms: oldest.started_ms,
+            took_ms: newest.started_ms.saturating_sub(oldest.started_ms) + newest.took_ms,
+            done: runs.iter().map(|run| run.done).sum(),
+            failed: runs.iter().map(|run| run.failed).sum(),
+            ..newest.clone()
+        })
+    }
+}
+
+/// Returns the width of a progress bar.
+pub(super) fn meter(percent: usize) -> String {
+    share(wide(percent), 100)
 }
 
 impl Timeline {
@@ -99,10 +133,13 @@ impl Timeline {
         let doing = state.nodes.iter().filter(|_| self.is_running());
         let doing =
             doing.filter_map(|(node, it)| Some(format!("{node}: {}", it.doing.as_ref()?.doing)));
+        let part = state.title.part.as_ref();
         Summary {
             id: stored.id.0.clone(),
             short: short(&stored.id).to_owned(),
-            command: clean(&state.title.command),
+            command: clean(state.title.whole_command()),
+            first_run: part.map_or(&stored.id, |part| &part.first_run).0.clone(),
+            has_successor: part.is_some_and(|part| part.of.is_some_and(|of| part.number < of)),
             purpose: clean(beside_command(&state.title)),
             result: Badge { tone, word },
             started_ms: stored.started_ms,
@@ -117,7 +154,7 @@ impl Timeline {
 
 /// Returns the purpose of a run without the words that its command has.
 fn beside_command(title: &Title) -> &str {
-    let purpose = title.purpose.as_deref().unwrap_or_default();
+    let purpose = title.description().unwrap_or_default();
     let action = purpose.strip_prefix("to ").unwrap_or(purpose);
     let (verb, rest) = action.split_once(' ').unwrap_or((action, ""));
     if title.command.ends_with(action) {

@@ -59,6 +59,8 @@ use crate::run::Outcome;
 pub trait Workflow: Serialize + DeserializeOwned + Sync {
     /// The name under which such requests are stored.
     const KIND: &str;
+    /// The command that starts it, without arguments. It is the title of all its runs.
+    const COMMAND: &str;
     /// What the nodes cannot report after an interruption. It is stored with the request.
     type Progress: Default + Serialize + DeserializeOwned + Send + Sync;
     /// What [`Self::judge`] has decided.
@@ -129,6 +131,7 @@ pub async fn run<W: Workflow>(
     let outcome = flow.then_purge(outcome).await;
     flow.release().await;
     flow.copy_new_backups().await;
+    flow.report(&outcome);
     outcome
 }
 
@@ -142,6 +145,7 @@ pub async fn run_procedure(
 ) -> Result<Outcome, WorkflowError> {
     session.require_role(procedure.least_role())?;
     let mut flow = Flow::<()>::new(session, caller).await?;
+    flow.name(&procedure.title(&session.loaded.spec.name).command, Some(1));
     if !flow.take_lease().await {
         return Ok(flow.interrupted());
     }
@@ -166,5 +170,6 @@ pub async fn run_procedure(
         return flow.require_copy().await;
     }
     flow.copy_new_backups().await;
+    flow.report(&outcome);
     outcome
 }

@@ -2,7 +2,8 @@
 
 use quorate::plan::LaterKind;
 use quorate::procedure::Procedure;
-use quorate::run::Outcome;
+use quorate::run::{Outcome, PastRun};
+use quorate::store::Store;
 use quorate::workflow::{self, Caller};
 
 use super::bench::Bench;
@@ -12,6 +13,25 @@ async fn apply(bench: &Bench) {
     let applied = workflow::run_procedure(Procedure::BringUp, &session, Caller::new(&process));
     let outcome = process.live(Box::pin(applied)).await;
     assert!(matches!(outcome, Some(Ok(Outcome::Satisfied))), "{outcome:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn runs_of_a_replacement_are_one_command() {
+    let (bench, request) = super::replacement();
+    assert!(matches!(bench.run(&request).await, Ok(Outcome::Satisfied)));
+    let store = Store::open(&bench.path("state")).unwrap();
+    let runs = store.runs().unwrap();
+    assert!(runs.len() >= 3, "{runs:?}");
+    let mut percent = 0;
+    for (number, run) in (1..).zip(runs.iter().rev()) {
+        let title = PastRun::of(run.clone(), &store.events(&run.id).unwrap(), None).state.title;
+        assert!(title.whole_command().starts_with("quorate node replace cp-1 cp-4"), "{title:?}");
+        let part = title.part.unwrap();
+        assert_eq!((part.number, part.from_percent), (number, percent));
+        assert_eq!(part.first_run, runs.last().unwrap().id);
+        assert!(percent < part.to_percent && part.to_percent < 100, "{part:?}");
+        percent = part.to_percent;
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_proto::RunId;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::store::file_lock::{FileLock, Sharing};
@@ -17,6 +18,8 @@ const LOOKS: u32 = 20;
 const LOOKS_AT_READERS: u32 = 2_000;
 /// The pause after each attempt.
 const LOOK: Duration = Duration::from_millis(5);
+/// The least length of the file. A reader finds no partial text while the length stays the same.
+const LENGTH: usize = 1_024;
 
 /// The lock, released when this is dropped or the process ends.
 #[derive(Debug)]
@@ -32,6 +35,26 @@ pub struct LockHolder {
     pub run: RunId,
     /// Milliseconds since 1970.
     pub since_ms: u64,
+}
+
+/// The command that holds the lock. The dashboard shows it before, between and after its runs.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ActiveCommand {
+    /// Such as `quorate cluster resume`.
+    pub(crate) name: String,
+    pub(crate) first_run: RunId,
+    /// Milliseconds since 1970.
+    pub(crate) since_ms: u64,
+    /// Its work outside a run, such as "waiting for the agents of cp-1".
+    pub(crate) doing: String,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Content {
+    #[serde(flatten)]
+    holder: LockHolder,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    command: Option<ActiveCommand>,
 }
 
 /// Why a run cannot start.
@@ -61,13 +84,19 @@ impl RunLock {
             return Err(LockError::Held(named(&mut file).map_err(io)?));
         };
         let lock = Self { lock, path };
-        lock.pass_to(holder)?;
+        lock.pass_to(holder, None)?;
         Ok(lock)
     }
 
     /// Names another holder, without releasing the lock.
-    pub(crate) fn pass_to(&self, holder: &LockHolder) -> Result<(), LockError> {
-        let text = serde_json::to_vec(holder).unwrap_or_default();
+    pub(crate) fn pass_to(
+        &self,
+        holder: &LockHolder,
+        command: Option<&ActiveCommand>,
+    ) -> Result<(), LockError> {
+        let content = Content { holder: holder.clone(), command: command.cloned() };
+        let mut text = serde_json::to_vec(&content).unwrap_or_default();
+        text.resize(text.len().next_multiple_of(LENGTH), b' ');
         // In this order a reader never finds the file empty.
         let written = self.lock.file().write_all_at(&text, 0);
         let written = written
@@ -78,6 +107,15 @@ impl RunLock {
     /// Returns the holder of the lock; `None` if there is none, or it has not written its details
     /// yet.
     pub fn holder(folder: &Path) -> Result<Option<LockHolder>, LockError> {
+        Self::read(folder)
+    }
+
+    /// Returns the command that holds the lock; `None` also for the daemon's runs.
+    pub(crate) fn command(folder: &Path) -> Result<Option<ActiveCommand>, LockError> {
+        Ok(Self::read::<Content>(folder)?.and_then(|content| content.command))
+    }
+
+    fn read<T: DeserializeOwned>(folder: &Path) -> Result<Option<T>, LockError> {
         let path = folder.join("apply.lock");
         let io = |source| LockError::Io { path: path.clone(), source };
         let mut file = match File::open(&path) {
@@ -110,7 +148,7 @@ fn try_exclusive(file: &File) -> io::Result<Option<FileLock>> {
     Ok(None)
 }
 
-fn named(file: &mut File) -> io::Result<Option<LockHolder>> {
+fn named<T: DeserializeOwned>(file: &mut File) -> io::Result<Option<T>> {
     let mut text = String::new();
     file.read_to_string(&mut text)?;
     Ok(serde_json::from_str(&text).ok())
@@ -132,6 +170,18 @@ mod tests {
         assert!(matches!(second, Err(LockError::Held(Some(ref held))) if *held == holder(11)));
         drop(first);
         assert!(RunLock::take(folder.path(), &holder(22)).is_ok());
+    }
+
+    #[test]
+    fn lock_with_command_still_names_its_holder() {
+        let folder = tempfile::tempdir().unwrap();
+        let lock = RunLock::take(folder.path(), &holder(11)).unwrap();
+        let name = "quorate up".to_owned();
+        let command =
+            ActiveCommand { name, first_run: holder(11).run, since_ms: 1, doing: String::new() };
+        lock.pass_to(&holder(22), Some(&command)).unwrap();
+        assert_eq!(RunLock::holder(folder.path()).unwrap(), Some(holder(22)));
+        assert_eq!(RunLock::command(folder.path()).unwrap(), Some(command));
     }
 
     #[test]

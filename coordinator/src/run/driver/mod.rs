@@ -23,6 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use empty_dirs::Discarded;
+pub(crate) use lock::ActiveCommand;
 pub use lock::{LockError, LockHolder, RunLock};
 pub use observe::{assess, check, now_ms, survey};
 pub(crate) use observe::{confirmed, last_survey};

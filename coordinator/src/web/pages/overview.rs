@@ -7,6 +7,7 @@ use axum::Extension;
 use axum::extract::State;
 use quorate_proto::Right;
 use quorate_proto::diagnosis::Severity;
+use quorate_proto::team::{Progress, SharedRun};
 
 use super::cards::{self, Card};
 use super::drawing::Drawing;
@@ -18,10 +19,11 @@ use crate::spec::{first_few, plural};
 use crate::ui::duration;
 use crate::web::App;
 use crate::web::examination::Examination;
+use crate::web::history::Ongoing;
 use crate::web::links::Visitor;
 use crate::web::look::Look;
 use crate::web::parts::{Age, Badge, Text, Tone, clean};
-use crate::web::timeline::Summary;
+use crate::web::timeline::{Summary, meter};
 
 /// The most findings, and the most lines of one kind in each. `quorate doctor` has all.
 const FINDINGS: usize = 12;
@@ -40,10 +42,14 @@ struct Overview {
     doctor: Doctor,
 }
 
-/// The active run.
+/// The active command, of this state directory or of another one.
 struct Active {
-    run: Arc<Summary>,
-    took: String,
+    /// The page of its newest run, or the list of runs.
+    link: String,
+    command: String,
+    purpose: String,
+    /// Its steps, and its duration so far.
+    state: String,
     progress: String,
     doing: String,
 }
@@ -90,8 +96,13 @@ pub(in crate::web) async fn overview(
         &Overview {
             frame,
             verdict,
-            active: active.map(Active::of),
-            victims: look.status.victims.lines().iter().map(|line| Text::of(line)).collect(),
+            victims: look.judgement.status.victims.lines().iter().map(|line| Text::of(line)).collect(),
+            active: Active::of(
+                app.live.ongoing.load_full().as_deref(),
+                active.as_deref(),
+                &look,
+                now_ms,
+            ),
             cards,
             drawing: Drawing::of(&look, current),
             blocked,
@@ -101,13 +112,61 @@ pub(in crate::web) async fn overview(
 }
 
 impl Active {
-    fn of(run: Arc<Summary>) -> Self {
+    fn of(
+        ongoing: Option<&Ongoing>,
+        run: Option<&Summary>,
+        look: &Look,
+        now_ms: u64,
+    ) -> Option<Self> {
+        let own = ongoing.map(|ongoing| Self::of_command(ongoing, now_ms));
+        own.or_else(|| run.map(|run| Self::of_run(run, run.took_ms)))
+            .or_else(|| Self::of_colleague(look.other_runs.as_deref()?, now_ms))
+    }
+
+    fn of_run(run: &Summary, took_ms: u64) -> Self {
         Self {
-            took: duration(run.took_ms),
+            link: format!("/runs/{}", run.id),
+            command: run.command.clone(),
+            purpose: run.purpose.clone(),
+            state: format!("{}, {}", run.completion, duration(took_ms)),
             progress: run.meter(),
             doing: clean(&first_few(&run.doing, 3)),
-            run,
         }
+    }
+
+    fn of_command(Ongoing { command, newest }: &Ongoing, now_ms: u64) -> Self {
+        let took_ms = now_ms.saturating_sub(command.since_ms);
+        let Some(run) = newest else {
+            return Self {
+                link: "/runs".to_owned(),
+                command: clean(&command.name),
+                purpose: String::new(),
+                state: duration(took_ms),
+                progress: meter(0),
+                doing: clean(&command.doing),
+            };
+        };
+        let mut active = Self::of_run(run, took_ms);
+        if run.doing.is_empty() {
+            active.doing = clean(&command.doing);
+        }
+        active
+    }
+
+    /// `runs` are those of other state directories, newest first.
+    fn of_colleague(runs: &[SharedRun], now_ms: u64) -> Option<Self> {
+        let run = runs.iter().find(|run| run.outcome.as_deref() == Some("running"))?;
+        let first = runs.iter().rfind(|other| other.command_id() == run.command_id())?;
+        let Progress { percent, text } = run.progress.clone().unwrap_or_default();
+        let took = duration(now_ms.saturating_sub(first.started_ms));
+        Some(Self {
+            link: "/runs#others".to_owned(),
+            command: clean(&run.command),
+            purpose: clean(run.purpose.as_deref().unwrap_or_default()),
+            state: if text.is_empty() { took } else { format!("{}, {took}", clean(&text)) },
+            progress: meter(percent),
+            doing: clean(&format!("started by {} on {}", run.operator, run.machine)),
+        })
     }
 }
 

@@ -24,6 +24,8 @@ use crate::web::timeline::{Summary, Timeline};
 const SIZE: usize = 30;
 const STEPS: usize = 80;
 const FEW: usize = 10;
+/// The number of slowest steps.
+const SLOWEST: usize = 5;
 
 #[derive(Template)]
 #[template(path = "run.html")]
@@ -42,6 +44,15 @@ struct Run {
     ticks: [String; 3],
     lanes: Vec<Lane>,
     pager: Pager,
+    slowest: Vec<Slow>,
+    /// All runs of its command, if that has several.
+    parts: Vec<Summary>,
+}
+
+/// One of the slowest steps.
+struct Slow {
+    took: String,
+    text: String,
 }
 
 struct Failure {
@@ -84,10 +95,13 @@ pub(in crate::web) async fn run(
     blocking(move || {
         let frame = Frame::of(&app, &visitor, "Runs", "");
         let sees_logs = visitor.role >= Right::Logs.least();
-        render(
-            &app,
-            &app.live.history.timeline(&run, |it| Run::of(frame, it, &paged.page, sees_logs))?,
-        )
+        let history = &app.live.history;
+        let mut page = history.timeline(&run, |it| Run::of(frame, it, &paged.page, sees_logs))?;
+        let parts = history.runs_of(&page.run.first_run)?;
+        if parts.len() > 1 {
+            page.parts = parts;
+        }
+        render(&app, &page)
     })
     .await
 }
@@ -129,9 +143,25 @@ impl Run {
             ticks: ["0 s".to_owned(), duration(run.took_ms / 2), duration(run.took_ms)],
             lanes,
             pager,
+            slowest: slowest(timeline, run.took_ms),
+            parts: Vec::new(),
             run,
         }
     }
+}
+
+/// Returns the longest operations, longest first. One without an end counts until `took_ms`.
+fn slowest(timeline: &Timeline, took_ms: u64) -> Vec<Slow> {
+    let length_ms = |attempt: &Attempt| {
+        attempt.end.as_ref().map_or(took_ms, |end| end.at_ms).saturating_sub(attempt.from_ms)
+    };
+    let mut attempts = Vec::from_iter(timeline.attempts.of_nodes.values().flatten());
+    attempts.sort_by_key(|attempt| Reverse(length_ms(attempt)));
+    let slow = |attempt: &Attempt| Slow {
+        took: duration(length_ms(attempt)),
+        text: clean(&format!("{}: {}", attempt.step.node, attempt.doing)),
+    };
+    attempts.into_iter().take(SLOWEST).map(slow).collect()
 }
 
 /// Returns the result of a run, and the next command.

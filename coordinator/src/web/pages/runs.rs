@@ -10,6 +10,7 @@ use quorate_proto::team::SharedRun;
 use super::drills::Drill;
 use super::{Frame, Page, Paged, blocking, render};
 use crate::run::driver::now_ms;
+use crate::spec::first_few;
 use crate::ui::duration;
 use crate::ui::runs_text::took_elsewhere;
 use crate::web::App;
@@ -47,6 +48,19 @@ struct Other {
     took: String,
 }
 
+/// Combines the runs of each command, which are newest first.
+fn commands(runs: &[SharedRun]) -> impl Iterator<Item = SharedRun> {
+    runs.chunk_by(|one, next| one.command_id() == next.command_id()).filter_map(|runs| {
+        let mut purposes = Vec::from_iter(runs.iter().rev().filter_map(|run| run.purpose.clone()));
+        purposes.dedup();
+        Some(SharedRun {
+            purpose: Some(first_few(&purposes, 3)),
+            started_ms: runs.last()?.started_ms,
+            ..runs.first()?.clone()
+        })
+    })
+}
+
 pub(in crate::web) async fn runs(
     State(app): State<Arc<App>>,
     Extension(visitor): Extension<Visitor>,
@@ -66,6 +80,7 @@ pub(in crate::web) async fn runs(
             run,
         };
         let others = app.live.current_look().and_then(|look| look.other_runs.clone());
+        let others = others.unwrap_or_default();
         let (drills, unreadable) = history.drills(&frame.cluster);
         render(
             &app,
@@ -73,7 +88,7 @@ pub(in crate::web) async fn runs(
                 frame,
                 rows: history.list(pager.skip, SIZE)?.0.into_iter().map(row).collect(),
                 pager,
-                others: others.into_iter().flatten().take(SIZE).map(other).collect(),
+                others: commands(&others).take(SIZE).map(other).collect(),
                 drills: drills.iter().take(DRILLS).map(|it| Drill::of(it, now_ms)).collect(),
                 unreadable: unreadable.iter().map(|it| clean(it)).collect(),
                 first_run: Text::of("No runs yet. `quorate apply` records the first."),

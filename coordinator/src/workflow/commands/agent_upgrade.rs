@@ -62,6 +62,7 @@ type Contents = BTreeMap<PathBuf, (Sha256, Arc<[u8]>)>;
 #[async_trait]
 impl Workflow for AgentUpgradeRequest {
     const KIND: &str = "agent-upgrade";
+    const COMMAND: &str = "quorate agent upgrade";
     type Progress = ();
     type Course = AgentUpgradeCourse;
 
@@ -131,6 +132,7 @@ impl Workflow for AgentUpgradeRequest {
         };
         let nodes = Vec::from_iter(sent?.into_iter().flatten());
         let upgrade = AgentUpgrade { nodes, parallel, command: self.command() };
+        flow.expect_runs(1);
         flow.run(Procedure::UpgradeAgents(upgrade)).await
     }
 }

@@ -35,6 +35,7 @@ pub(crate) struct BmcTestRequest {
 #[async_trait]
 impl Workflow for BmcTestRequest {
     const KIND: &str = "test-bmc";
+    const COMMAND: &str = "quorate node test-bmc";
     /// Whether an earlier attempt has begun to drain the node.
     type Progress = bool;
     type Course = (Controller, Vec<NodeMachine>);
@@ -89,6 +90,7 @@ impl Workflow for BmcTestRequest {
     ) -> Result<Outcome, WorkflowError> {
         let (session, node) = (flow.session, &self.node);
         flow.progress = true;
+        flow.expect_runs(3);
         let mut outcome = flow.run(self.hand_over(false)).await?;
         if outcome == Outcome::Satisfied {
             let nodes = BTreeSet::from([node.clone()]);

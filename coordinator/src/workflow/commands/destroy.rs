@@ -84,6 +84,7 @@ pub struct DestroyCourse {
 #[async_trait]
 impl Workflow for DestroyRequest {
     const KIND: &str = "destroy";
+    const COMMAND: &str = "quorate destroy";
     type Progress = DestroyProgress;
     type Course = DestroyCourse;
 

@@ -61,6 +61,7 @@ impl DrillCourse {
 #[async_trait]
 impl Workflow for DrillRequest {
     const KIND: &str = "drill";
+    const COMMAND: &str = "quorate drill";
     type Progress = DrillReport;
     type Course = DrillCourse;
 

@@ -38,6 +38,7 @@ impl<P: Default + Serialize + Send + Sync> Flow<'_, P> {
         if self.caller.unless_interrupted(copied).await.is_none() {
             return Ok(self.interrupted());
         }
+        self.add_run();
         let outcome = self.run_in(session, Procedure::Reset(Reset { erase, ..reset })).await?;
         if outcome != Outcome::Satisfied {
             return Ok(outcome);
@@ -83,6 +84,7 @@ impl<P: Default + Serialize + Send + Sync> Flow<'_, P> {
         if erased.is_empty() {
             return Ok(Outcome::Satisfied);
         }
+        self.add_run();
         self.run_in(session, Procedure::Erase(Erasure(erased))).await
     }
 }

@@ -43,6 +43,7 @@ pub struct HandOverProgress {
 #[async_trait]
 impl Workflow for HandOverRequest {
     const KIND: &str = "hand-over";
+    const COMMAND: &str = "quorate node maintain";
     type Progress = HandOverProgress;
     /// The remaining nodes, in their order.
     type Course = Vec<NodeName>;

@@ -48,6 +48,7 @@ pub struct MaintainProgress {
 #[async_trait]
 impl Workflow for MaintainRequest {
     const KIND: &str = "maintain";
+    const COMMAND: &str = "quorate node maintain";
     type Progress = MaintainProgress;
     /// `None` if no node needs a reboot.
     type Course = Option<Procedure>;
@@ -103,6 +104,7 @@ impl Workflow for MaintainRequest {
         course: Option<Procedure>,
         flow: &mut Flow<'_, MaintainProgress>,
     ) -> Result<Outcome, WorkflowError> {
+        flow.expect_runs(1);
         match course {
             Some(procedure) => flow.run(procedure).await,
             None => Ok(Outcome::Satisfied),

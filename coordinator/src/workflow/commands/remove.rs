@@ -42,6 +42,7 @@ pub struct RemoveRequest {
 #[async_trait]
 impl Workflow for RemoveRequest {
     const KIND: &str = "remove";
+    const COMMAND: &str = "quorate node remove";
     type Progress = ();
     type Course = Removal;
 

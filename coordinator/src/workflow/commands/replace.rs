@@ -50,6 +50,7 @@ pub struct ReplaceCourse {
 #[async_trait]
 impl Workflow for ReplaceRequest {
     const KIND: &str = "replace";
+    const COMMAND: &str = "quorate node replace";
     type Progress = ReplaceProgress;
     type Course = ReplaceCourse;
 
@@ -118,6 +119,7 @@ impl Workflow for ReplaceRequest {
         flow: &mut Flow<'_, ReplaceProgress>,
     ) -> Result<Outcome, WorkflowError> {
         let ReplaceCourse { join, removal, remaining } = course;
+        flow.expect_runs(2 + usize::from(join.is_some()));
         if let Some(join) = join {
             let outcome = flow.run(self.with_pods(Procedure::Replace(join.clone()))).await?;
             // Steps of other nodes may have failed.

@@ -60,6 +60,7 @@ impl RestoreRequest {
 #[async_trait]
 impl Workflow for RestoreRequest {
     const KIND: &str = "restore";
+    const COMMAND: &str = "quorate restore";
     type Progress = ();
     /// The first run. Its plan has all checks and downloads that the first API server needs.
     type Course = (Procedure, Assessment);

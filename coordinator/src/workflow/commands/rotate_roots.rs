@@ -56,6 +56,7 @@ impl RotateRootsRequest {
 #[async_trait]
 impl Workflow for RotateRootsRequest {
     const KIND: &str = "rotate-roots";
+    const COMMAND: &str = "quorate trust rotate";
     type Progress = ();
     type Course = ();
 

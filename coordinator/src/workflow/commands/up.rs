@@ -38,16 +38,20 @@ pub(crate) async fn run_with<E: From<WorkflowError>>(
     let surveys = surveys && installation.has_new_machines();
     session.require_role(Procedure::BringUp.least_role())?;
     let mut flow = Flow::<()>::new(session, caller).await?;
+    flow.name("quorate up", Some(1));
+    flow.publish("checking and installing the agents");
     if !installation.run_locked(&flow).await? {
         return Ok(INTERRUPTED);
     }
     if surveys {
+        flow.publish("surveying the new machines");
         let surveyed = survey(session, flow.caller.observer);
         if flow.caller.unless_interrupted(surveyed).await.transpose()?.is_none() {
             return Ok(flow.interrupted());
         }
     }
     if let Some(confirm) = confirm {
+        flow.publish("waiting for the confirmation of the plan");
         let confirmed = async { confirm(&session.assess(&Procedure::BringUp).await?.plan).await };
         if flow.caller.unless_interrupted(confirmed).await.transpose()?.is_none() {
             return Ok(flow.interrupted());
@@ -60,15 +64,16 @@ pub(crate) async fn run_with<E: From<WorkflowError>>(
     flow.caller.began = Instant::now();
     let outcome = flow.run(Procedure::BringUp).await;
     let outcome = flow.then_purge(outcome).await;
-    flow.release_lease().await;
-    let outcome = outcome?;
-    if outcome != Outcome::Satisfied {
+    if !matches!(outcome, Ok(Outcome::Satisfied)) {
+        flow.release_lease().await;
+        let outcome = outcome?;
         flow.copy_new_backups().await;
         return Ok(outcome);
     }
     let probed = flow.probe_changed(session).await;
     flow.release().await;
     flow.copy_backups().await;
+    flow.report(&probed);
     Ok(probed?)
 }
 

@@ -33,6 +33,7 @@ impl UpdateRequest {
 #[async_trait]
 impl Workflow for UpdateRequest {
     const KIND: &str = "update";
+    const COMMAND: &str = "quorate node maintain";
     type Progress = ();
     /// The runs, and the nodes that they leave out.
     type Course = (Vec<Procedure>, Option<Problem>);
@@ -91,6 +92,7 @@ impl Workflow for UpdateRequest {
         (course, omission): Self::Course,
         flow: &mut Flow<'_, ()>,
     ) -> Result<Outcome, WorkflowError> {
+        flow.expect_runs(course.len());
         for procedure in course {
             let outcome = flow.run(procedure).await?;
             if outcome != Outcome::Satisfied {

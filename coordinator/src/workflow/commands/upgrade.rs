@@ -39,6 +39,7 @@ pub struct UpgradeRequest {
 #[async_trait]
 impl Workflow for UpgradeRequest {
     const KIND: &str = "upgrade";
+    const COMMAND: &str = "quorate upgrade";
     type Progress = ();
     /// The pending versions, each with its specification.
     type Course = Vec<(Session, Upgrade)>;
@@ -89,13 +90,14 @@ impl Workflow for UpgradeRequest {
         course: Self::Course,
         flow: &mut Flow<'_, ()>,
     ) -> Result<Outcome, WorkflowError> {
+        flow.expect_runs(course.len());
         for (session, mut upgrade) in course {
             loop {
                 let procedure =
                     Procedure::Upgrade(upgrade.clone()).with_drained_pods(self.pods.clone());
                 match flow.run_in(&session, procedure).await? {
                     Outcome::Satisfied => break,
-                    Outcome::Failed { .. } if upgrade.skip(&flow.failed_steps()?) => {}
+                    Outcome::Failed { .. } if upgrade.skip(&flow.failed_steps()?) => flow.add_run(),
                     ended @ (Outcome::Failed { .. }
                     | Outcome::Blocked { .. }
                     | Outcome::Superseded { .. }

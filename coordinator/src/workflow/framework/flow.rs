@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use quorate_proto::team::Progress;
 use quorate_proto::{NodeName, PasswordTag, RunId, StepId};
 use serde::Serialize;
 use tokio::sync::watch;
@@ -13,16 +14,20 @@ use uuid::Uuid;
 
 use super::backup_copies::NewBackups;
 use super::baseline::Baseline;
+use super::command::Command;
 use super::losses::drained_by;
 use super::purge;
 use crate::doctor::waiting;
+use crate::elapsed::duration;
 use crate::plan::{Plan, backup_password};
 use crate::procedure::{Advice, Password, Procedure, Source, Title};
 use crate::run::driver::{
-    LockError, LockHolder, Record, Request, RunLock, apply, now_ms, watch_for_drift,
+    ActiveCommand, Assessment, LockError, LockHolder, Record, Request, RunLock, apply, now_ms,
+    watch_for_drift,
 };
 use crate::run::{Failed, Outcome, RunState, View};
 use crate::site::folder;
+use crate::spec::plural;
 use crate::store::{Store, StoredEvent, StoredRun};
 use crate::workflow::applied::Recording;
 use crate::workflow::precedence::{ServiceTurn, take_lock};
@@ -86,6 +91,8 @@ pub struct Flow<'a, P> {
     runs: Vec<RunId>,
     /// Excludes the commands of other state directories. `None` until it is taken.
     lease: Option<Lease>,
+    /// `None` for the daemon, whose runs have titles of their own.
+    command: Option<Command>,
     pub(super) new_backups: NewBackups,
     /// Whether a complete run has left all Secrets with the specified key.
     pub(super) has_settled_key: bool,
@@ -131,6 +138,7 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
             holder,
             runs: Vec::new(),
             lease: None,
+            command: None,
             new_backups: NewBackups::default(),
             has_settled_key: false,
             is_purging: false,
@@ -142,7 +150,8 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
         session: &'a Session,
         caller: Caller<'a>,
     ) -> Result<Self, WorkflowError> {
-        let flow = Self::new(session, caller).await?;
+        let mut flow = Self::new(session, caller).await?;
+        flow.name(W::COMMAND, None);
         let requests = session.paths.state.join(journal::FOLDER);
         folder::make_private(&requests)?;
         let of_kind = requests.join(W::KIND);
@@ -153,6 +162,71 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
         Ok(Self { progress, journal: Some((journal, lock)), ..flow })
     }
 
+    /// Names the command that a person has typed, and the number of its runs if that is known.
+    pub(in crate::workflow) fn name(&mut self, command: &str, runs: Option<usize>) {
+        self.command = Some(Command::new(command, runs, &self.holder));
+        self.publish("");
+    }
+
+    /// Sets the number of runs that will follow, so that each gets its share of the progress.
+    pub(in crate::workflow) fn expect_runs(&mut self, runs: usize) {
+        self.command.iter_mut().for_each(|command| command.expect(runs));
+    }
+
+    /// Raises that number.
+    pub(super) fn expect_at_least(&mut self, runs: usize) {
+        self.command.iter_mut().for_each(|command| command.expect_at_least(runs));
+    }
+
+    /// Adds a run that was not expected to that number.
+    pub(in crate::workflow) fn add_run(&mut self) {
+        self.command.iter_mut().for_each(Command::add_run);
+    }
+
+    /// Reports work outside a run: to the caller, and on all dashboards.
+    pub(in crate::workflow) fn doing(&self, text: &str) {
+        self.notify(Notice::Note(text));
+        self.publish(text);
+    }
+
+    /// Writes the command, and its work outside a run, into the lock and the lease.
+    pub(in crate::workflow) fn publish(&self, doing: &str) {
+        let Some(command) = &self.command else { return };
+        let active = ActiveCommand { doing: doing.to_owned(), ..command.active.clone() };
+        if let Some(lock) = &self.lock {
+            // Only the dashboard reads it.
+            lock.pass_to(&self.holder, Some(&active)).ok();
+        }
+        if let Some(lease) = &self.lease {
+            lease.show(&active.name, Progress { percent: command.percent, text: active.doing });
+        }
+    }
+
+    /// Prints the one report of a complete command that may have several runs.
+    pub(in crate::workflow) fn report(&self, outcome: &Result<Outcome, WorkflowError>) {
+        let Some(command) = self.command.as_ref().filter(|command| command.has_one_report()) else {
+            return;
+        };
+        if matches!(outcome, Ok(Outcome::Satisfied)) {
+            let states = self.runs.iter().filter_map(|run| self.state_of(run).ok());
+            let steps = plural(states.map(|state| state.done).sum(), "step");
+            let took = duration(now_ms().saturating_sub(command.active.since_ms));
+            let name = &command.active.name;
+            self.notify(Notice::Result(&format!("\n{name} has finished: {steps} done in {took}")));
+        }
+    }
+
+    /// Adds its changes and its place in the command to the title of a run that starts.
+    fn entitle(&mut self, request: &Request, first: &Assessment, mut title: Title) -> Title {
+        title.change = request.procedure.change(&request.spec, &first.observed, &first.plan);
+        let later = first.plan.later.iter().filter(|stage| stage.kind.is_run());
+        self.expect_at_least(1 + later.count());
+        // Before its share is counted, because the run has not made any progress yet.
+        self.publish("");
+        let part = self.command.as_mut().and_then(|command| command.next_part(&title));
+        Title { part: part.map(Box::new), ..title }
+    }
+
     /// Takes the lease of the cluster, after its holder has ended; `false` after an interruption.
     pub(in crate::workflow) async fn take_lease(&mut self) -> bool {
         let span = info_span!("run", run = %self.holder.run);
@@ -160,6 +234,7 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
         if self.lease.as_ref().is_some_and(|lease| lease.has_waited) {
             self.caller.began = Instant::now();
         }
+        self.publish("");
         self.lease.is_some()
     }
 
@@ -361,6 +436,7 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
             return Ok(self.interrupted());
         }
         self.record_run()?;
+        let title = self.entitle(&request, &first, title);
         if !first.plan.steps.is_empty() && purge::changes_key(procedure, spec, &first.observed) {
             unpurged::note(session, true)?;
         }
@@ -380,8 +456,13 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
         });
         let diagnose = || waiting::verdict(fleet, spec).boxed();
         let store = &mut session.paths.history()?;
+        let view = match &self.lease {
+            Some(lease) => lease.sharing(view()),
+            None => view(),
+        };
         let (outcome, observed) =
-            apply(&request, title, first, store, view(), verdict, &diagnose).await?;
+            apply(&request, title, first, store, view, verdict, &diagnose).await?;
+        self.publish("");
         self.new_backups.note(&self.state_of(&request.run)?);
         let Some(observed) = observed else { return Ok(outcome) };
         self.has_settled_key |= purge::settles_key(procedure);
@@ -417,8 +498,9 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
             return Ok((self.holder.run.clone(), self.caller.began));
         }
         self.holder = new_holder();
+        let command = self.command.as_ref().map(|command| &command.active);
         for lock in self.lock.iter().chain(self.journal.iter().map(|(_, lock)| lock)) {
-            lock.pass_to(&self.holder)?;
+            lock.pass_to(&self.holder, command)?;
         }
         Ok((self.holder.run.clone(), Instant::now()))
     }

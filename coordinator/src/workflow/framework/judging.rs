@@ -59,7 +59,9 @@ impl Session {
         let mut context = None;
         if let Some(last) = last.filter(|last| now_ms().abs_diff(last.read_ms) < RECORD_MS) {
             let activity = self.of_serving_planes(observed, Reading::Activity).await.activity;
-            context = (activity == last.activity).then(|| last.clone());
+            let runs = |activity: &Option<Activity>| activity.clone().map(|known| known.runs);
+            let is_same = runs(&activity) == runs(&last.activity);
+            context = is_same.then(|| Context { activity, ..last.clone() });
         }
         let mut context = match context {
             Some(context) => context,

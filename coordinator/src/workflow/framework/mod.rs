@@ -4,6 +4,7 @@ mod backup_copies;
 mod backup_supply;
 pub(super) mod baseline;
 mod basis;
+mod command;
 pub(super) mod drains;
 pub(super) mod error;
 pub(super) mod flow;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_proto::diagnosis::Cause;
-use quorate_proto::{NodeName, plain};
+use quorate_proto::{Diagnostic, NodeName, plain};
 use serde::Serialize;
 
 use crate::doctor::pod_probe::PodProbe;
@@ -56,10 +56,10 @@ impl<P: Default + Serialize + Send + Sync> Flow<'_, P> {
         }
         let mut left = unprobed::read(session)?;
         unprobed::write(session, &(&left | &nodes))?;
-        self.notify(Notice::Note(&format!(
+        self.doing(&format!(
             "probe: starting short-lived pods, for up to {} s",
             PodProbe::PATIENT_S
-        )));
+        ));
         // The runs may have taken longer than credentials are valid.
         let session = session.reopened()?;
         let probed = Box::pin(async {
@@ -80,6 +80,14 @@ impl<P: Default + Serialize + Send + Sync> Flow<'_, P> {
             return Ok(super::flow::INTERRUPTED);
         };
         probe.lines().iter().for_each(|line| self.notify(Notice::Note(line)));
+        // The probe skips a node that has failed after the last step.
+        if nodes.iter().any(|node| !probe.has_started(node)) {
+            let is_left = |node: &NodeName| nodes.contains(node) && !probe.has_started(node);
+            let others = session.with_nodes(|node| is_left(&node.name))?;
+            if let Some(warning) = unreachable(&Box::pin(others.observe()).await) {
+                self.notify(Notice::Warning(&warning));
+            }
+        }
         left.retain(|node| !probe.has_started(node));
         left.extend(probe.failures().map(|(node, _)| node.clone()));
         unprobed::write(&session, &left)?;
@@ -91,4 +99,12 @@ impl<P: Default + Serialize + Send + Sync> Flow<'_, P> {
             .hint("run `quorate doctor --probe`, which names the cause; this command need not be repeated");
         Err(problem.into())
     }
+}
+
+fn unreachable(observed: &Observed) -> Option<Diagnostic> {
+    let (_, why) = observed.unreachable().next()?;
+    let nodes = Vec::from_iter(observed.unreachable().map(|(node, _)| node.to_string()));
+    let nodes = first_few(&nodes, 4);
+    let message = format!("the changes are complete, but quorate cannot reach {nodes} ({why})");
+    Some(Diagnostic::new("unreachable", message).hint("run `quorate status`"))
 }

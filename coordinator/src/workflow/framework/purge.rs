@@ -67,6 +67,7 @@ impl<P: Default + Serialize + Send + Sync> Flow<'_, P> {
                 &observed,
             ))];
             runs.extend(spec.backups.as_ref().map(|_| Procedure::BackUp(BackUp::now(&observed))));
+            self.expect_at_least(runs.len());
             for procedure in runs {
                 let applied = Box::pin(self.session.as_applied(procedure.traits().source)).await?;
                 let outcome = self.run_in(&applied, procedure).await?;

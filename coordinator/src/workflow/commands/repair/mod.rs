@@ -90,6 +90,7 @@ impl RepairCourse {
 #[async_trait]
 impl Workflow for RepairRequest {
     const KIND: &str = "repair";
+    const COMMAND: &str = "quorate repair";
     type Progress = Progress;
     type Course = RepairCourse;
 

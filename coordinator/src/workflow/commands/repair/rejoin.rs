@@ -289,6 +289,7 @@ fn part_of(node: &NodeName, spec: &ClusterSpec) -> Vacated {
 #[async_trait]
 impl Workflow for RejoinRequest {
     const KIND: &str = "rejoin";
+    const COMMAND: &str = "quorate node rejoin";
     type Progress = Progress;
     type Course = RejoinCourse;
 

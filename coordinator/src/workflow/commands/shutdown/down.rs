@@ -21,6 +21,9 @@ use crate::workflow::{Flow, Journal, Notice, Observer, Problem, Session, Workflo
 const ORDER: [Role; 4] = [Role::Worker, Role::ControlPlane, Role::Etcd, Role::LoadBalancer];
 /// systemd gives processes 90 s, twice.
 const POWER_OFF: Duration = Duration::from_mins(4);
+/// The defaults of `--for` and `--timeout`, which a repeated command need not name.
+const PAUSE_S: u64 = 14 * 86_400;
+const TIMEOUT_S: u64 = 600;
 
 /// A request to shut the cluster down.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,6 +61,7 @@ pub(crate) struct Course {
 #[async_trait]
 impl Workflow for ShutdownRequest {
     const KIND: &str = "shutdown";
+    const COMMAND: &str = "quorate cluster shutdown";
     type Progress = Progress;
     type Course = Course;
 
@@ -125,6 +129,7 @@ impl Workflow for ShutdownRequest {
         let session = flow.session;
         let cluster = &session.loaded.spec.name;
         Journal::end_all(session.state(), ResumeRequest::KIND, cluster)?;
+        flow.expect_runs(backup.iter().chain(&stop).count() + groups.len());
         if let Some(backup) = backup {
             let outcome = flow.run(backup).await?;
             if outcome != Outcome::Satisfied {
@@ -171,11 +176,18 @@ impl Workflow for ShutdownRequest {
 
 impl ShutdownRequest {
     fn command(&self) -> String {
-        format!(
-            "quorate cluster shutdown{}{}",
-            repeated("--without", &self.without),
-            repeated("--storage-namespace", &self.stop.storage_namespaces)
-        )
+        let unless_default =
+            |seconds: u64, default: u64| (seconds != default).then(|| written(seconds));
+        [
+            Self::COMMAND,
+            &repeated("--for", unless_default(self.pause_s, PAUSE_S)),
+            &repeated("--without", &self.without),
+            &repeated("--storage-namespace", &self.stop.storage_namespaces),
+            &repeated("--timeout", unless_default(self.stop.timeout_s, TIMEOUT_S)),
+            if self.stop.is_forced { " --continue-after-timeout" } else { "" },
+            if self.backup { "" } else { " --no-backup" },
+        ]
+        .concat()
     }
 
     fn procedure(&self, stage: ShutdownStage) -> Procedure {
@@ -201,6 +213,14 @@ impl ShutdownRequest {
     }
 }
 
+/// Returns a duration as the value of a flag, in the largest unit that is exact.
+fn written(seconds: u64) -> String {
+    let mut units = [(86_400, 'd'), (3_600, 'h'), (60, 'm')].into_iter();
+    let exact = units.find(|(length, _)| seconds > 0 && seconds.is_multiple_of(*length));
+    let (length, unit) = exact.unwrap_or((1, 's'));
+    format!("{}{unit}", seconds / length)
+}
+
 fn groups(spec: &ClusterSpec, observed: &Observed) -> Vec<BTreeSet<NodeName>> {
     let group = |role| {
         let nodes = spec.nodes.iter().filter(|node| node.main_role() == role);
@@ -222,7 +242,7 @@ pub(crate) async fn power_off<P: Default + Serialize + Send + Sync>(
     if outcome != Outcome::Satisfied {
         return Ok(outcome);
     }
-    flow.notify(Notice::Note(&format!("waiting for the power-off of {}", listed(nodes))));
+    flow.doing(&format!("waiting for the power-off of {}", listed(nodes)));
     let waited = flow.caller.unless_interrupted(Box::pin(await_off(session, nodes))).await;
     waited.map_or_else(|| Ok(flow.interrupted()), |off| off.map(|()| Outcome::Satisfied))
 }
@@ -267,6 +287,17 @@ async fn await_off(session: &Session, nodes: &BTreeSet<NodeName>) -> Result<(), 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn repeated_command_keeps_its_flags() {
+        let stop = ApplicationStop { timeout_s: 90, ..ApplicationStop::default() };
+        let request =
+            ShutdownRequest { pause_s: 2 * 86_400, backup: false, without: BTreeSet::new(), stop };
+        assert_eq!(
+            request.command(),
+            "quorate cluster shutdown --for 2d --timeout 90s --no-backup"
+        );
+    }
 
     #[test]
     fn only_silence_ends_the_wait_in_time() {

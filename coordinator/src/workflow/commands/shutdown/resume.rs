@@ -12,7 +12,7 @@ use super::{ShutdownRequest, clock_ms, listed, missing, repeated, require_known}
 use crate::plan::Observed;
 use crate::procedure::{Procedure, Shutdown, ShutdownStage};
 use crate::run::Outcome;
-use crate::workflow::{Flow, Journal, Notice, Observer, Problem, Session, Workflow, WorkflowError};
+use crate::workflow::{Flow, Journal, Observer, Problem, Session, Workflow, WorkflowError};
 
 const INTERVAL: Duration = Duration::from_secs(2);
 
@@ -29,6 +29,7 @@ pub(crate) struct ResumeRequest {
 #[async_trait]
 impl Workflow for ResumeRequest {
     const KIND: &str = "resume";
+    const COMMAND: &str = "quorate cluster resume";
     /// The start of the first attempt, by the clock of a control plane.
     type Progress = Option<u64>;
     type Course = ();
@@ -57,7 +58,8 @@ impl Workflow for ResumeRequest {
     ) -> Result<Outcome, WorkflowError> {
         let session = flow.session;
         let spec = &session.loaded.spec;
-        let waited = self.await_cluster(session, flow.caller.observer);
+        flow.expect_runs(1);
+        let waited = self.await_cluster(flow);
         let Some(observed) = flow.caller.unless_interrupted(Box::pin(waited)).await else {
             return Ok(flow.interrupted());
         };
@@ -90,11 +92,8 @@ impl Workflow for ResumeRequest {
 }
 
 impl ResumeRequest {
-    async fn await_cluster(
-        &self,
-        session: &Session,
-        observer: &dyn Observer,
-    ) -> Result<Observed, WorkflowError> {
+    async fn await_cluster(&self, flow: &Flow<'_, Option<u64>>) -> Result<Observed, WorkflowError> {
+        let session = flow.session;
         let (began, mut shown) = (Instant::now(), String::new());
         loop {
             let observed = session.reopened()?.observe().await;
@@ -117,7 +116,7 @@ impl ResumeRequest {
                 return Err(Problem::failed(late).unchanged().hint(hint).into());
             }
             if awaited != shown {
-                observer.notify(Notice::Note(&format!("waiting for {awaited}")));
+                flow.doing(&format!("waiting for {awaited}"));
                 shown = awaited;
             }
             sleep(INTERVAL).await;

@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::Duration;
 
-use quorate_proto::team::{Answer, Change, Holder, SharedRun};
+use quorate_proto::team::{Answer, Change, Holder, Progress, SharedRun};
 use quorate_proto::{NodeName, RunId, Sha256};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -18,6 +18,7 @@ use super::planes::{Planes, Silence};
 use super::{machine, who};
 use crate::procedure::Title;
 use crate::run::driver::now_ms;
+use crate::run::{RunState, Stamped, View};
 use crate::store::StoredRun;
 use crate::workflow::{Caller, Notice, Problem, Session};
 
@@ -158,15 +159,30 @@ impl Lease {
         self.claim.send_modify(|claim| {
             // The session has newer credentials, and perhaps other control planes.
             (claim.planes, claim.span) = (Planes::of(session, None), Span::current());
-            claim.holder.command.clone_from(&title.command);
+            title.whole_command().clone_into(&mut claim.holder.command);
             // The first run includes its planning.
             let started_ms = if claim.runs.is_empty() { claim.holder.since_ms } else { now_ms() };
             let mut new = SharedRun::of(run.clone(), &claim.holder, started_ms);
-            new.purpose.clone_from(&title.purpose);
+            new.purpose = title.description().map(str::to_owned);
+            new.first_run = title.part.as_ref().map(|part| part.first_run.clone());
             new.reboots = reboots.filter(|_| claim.holder.is_service);
             claim.runs = Vec::from_iter(claim.runs.pop().map(|it| ended(it, stored)));
             claim.runs.push(new);
         });
+    }
+
+    /// Names the command and its progress outside a run, from the next renewal on.
+    pub(in crate::workflow) fn show(&self, command: &str, progress: Progress) {
+        self.claim.send_if_modified(|claim| {
+            command.clone_into(&mut claim.holder.command);
+            claim.holder.progress = Some(progress);
+            false
+        });
+    }
+
+    /// Returns a view that also adds the progress of its run to the renewals.
+    pub(in crate::workflow) fn sharing(&self, view: Box<dyn View>) -> Box<dyn View> {
+        Box::new(Sharing { view, claim: self.claim.clone() })
     }
 
     /// Records the end of the last run, and frees the lease.
@@ -177,6 +193,32 @@ impl Lease {
         // It expires anyway.
         let release = Change::Release { id: holder.id, runs };
         timeout(RENEWAL, planes.change(&release)).instrument(span).await.ok();
+    }
+}
+
+struct Sharing {
+    view: Box<dyn View>,
+    claim: watch::Sender<Claim>,
+}
+
+impl View for Sharing {
+    fn show(&mut self, state: &RunState, stamped: &Stamped) {
+        self.view.show(state, stamped);
+    }
+
+    fn tick(&mut self, state: &RunState, at_ms: u64) {
+        let completion = state.completion();
+        let progress = Progress { percent: completion.percent, text: completion.to_string() };
+        // An extra renewal for each change would be a write to etcd in each second.
+        self.claim.send_if_modified(|claim| {
+            claim.holder.progress = Some(progress);
+            false
+        });
+        self.view.tick(state, at_ms);
+    }
+
+    fn close(&mut self) {
+        self.view.close();
     }
 }
 

@@ -22,7 +22,7 @@ use crate::store::StoredRun;
 use crate::workflow::{Applied, Notice, Observer, Problem, Session, WorkflowError};
 
 /// Who is working on a cluster, and who has.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Activity {
     pub(crate) holder: Option<Holder>,
     /// Newest first.
@@ -38,6 +38,9 @@ impl Activity {
                 (&it.operator, &it.machine) == (&run.operator, &run.machine)
                     && it.since_ms <= run.started_ms
             });
+            if is_held && run.outcome.is_none() {
+                run.progress = self.holder.as_ref().and_then(|holder| holder.progress.clone());
+            }
             run.outcome
                 .get_or_insert_with(|| if is_held { "running" } else { "aborted" }.to_owned());
         }
