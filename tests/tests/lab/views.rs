@@ -124,8 +124,7 @@ impl Reader {
 
     /// Waits until all views have this verdict and one next step, and returns the status.
     fn reads(&self, state: &str, action: &str) -> Value {
-        let is_reached =
-            |report: &Value| verdict(report) == (state.to_owned(), action.to_owned());
+        let is_reached = |report: &Value| verdict(report) == (state.to_owned(), action.to_owned());
         let reached = until(LIMIT, || is_reached(&self.report("status")).then_some(()));
         assert!(reached.is_some(), "{}", self.exits(0, "status"));
         let mut views = Vec::new();
@@ -240,7 +239,8 @@ fn start_applications(cluster: &Cluster) {
         json!({"apiVersion": "apps/v1", "kind": kind, "metadata": {"name": name}, "spec": spec})
     };
     let apart = json!([{"topologyKey": host, "labelSelector": {"matchLabels": {"app": "web"}}}]);
-    let apart = json!({"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": apart}});
+    let apart =
+        json!({"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": apart}});
     let volumes = json!([{"name": "data", "persistentVolumeClaim": {"claimName": "db"}}]);
     let items = json!([
         {"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "db"}, "spec": {
@@ -254,7 +254,8 @@ fn start_applications(cluster: &Cluster) {
         workload("Deployment", "web", 2, json!({"affinity": apart})),
     ]);
     let file = cluster.lab.site.join("../applications.json");
-    fs::write(&file, json!({"apiVersion": "v1", "kind": "List", "items": items}).to_string()).unwrap();
+    fs::write(&file, json!({"apiVersion": "v1", "kind": "List", "items": items}).to_string())
+        .unwrap();
     cluster.kubectl(&["create", "--filename", file.to_str().unwrap()]);
     await_applications(cluster);
 }
@@ -273,7 +274,11 @@ fn victim(report: &Value, workload: &str) -> Value {
 fn dead_worker_comes_with_its_victims(cluster: &Cluster, readers: &[Reader; 3]) {
     let [admin, operator, viewer] = readers;
     let has_local_volume = |report: &Value| {
-        assert_eq!(victim(report, "StatefulSet default/db")["recovery"], "local-volume", "{report}");
+        assert_eq!(
+            victim(report, "StatefulSet default/db")["recovery"],
+            "local-volume",
+            "{report}"
+        );
     };
     start_applications(cluster);
     let advice = operator.exits(0, "doctor");

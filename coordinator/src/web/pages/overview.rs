@@ -96,7 +96,14 @@ pub(in crate::web) async fn overview(
         &Overview {
             frame,
             verdict,
-            victims: look.judgement.status.victims.lines().iter().map(|line| Text::of(line)).collect(),
+            victims: look
+                .judgement
+                .status
+                .victims
+                .lines()
+                .iter()
+                .map(|line| Text::of(line))
+                .collect(),
             active: Active::of(
                 app.live.ongoing.load_full().as_deref(),
                 active.as_deref(),

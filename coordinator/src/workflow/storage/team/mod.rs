@@ -16,7 +16,7 @@ use quorate_proto::{Diagnostic, NodeName, in_one_line};
 use crate::plan::{Observed, backup_password};
 use crate::run::driver::now_ms;
 use crate::spec::migrations::Edition;
-use crate::spec::{ClusterSpec, Loaded, Role};
+use crate::spec::{ClusterSpec, Loaded};
 use crate::status::Unsettled;
 use crate::store::StoredRun;
 use crate::workflow::{Applied, Notice, Observer, Problem, Session, WorkflowError};
