@@ -61,12 +61,17 @@ pub(super) fn clean(resource: &str, object: &mut Value) -> Vec<Note> {
 
 /// Another Service may have got the cluster IP. Node ports stay, because firewalls and external load
 /// balancers name them.
-fn service(service: &mut Value) -> Option<Note> {
-    if text(service, "/spec/clusterIP") != "None" && !was_chosen(service, "clusterIP") {
+fn service(service: &mut Value) -> Vec<Note> {
+    let mut notes = Vec::new();
+    let address = text(service, "/spec/clusterIP");
+    if address != "None" && !was_chosen(service, "clusterIP") {
+        // A Service of the type ExternalName has no address.
+        notes.extend((!address.is_empty()).then_some(Note::NewClusterIp));
         remove(service, "/spec/clusterIP");
         remove(service, "/spec/clusterIPs");
     }
-    addresses::request(service)
+    notes.extend(addresses::request(service));
+    notes
 }
 
 fn pod(pod: &mut Value) -> Option<Note> {

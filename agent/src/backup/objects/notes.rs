@@ -15,6 +15,7 @@ pub(super) enum Note {
     Exists,
     Same,
     Differs,
+    NewClusterIp,
     AddressRequested,
     AddressLost,
     StillTerminating,
@@ -50,6 +51,7 @@ impl Note {
                 false,
                 "left out, because they exist with other values; to revert one, give its name",
             ),
+            Self::NewClusterIp => (false, "these Services get new cluster IP addresses"),
             Self::AddressRequested => (false, "these Services request their previous addresses"),
             Self::AddressLost => (
                 true,

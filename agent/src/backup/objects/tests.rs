@@ -482,6 +482,16 @@ async fn object_that_may_exist_is_not_printed() {
 }
 
 #[tokio::test]
+async fn service_losing_its_cluster_ip_is_named() {
+    for (address, is_named) in [("10.96.0.7", true), ("None", false), ("", false)] {
+        let service = json!({"metadata": {}, "spec": {"clusterIP": address}});
+        let saved = Server::default().with("services", "web", service);
+        let printed = Printed::of(&saved, None, &["svc"]).await;
+        assert_eq!(printed.has(Note::NewClusterIp, "service/web"), is_named, "{address}");
+    }
+}
+
+#[tokio::test]
 async fn load_balancer_requests_its_previous_address() {
     let printed = async |annotations: Value, ingress: Value| {
         let service = json!({
