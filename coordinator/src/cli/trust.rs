@@ -191,7 +191,9 @@ impl DenyTarget {
         let bundle = site.deny(&deny, keys, SystemTime::now())?;
         output.print_text(&format!("revoked in trust bundle generation {}\n", bundle.generation));
         let exit = push(&site, &site.run_calls(&spec, SystemTime::now())?, output).await?;
-        denial::of_admin(&site, &deny)?.iter().for_each(|warning| output.print_warning(warning));
+        let denied = denial::operators(&site, &deny)?;
+        output.print_text(&denial::effect(&denied));
+        denial::of_admin(&denied).iter().for_each(|warning| output.print_warning(warning));
         Box::pin(denial::review_record(&with.cluster, &record)).await?;
         let others = site.enrolled_beside(&spec, SystemTime::now())?;
         if others.is_empty() {
