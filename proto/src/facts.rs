@@ -283,6 +283,9 @@ pub struct InForce {
     pub etcd_prefix: Option<String>,
     /// `--encryption-provider-config` of kube-apiserver.
     pub encryption: Option<String>,
+    /// `--audit-log-path` of kube-apiserver, if it also has a policy, without which it logs nothing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub audit_log: Option<String>,
     /// `--kubelet-certificate-authority` of kube-apiserver.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub kubelet_ca: Option<String>,

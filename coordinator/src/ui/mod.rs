@@ -25,6 +25,7 @@ pub(crate) mod plain;
 pub mod plan_text;
 pub(crate) mod repair_text;
 pub mod runs_text;
+mod security_text;
 pub mod status_text;
 pub mod summary;
 #[cfg(test)]

@@ -40,7 +40,7 @@ pub(crate) fn text(
     let blocked =
         status.blocked.iter().map(|it| format!("blocked: {}\n", indented(&abridged(it), 2)));
     format!(
-        "cluster {}{versions}\n{}\n\n{}\n{notes}{}{}{}\n{}{}{}{}next: {}\n",
+        "cluster {}{versions}\n{}\n\n{}\n{notes}{}{}{}{}\n{}{}{}{}next: {}\n",
         status.cluster,
         status.summary,
         node_table::text(status, machines),
@@ -50,6 +50,7 @@ pub(crate) fn text(
             (None, []) => "etcd: no member is reachable\n".to_owned(),
             (_, urls) => format!("etcd: not managed by quorate, at {}\n", urls.join(", ")),
         },
+        super::security_text::line(status),
         hints.text(&status.backup.as_ref().map(backup_text::line).unwrap_or_default()),
         super::victims_text::text(&status.victims, hints),
         hints.text(&judged.map(health).unwrap_or_default()),

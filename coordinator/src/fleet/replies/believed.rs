@@ -136,6 +136,7 @@ fn in_force(said: InForce, standing: Standing) -> InForce {
         etcd_servers: standing.of_cluster(said.etcd_servers),
         etcd_prefix: standing.of_cluster(said.etcd_prefix),
         encryption: standing.of_cluster(said.encryption),
+        audit_log: standing.of_cluster(said.audit_log),
         kubelet_ca: standing.of_cluster(said.kubelet_ca),
         token_issuer: standing.of_cluster(said.token_issuer),
     }

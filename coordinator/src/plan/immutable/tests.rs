@@ -39,6 +39,7 @@ fn running() -> Observed {
         token_issuer: owned("https://kubernetes.default.svc.cluster.local"),
         etcd_prefix: owned("/registry"),
         encryption: None,
+        audit_log: None,
         kubelet_ca: None,
         etcd_version: None,
         balances: false,
