@@ -6,11 +6,12 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use quorate_proto::team::SharedRun;
-use quorate_proto::{Sha256, in_one_line};
+use quorate_proto::{NodeName, Sha256, in_one_line};
 
 use super::examination::Examination;
 use super::links::Visitor;
 use super::parts::{Badge, Tone, clean, pairs};
+use crate::health::may_be_lost;
 use crate::plan::{Absence, Observed};
 use crate::run::driver::{confirmed, now_ms, survey};
 use crate::site::{TrustReport, history};
@@ -37,6 +38,8 @@ pub(super) struct Look {
     context: Context,
     /// In the order of the specification, as the nodes of the status.
     pub(super) rows: Vec<NodeRow>,
+    /// The unreachable nodes that have been away for so long that a page may offer their removal.
+    pub(super) lost: HashSet<NodeName>,
     pub(super) expiry: Option<Expiry>,
     /// The recent runs of other state directories; `None` if they are unknown.
     pub(super) other_runs: Option<Vec<SharedRun>>,
@@ -93,6 +96,8 @@ impl Look {
             )
         });
         let rows = Vec::from_iter(rows);
+        let absent = survey.observed.unreachable().map(|(node, _)| node);
+        let lost = absent.filter(|node| may_be_lost(node, &survey.observed)).cloned().collect();
         let parts = [
             status_text::state(status),
             rows.iter().map(|row| row.state.word).collect(),
@@ -107,6 +112,7 @@ impl Look {
             judgement,
             context,
             rows,
+            lost,
             expiry,
             other_runs,
             state,

@@ -6,10 +6,10 @@ use askama::Template;
 use axum::Extension;
 use axum::extract::{Path, State};
 use quorate_proto::inquiry::UpdateBacklog;
-use quorate_proto::{Component, Drift, Facts, Finding, Right};
+use quorate_proto::{Component, Drift, Facts, Finding, Right, Role as OperatorRole};
 
 use super::{Frame, Page, before_first_look, last_look, render};
-use crate::plan::Absence;
+use crate::plan::{Absence, AbsenceCause};
 use crate::run::driver::now_ms;
 use crate::spec::{ClusterSpec, NodeSpec, Role};
 use crate::status::{NodeStatus, recovery};
@@ -64,16 +64,30 @@ pub(in crate::web) async fn node(
     // The checks of an unreachable node would look current.
     let checks = examination.as_ref().filter(|_| found.unreachable.is_none());
     let checks = checks.and_then(|it| it.checks.get(&node.name)).into_iter().flatten();
-    let (satisfied, open) = checks
+    let (satisfied, open): (Vec<_>, Vec<_>) = checks
         .map(|(text, finding)| Check::of(text, finding))
         .partition(|it| it.result.tone == Tone::Good);
+    let is_checked = !satisfied.is_empty() || !open.is_empty();
     let held = found.facts.iter().flat_map(|facts| &facts.kubernetes.certificates);
     let mut held = Vec::from_iter(held);
     held.sort_by_key(|it| it.expires_s);
     let taints = node.labels.taints.iter().map(|taint| clean(&format!("taint {taint}")));
     let labels = pairs(&node.labels.labels).into_iter().chain(pairs(&node.labels.annotations));
     let sees_logs = visitor.role >= Right::Logs.least();
-    let absent = |why: &Absence| (clean(why.why()), Text::of(&recovery([(&node.name, why)])));
+    // Any other advice would work against the shutdown or the command.
+    let only_step = look.judgement.is_on_purpose().then(|| look.summary(&visitor, None).next.text);
+    let absent = |why: &Absence| {
+        let next = only_step.clone().unwrap_or_else(|| recovery([(&node.name, why)]));
+        (clean(why.why()), Text::of(&next))
+    };
+    let commands = if let Some(next) = &only_step {
+        vec![("Next", Text::of(next))]
+    } else {
+        let cause = found.unreachable.as_ref().map(|why| why.cause);
+        let offers = offers(node.has_kubelet(), cause, look.lost.contains(&node.name));
+        let allowed = offers.into_iter().filter(|offer| visitor.role >= offer.least_role());
+        allowed.map(|offer| offer.text(node)).collect()
+    };
     render(
         &app,
         &Node {
@@ -83,7 +97,10 @@ pub(in crate::web) async fn node(
             facts: facts(found, row),
             labels: labels.chain(taints).collect(),
             certificates: held.iter().map(|it| (clean(&it.path), utc_s(it.expires_s))).collect(),
-            checked: examination.as_ref().map(|it| Age::of(it.at_ms, now_ms)),
+            checked: examination
+                .as_ref()
+                .filter(|_| is_checked)
+                .map(|it| Age::of(it.at_ms, now_ms)),
             open,
             satisfied,
             components: if sees_logs {
@@ -92,7 +109,7 @@ pub(in crate::web) async fn node(
                 Vec::new()
             },
             sees_audit: visitor.role >= Right::Audit.least(),
-            commands: commands(node),
+            commands,
         },
     )
 }
@@ -205,15 +222,75 @@ pub(super) fn components(spec: &ClusterSpec, node: &NodeSpec) -> Vec<&'static st
     Component::ALL.iter().filter(runs).map(|component| component.as_str()).collect()
 }
 
-fn commands(node: &NodeSpec) -> Vec<(&'static str, Text)> {
+/// A command that the page of a node can offer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Offer {
+    Drain,
+    Uncordon,
+    Reboot,
+    PoweredOff,
+    Remove,
+}
+
+/// Returns the commands that fit the state of a node. `absence` is `None` if it is reachable.
+fn offers(has_kubelet: bool, absence: Option<AbsenceCause>, may_be_lost: bool) -> Vec<Offer> {
+    let is_reachable = absence.is_none();
+    let may_be_off = matches!(absence, Some(AbsenceCause::Silent | AbsenceCause::BehindJumpHost));
     let all = [
-        (node.has_kubelet(), "Move its pods away", "drain", ""),
-        (node.has_kubelet(), "Let it accept pods", "uncordon", ""),
-        (true, "Reboot it safely", "maintain", " --reboot"),
-        (true, "Remove it, after an edit of cluster.yaml", "remove", ""),
+        (Offer::Drain, is_reachable && has_kubelet),
+        (Offer::Uncordon, is_reachable && has_kubelet),
+        (Offer::Reboot, is_reachable),
+        (Offer::PoweredOff, may_be_off && has_kubelet),
+        (Offer::Remove, is_reachable || may_be_lost),
     ];
-    let command = |(applies, what, verb, flags): (bool, &'static str, &str, &str)| {
-        applies.then(|| (what, Text::of(&format!("`quorate node {verb} {}{flags}`", node.name))))
-    };
-    all.into_iter().filter_map(command).collect()
+    all.into_iter().filter_map(|(offer, applies)| applies.then_some(offer)).collect()
+}
+
+impl Offer {
+    fn least_role(self) -> OperatorRole {
+        match self {
+            Self::Drain | Self::Uncordon | Self::Reboot | Self::PoweredOff => {
+                OperatorRole::Operator
+            }
+            Self::Remove => OperatorRole::Admin,
+        }
+    }
+
+    /// Returns its purpose and its command.
+    fn text(self, NodeSpec { name, .. }: &NodeSpec) -> (&'static str, Text) {
+        let (purpose, command) = match self {
+            Self::Drain => ("Move its pods away", format!("`quorate node drain {name}`")),
+            Self::Uncordon => ("Let it accept pods", format!("`quorate node uncordon {name}`")),
+            Self::Reboot => {
+                ("Reboot it safely", format!("`quorate node maintain {name} --reboot`"))
+            }
+            Self::PoweredOff => (
+                "If you are sure that its machine is off, move its pods without local volumes",
+                format!("`quorate repair --powered-off {name}`"),
+            ),
+            Self::Remove => (
+                "Remove it, after an edit of cluster.yaml",
+                format!("`quorate node remove {name}`"),
+            ),
+        };
+        (purpose, Text::of(&command))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn silent_node_is_removed_only_when_lost() {
+        let silent = Some(AbsenceCause::Silent);
+        assert_eq!(offers(true, silent, false), [Offer::PoweredOff]);
+        assert_eq!(offers(true, silent, true), [Offer::PoweredOff, Offer::Remove]);
+    }
+
+    #[test]
+    fn running_machine_is_not_offered_powered_off() {
+        assert!(offers(true, Some(AbsenceCause::AgentStopped), false).is_empty());
+        assert_eq!(offers(false, None, false), [Offer::Reboot, Offer::Remove]);
+    }
 }
