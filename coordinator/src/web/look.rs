@@ -40,7 +40,9 @@ pub(super) struct Look {
     pub(super) rows: Vec<NodeRow>,
     /// The unreachable nodes that have been away for so long that a page may offer their removal.
     pub(super) lost: HashSet<NodeName>,
-    pub(super) expiry: Option<Expiry>,
+    /// The certificate of Kubernetes that expires first, and those of quorate. Empty if they are
+    /// unknown.
+    pub(super) expiries: Vec<Expiry>,
     /// The recent runs of other state directories; `None` if they are unknown.
     pub(super) other_runs: Option<Vec<SharedRun>>,
     /// Changes with the state of the cluster, its specification and its runs, but not with time.
@@ -63,9 +65,12 @@ pub(super) struct NodeRow {
     pub(super) words: String,
 }
 
-/// The certificate that expires first.
+/// The expiry of a certificate.
 pub(super) struct Expiry {
     pub(super) what: String,
+    /// The node whose page lists it.
+    pub(super) node: Option<NodeName>,
+    pub(super) is_of_agent: bool,
     /// Seconds since 1970.
     pub(super) ends_s: i64,
     /// The command that renews it.
@@ -104,8 +109,8 @@ impl Look {
             session.loaded.sha256.as_str().to_owned(),
             runs.recorded.first().map(|run| run.id.0.clone()).unwrap_or_default(),
         ];
-        let (state, expiry) =
-            (Sha256::of(parts.concat().as_bytes()), Expiry::of(&session, &survey.observed));
+        let state = Sha256::of(parts.concat().as_bytes());
+        let expiries = Expiry::all(&session, &survey.observed);
         Self {
             at_ms,
             took_ms: now_ms().saturating_sub(at_ms),
@@ -113,7 +118,7 @@ impl Look {
             context,
             rows,
             lost,
-            expiry,
+            expiries,
             other_runs,
             state,
             session,
@@ -258,11 +263,13 @@ pub(super) fn member_state(member: &MemberStatus) -> Badge {
 
 impl Expiry {
     /// Considers the certificates of Kubernetes and, with the state folder, those of quorate.
-    fn of(session: &Session, observed: &Observed) -> Option<Self> {
+    fn all(session: &Session, observed: &Observed) -> Vec<Self> {
         let spec = &session.loaded.spec;
         let held = CertificatesStatus::of(spec, observed, now_ms()).certificates;
         let first = held.iter().min_by_key(|it| it.expires_s).map(|it| Self {
             what: format!("{} on {}", it.path.rsplit('/').next().unwrap_or_default(), it.node),
+            node: Some(it.node.clone()),
+            is_of_agent: false,
             ends_s: it.expires_s,
             command: if it.is_authority() { "certs rotate-ca" } else { "certs renew" },
         });
@@ -271,13 +278,17 @@ impl Expiry {
             Ok(Ok(TrustReport { authorities, nodes, .. })) => {
                 let used = nodes.iter().filter(|it| it.state.is_of_use());
                 let used = used.filter(|it| observed.nodes.contains_key(&it.node));
-                all.extend(used.min_by_key(|it| it.not_after).map(|it| Self {
+                all.extend(used.map(|it| Self {
                     what: format!("the agent of {}", it.node),
+                    node: Some(it.node.clone()),
+                    is_of_agent: true,
                     ends_s: it.not_after,
                     command: "trust renew",
                 }));
                 all.extend(authorities.iter().map(|it| Self {
                     what: format!("quorate's authority {}", it.name),
+                    node: None,
+                    is_of_agent: false,
                     ends_s: it.ends,
                     command: if it.name.ends_with("root") {
                         "trust rotate"
@@ -291,10 +302,10 @@ impl Expiry {
                     "the certificates of the site are unknown: {}",
                     in_one_line(&error)
                 );
-                return None;
+                return Vec::new();
             }
             Err(_has_only_credentials) => {}
         }
-        all.into_iter().min_by_key(|it| it.ends_s)
+        all
     }
 }

@@ -3,6 +3,8 @@
 use quorate_proto::Backup;
 
 use crate::spec::{Role, first_few, plural};
+use crate::status::OutsideCopy;
+use crate::ui::utc_s;
 use crate::web::examination::Examination;
 use crate::web::look::{Expiry, Look, serves_api};
 use crate::web::parts::{Age, Text, Tone, roughly};
@@ -17,6 +19,8 @@ pub(super) struct Card {
     /// Shown instead of the value.
     pub(super) age: Option<Age>,
     pub(super) note: Text,
+    /// The node whose page lists the certificate of the note.
+    pub(super) holder: Option<String>,
     /// What needs attention, and the next command.
     pub(super) concern: Option<(String, String)>,
 }
@@ -29,6 +33,7 @@ impl Card {
             value: value.to_owned(),
             age: None,
             note: Text::of(note),
+            holder: None,
             concern: None,
         }
     }
@@ -77,7 +82,13 @@ fn backup(look: &Look, now_ms: u64) -> Card {
     let problem = problem.map(|(node, why)| format!("The last backup of {node} {why}."));
     let Some(newest) = Backup::select(status.backups.iter(), None) else {
         if !status.unreachable.is_empty() {
-            return Card::new(LABEL, Tone::Unknown, "Unknown", "No reachable node has one.");
+            let OutsideCopy::Fetched { age_s, .. } = status.outside_copy else {
+                return Card::new(LABEL, Tone::Unknown, "Unknown", "No reachable node has one.");
+            };
+            let age_ms = u64::try_from(age_s).unwrap_or_default().saturating_mul(1000);
+            let age = Age::of(look.at_ms.saturating_sub(age_ms), now_ms);
+            let note = "This is the newest fetched copy. Unreachable nodes may have a newer one.";
+            return Card { age: Some(age), ..Card::new(LABEL, Tone::Unknown, "", note) };
         }
         let note = problem.unwrap_or_else(|| "No node has made a backup yet.".to_owned());
         return Card::new(LABEL, Tone::Warn, "None", &note).concerning(&note, "backup now");
@@ -98,13 +109,15 @@ fn backup(look: &Look, now_ms: u64) -> Card {
 
 fn expiry(look: &Look, now_ms: u64) -> Card {
     const LABEL: &str = "Next certificate expires";
-    let Some(Expiry { what, ends_s, command }) = &look.expiry else {
+    let first = look.expiries.iter().min_by_key(|expiry| expiry.ends_s);
+    let Some(Expiry { what, node, ends_s, command, .. }) = first else {
         return Card::new(LABEL, Tone::Unknown, "Unknown", "See `quorate certs status`.");
     };
     let left_s = ends_s - i64::try_from(now_ms / 1000).unwrap_or_default();
     let (span, unseen) = (roughly(left_s.unsigned_abs()), unreachable(look));
-    let note = format!("That of {what}.{}", unseen.as_deref().unwrap_or_default());
-    match left_s {
+    let date = utc_s(*ends_s);
+    let note = format!("That of {what}, at {date} UTC.{}", unseen.as_deref().unwrap_or_default());
+    let card = match left_s {
         ..0 => Card::new(LABEL, Tone::Bad, &format!("{span} ago"), &note)
             .concerning(&format!("The certificate of {what} has expired."), command),
         0..SOON_S => Card::new(LABEL, Tone::Warn, &format!("in {span}"), &note)
@@ -113,7 +126,8 @@ fn expiry(look: &Look, now_ms: u64) -> Card {
             let tone = if unseen.is_some() { Tone::Unknown } else { Tone::Good };
             Card::new(LABEL, tone, &format!("in {span}"), &note)
         }
-    }
+    };
+    Card { holder: node.as_ref().map(ToString::to_string), ..card }
 }
 
 fn drift(look: &Look, examination: Option<&Examination>) -> Card {

@@ -12,7 +12,7 @@ use super::{Frame, Page, before_first_look, last_look, render};
 use crate::plan::{Absence, AbsenceCause};
 use crate::run::driver::now_ms;
 use crate::spec::{ClusterSpec, NodeSpec, Role};
-use crate::status::{NodeStatus, recovery};
+use crate::status::{AGENT, NodeStatus, recovery};
 use crate::ui::backup_text::size;
 use crate::ui::{duration, utc_s};
 use crate::web::App;
@@ -69,8 +69,11 @@ pub(in crate::web) async fn node(
         .partition(|it| it.result.tone == Tone::Good);
     let is_checked = !satisfied.is_empty() || !open.is_empty();
     let held = found.facts.iter().flat_map(|facts| &facts.kubernetes.certificates);
-    let mut held = Vec::from_iter(held);
-    held.sort_by_key(|it| it.expires_s);
+    let mut held = Vec::from_iter(held.map(|file| (file.expires_s, file.path.as_str())));
+    let of_agents = look.expiries.iter().filter(|expiry| expiry.is_of_agent);
+    let of_agent = of_agents.filter(|expiry| expiry.node.as_ref() == Some(&node.name));
+    held.extend(of_agent.map(|expiry| (expiry.ends_s, AGENT)));
+    held.sort_unstable();
     let taints = node.labels.taints.iter().map(|taint| clean(&format!("taint {taint}")));
     let labels = pairs(&node.labels.labels).into_iter().chain(pairs(&node.labels.annotations));
     let sees_logs = visitor.role >= Right::Logs.least();
@@ -96,7 +99,10 @@ pub(in crate::web) async fn node(
             absent: found.unreachable.as_ref().map(absent),
             facts: facts(found, row),
             labels: labels.chain(taints).collect(),
-            certificates: held.iter().map(|it| (clean(&it.path), utc_s(it.expires_s))).collect(),
+            certificates: held
+                .into_iter()
+                .map(|(ends_s, path)| (clean(path), utc_s(ends_s)))
+                .collect(),
             checked: examination
                 .as_ref()
                 .filter(|_| is_checked)
