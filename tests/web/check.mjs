@@ -126,4 +126,44 @@ await withBrowser(async (browser) => {
     await stage("restart");
     await tab.until("body.stale #connection", /is lost/);
   });
+
+  await step("certificates, commands and narrow screens", async () => {
+    const link = await stage("recorded-runs", "link");
+    const admin = await Tab.open(browser, link);
+    await admin.until(".card .note", /^That of .* at \d{4}-\d\d-\d\d .* Certificates of /);
+    await admin.follow(".card .note a");
+    await admin.until("#certificates", /Expiry/);
+
+    await admin.go("/nodes/worker-6");
+    await admin.until("#commands code", /node drain worker-6/);
+    await admin.page.focus("#logs a:last-of-type");
+    await admin.page.keyboard.press("Tab");
+    assert.match(await admin.page.evaluate(() => getSelection().toString()), /^quorate .*node drain/);
+
+    await stage("lose worker-6");
+    await admin.until("#commands code", /repair --powered-off worker-6/);
+    assert.equal((await admin.texts("#commands code")).length, 1);
+    assert.deepEqual(await admin.texts("#checks time"), []);
+
+    await admin.look(320, "light");
+    for (const path of ["/", "/nodes", "/nodes/worker-6", "/runs"]) {
+      await admin.go(path);
+      assert.ok(await admin.page.evaluate(() => document.documentElement.scrollWidth <= 320), path);
+    }
+
+    await admin.page.goto(link);
+    await admin.until("h1", /has been used/);
+    await admin.follow("#login a");
+    await admin.until("#verdict", /Next/);
+    await admin.close([401]);
+  });
+
+  await step("a viewer is offered no command on a node's page", async () => {
+    const viewer = await Tab.open(browser, await stage("link bob viewer"));
+    await viewer.until(".visitor", /bob, viewer/);
+    await viewer.go("/nodes/cp-1");
+    await viewer.until("#commands", /your role/);
+    assert.deepEqual(await viewer.texts("#commands code"), []);
+    await viewer.close();
+  });
 }).finally(leaveStage);

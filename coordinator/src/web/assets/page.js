@@ -35,6 +35,15 @@ function warn(text) {
   document.body.classList.toggle("stale", text !== "");
 }
 
+// A command is selected when it gets the focus, so that the keyboard can copy it.
+function makeCommandsFocusable(root) {
+  for (const command of root.querySelectorAll("code")) command.tabIndex = 0;
+}
+
+function selectCommand({ target }) {
+  if (target.matches("code")) getSelection().selectAllChildren(target);
+}
+
 function merge(shown, fresh) {
   if (shown.nodeType !== Node.ELEMENT_NODE) {
     if (shown.data !== fresh.data) shown.data = fresh.data;
@@ -89,6 +98,7 @@ async function load() {
     );
   // The visitor has changed the filter meanwhile.
   if (address !== location.href) return;
+  makeCommandsFocusable(page);
   merge(document.getElementById("page"), page);
   document.title = fresh.title;
   loadedAt = performance.now();
@@ -170,6 +180,9 @@ async function signIn() {
     show("quorate does not answer", "Check that it is running, then open the link again.");
   }
 }
+
+makeCommandsFocusable(document);
+document.addEventListener("focusin", selectCommand);
 
 if (document.getElementById("login")) {
   signIn();
