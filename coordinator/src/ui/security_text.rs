@@ -22,7 +22,7 @@ fn of_servers(servers: &[&InForce]) -> String {
     // An API server writes with its first key, and the key 0 stands for plain text.
     let encrypting = keys.iter().flatten().filter(|keys| keys.first().is_some_and(|key| *key > 0));
     let logs = Vec::from_iter(servers.iter().filter_map(|server| server.audit_log.as_deref()));
-    let paths = BTreeSet::from_iter(logs.iter().map(|path| plain(path)));
+    let paths = BTreeSet::from_iter(logs.iter().map(|path| plain(path).into_owned()));
     let auditing = format!("audit log {}", first_few(&Vec::from_iter(paths), 2));
     let counts = [
         ("encryption of Secrets", encrypting.count()),
