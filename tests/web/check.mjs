@@ -166,4 +166,41 @@ await withBrowser(async (browser) => {
     assert.deepEqual(await viewer.texts("#commands code"), []);
     await viewer.close();
   });
+
+  await step("each role reads the same verdict, and a step that it may take", async () => {
+    await stage("restart");
+    const tabs = [];
+    for (const link of ["link", "link olga operator", "link vera viewer"]) {
+      tabs.push(await Tab.open(browser, await stage(link)));
+    }
+    const allRead = async (title, state, next, ofViewer = next) => {
+      for (const reader of tabs) {
+        await reader.page.bringToFront();
+        await reader.until("h1", title);
+        await reader.until(".next", reader === tabs.at(-1) ? ofViewer : next);
+        const { health } = await reader.page.evaluate(async () => (await fetch("/api/status")).json());
+        assert.equal(health.state, state);
+        assert.doesNotMatch(await reader.page.content(), /node remove|from-survivor/);
+      }
+      await tabs.at(-1).isAccessible();
+    };
+    const resume = /^Next run quorate cluster resume$/;
+    await stage("shut-down yes");
+    await allRead(/^Shut down$/, "shut-down", resume, /ask an operator to run quorate cluster resume/);
+    await stage("shut-down no", "lease ci-apply");
+    await allRead(/^Changing$/, "changing", /wait: ci-apply is running "quorate apply"/);
+    await stage("lease nothing", "taint worker-2");
+    await allRead(/^Degraded$/, "degraded", /^Next run quorate repair/, /ask an operator/);
+    await stage("taint nothing", "dns no");
+    await allRead(/^Down$/, "down", /^Next run quorate repair/, /ask an operator/);
+    await stage("dns yes", "lose worker-2", "database-on worker-2");
+    await allRead(/^Degraded$/, "degraded", /check the power and the network of worker-2/);
+    await tabs.at(-1).until("#victims", /StatefulSet shop\/db is down .* a local volume/);
+
+    const [, operator] = tabs;
+    await operator.page.bringToFront();
+    await operator.follow(".visitor button");
+    assert.equal(await operator.go("/nodes"), 401);
+    for (const reader of tabs) await reader.close([401]);
+  });
 }).finally(leaveStage);

@@ -24,7 +24,7 @@ await withBrowser(async (browser) => {
     if (path) await tab.go(path);
     await tab.until(selector, content);
     for (const scheme of ["light", "dark"]) {
-      for (const width of [390, 1280]) {
+      for (const width of [320, 1280]) {
         await tab.look(width, scheme);
         await page.screenshot({ path: join(folder, `${name}-${width}-${scheme}.png`), fullPage: true });
       }
@@ -49,7 +49,11 @@ await withBrowser(async (browser) => {
   await shoot("upgrading", "/", "h1", /^Upgrading$/);
   await stage("pace 0", "hold nothing");
   await tab.until("h1", /^Healthy$/);
-  await stage("lose cp-1");
+  await stage("shut-down yes");
+  await shoot("shut-down", null, "h1", /^Shut down$/);
+  await stage("shut-down no", "lease ci-apply");
+  await shoot("colleague", null, "h1", /^Changing$/);
+  await stage("lease nothing", "lose cp-1", "database-on cp-1");
   await shoot("degraded", null, "#findings", /machine-down/);
   await shoot("nodes", "/nodes", "tbody", /Unreachable/);
   await stage("lose cp-2");

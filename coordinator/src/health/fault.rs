@@ -202,7 +202,7 @@ impl fmt::Display for NodeFault {
             Self::Stopped(program) => write!(f, "is not running {program}"),
             Self::Crashing(program) => write!(f, "runs {program}, which keeps crashing"),
             Self::Tainted => {
-                f.write_str("accepts no pods, because it has the out-of-service taint")
+                f.write_str("still has the out-of-service taint")
             }
             Self::PodMissing(pod) => write!(f, "has no manifest for {pod}"),
             Self::ApiServerDown => f.write_str("does not serve the API"),

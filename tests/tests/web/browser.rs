@@ -4,6 +4,9 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use quorate::procedure::Procedure;
+use quorate::run::driver::now_ms;
+use quorate_proto::team::Holder;
+use quorate_proto::victims::{Recovery, Replicas, Victim, VictimFacts};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::Command;
 
@@ -25,6 +28,11 @@ fn direct(stage: &mut Stage, direction: &str) -> String {
         ["recorded-runs"] => stage.add_recorded_runs(),
         ["deny", name] => stage.deny(name),
         ["lose", node] => stage.lose(node),
+        ["shut-down", answer] => stage.fleet.nodes().is_shut_down = answer == "yes",
+        ["dns", answer] => stage.fleet.nodes().vitals.serves_dns = answer == "yes",
+        ["taint", node] => stage.fleet.nodes().vitals.tainted = some(node).into_iter().collect(),
+        ["lease", operator] => stage.fleet.nodes().holder = some(operator).map(applying),
+        ["database-on", node] => stage.fleet.nodes().victims = Some(database_on(node)),
         ["grow", nodes] => stage.grow(nodes.parse().unwrap()),
         ["pace", ms] => stage.fleet.nodes().pace = Duration::from_millis(ms.parse().unwrap()),
         ["hold", step] => stage.fleet.nodes().held = some(step),
@@ -38,6 +46,23 @@ fn direct(stage: &mut Stage, direction: &str) -> String {
         _ => panic!("unknown direction {direction:?}"),
     }
     "done".to_owned()
+}
+
+fn applying(operator: String) -> Holder {
+    let command = "quorate apply".to_owned();
+    Holder { id: "other".to_owned(), operator, command, since_ms: now_ms(), ..Holder::default() }
+}
+
+fn database_on(node: &str) -> VictimFacts {
+    let victim = Victim {
+        workload: "StatefulSet shop/db".to_owned(),
+        node: node.to_owned(),
+        pods: vec!["shop/db-0".to_owned()],
+        replicas: Some(Replicas { ready: 0, desired: 1 }),
+        recovery: Recovery::LocalVolume,
+        is_released: false,
+    };
+    VictimFacts { victims: vec![victim], is_complete: true }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

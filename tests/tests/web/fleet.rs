@@ -12,10 +12,13 @@ use quorate::run::driver::now_ms;
 use quorate::spec::Role;
 use quorate_proto::diagnosis::{Evidence, Objects, PortState, Probes};
 use quorate_proto::inquiry::{Inquiry, Item};
+use quorate_proto::goal::ApplicationStop;
+use quorate_proto::team::{Holder, Reading, TeamState};
+use quorate_proto::victims::VictimFacts;
 use quorate_proto::wire::OperationRequest;
 use quorate_proto::{
     CertificateFacts, Drift, Event, Facts, Failure, Finding, Goal, LogLine, LogRequest, Machine,
-    NodeFacts, NodeName, Secret, StepId, Term,
+    NodeFacts, NodeName, Secret, StepId, Term, Vitals,
 };
 use quorate_tests::sim::{Random, SimCluster, name};
 use serde_json::json;
@@ -43,6 +46,12 @@ pub(super) struct Nodes {
     pub pace: Duration,
     /// Whether Describe answers.
     pub is_frozen: bool,
+    /// Whether the control planes have the note of `quorate cluster shutdown`.
+    pub is_shut_down: bool,
+    /// The command of another operator that holds the Lease.
+    pub holder: Option<Holder>,
+    pub vitals: Vitals,
+    pub victims: Option<VictimFacts>,
     /// The calls of Describe to cp-1.
     pub described: usize,
     pub operations: usize,
@@ -59,6 +68,10 @@ impl StageFleet {
             broken: None,
             pace: Duration::ZERO,
             is_frozen: false,
+            is_shut_down: false,
+            holder: None,
+            vitals: Vitals { serves_dns: true, ..Vitals::default() },
+            victims: None,
             described: 0,
             operations: 0,
             began_s: (now_ms() / 1000).try_into().unwrap(),
@@ -142,6 +155,9 @@ impl Nodes {
             let drill = json!({"backup": "1", "at_s": drilled_s, "took_ms": 9_000, "objects": 9, "in_cluster": 9});
             let record = json!({"at_s": at_s, "backups": [backup], "drill": drill});
             kubernetes.backup = serde_json::from_value(record).unwrap();
+            kubernetes.additions.extend(self.is_shut_down.then(|| ApplicationStop::NOTE.to_owned()));
+            kubernetes.vitals = facts.nodes.as_ref().map(|_| self.vitals.clone());
+            kubernetes.victims.clone_from(&self.victims);
         }
         if let Some(objects) = &mut facts.nodes {
             let model = objects.iter().find(|it| it.name == "worker-1").unwrap().clone();
@@ -219,6 +235,10 @@ impl quorate::fleet::RestrictedFleet for StageFleet {
         });
         events.send(Event::Ended { finding: self.nodes().check(node, &goal), failure }).ok();
         Ok(())
+    }
+
+    async fn team_state(&self, node: &NodeName, _: Reading) -> Result<TeamState, FleetError> {
+        Ok(TeamState { holder: self.reach(node)?.holder.clone(), ..TeamState::default() })
     }
 
     async fn kubeconfig(&self, _: &NodeName) -> Result<Secret, FleetError> {
