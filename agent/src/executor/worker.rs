@@ -16,7 +16,8 @@ use quorate_proto::failover::Deed;
 use quorate_proto::wire::OperationRequest;
 use quorate_proto::{
     Activity, ActivityKind, Event, Facts, Failure, Finding, Goal, JoinMaterial, NodeName,
-    OperationId, Redactor, Refusal, RepositoryFile, Secret, Sha256, Term, UnderWay, in_one_line,
+    OperationId, Redactor, Refusal, RepositoryFile, Secret, Sha256, Term, UnderWay, Vitals,
+    in_one_line,
 };
 use tokio::sync::{Mutex, mpsc};
 use tracing::Instrument as _;
@@ -185,24 +186,25 @@ impl Worker {
         let (host, began_ms) = (&*self.host, self.host.uptime_ms());
         let mut kubernetes = facts::kubernetes(host).await?;
         let silent = kubernetes.out_of_service.clone();
-        let of_cluster = Box::pin(async {
-            let Some(nodes) = facts::nodes(host).await else { return (None, None, None) };
-            let vitals = async {
-                // A run reads the facts often, and has checks of its own.
-                if under_way.is_none() { facts::vitals(host, &nodes, began_ms).await } else { None }
-            };
-            let (vitals, victims) =
-                tokio::join!(vitals, facts::victims(host, &nodes, &silent, began_ms));
+        let of_nodes = Box::pin(async {
+            let Some(nodes) = facts::nodes(host).await else { return Default::default() };
+            let (vitals, victims) = tokio::join!(
+                facts::vitals_of_nodes(host, &nodes, began_ms),
+                facts::victims(host, &nodes, &silent, began_ms)
+            );
             (Some(nodes), vitals, victims)
         });
+        // A run reads the facts often, and has checks of its own.
+        let vitals = async { if under_way.is_none() { facts::vitals(host).await } else { None } };
         // These may wait for unreachable machines.
-        let (etcd, (nodes, vitals, victims), troubled) = tokio::join!(
+        let (etcd, (nodes, Vitals { tainted, not_ready_s, .. }, victims), vitals, troubled) = tokio::join!(
             Box::pin(facts::etcd_in_detail(host, &mut kubernetes, began_ms)),
-            of_cluster,
+            of_nodes,
+            vitals,
             facts::troubled_workloads(host)
         );
         kubernetes.troubled_workloads = troubled.unwrap_or_default();
-        kubernetes.vitals = vitals;
+        kubernetes.vitals = vitals.map(|vitals| Vitals { tainted, not_ready_s, ..vitals });
         kubernetes.victims = victims;
         Ok(Facts {
             node: node.clone(),

@@ -28,6 +28,7 @@ use crate::kubeadm::{
 use crate::kubernetes::{nodes, workloads};
 use crate::node::balancers;
 use crate::node::drift;
+use crate::node::observe::vitals;
 use crate::node::{firewall, hosts_file, keepalived};
 use crate::{backup, etcd_data};
 
@@ -231,12 +232,17 @@ pub async fn nodes(host: &dyn Host) -> Option<Vec<NodeFacts>> {
     of_api_server(host, Box::pin(list), || is_arriving.swap(false, Ordering::Relaxed)).await
 }
 
-/// Returns the vitals of a cluster with these nodes; `None` if they are unknown.
-pub(crate) async fn vitals(host: &dyn Host, nodes: &[NodeFacts], began_ms: u64) -> Option<Vitals> {
+/// Returns the vitals of the cluster, without those of its nodes; `None` if they are unknown.
+pub(crate) async fn vitals(host: &dyn Host) -> Option<Vitals> {
+    of_api_server(host, Box::pin(vitals::of_cluster(host)), || false).await
+}
+
+/// Returns the vitals of these nodes, as far as the time of a Describe allows.
+pub(crate) async fn vitals_of_nodes(host: &dyn Host, nodes: &[NodeFacts], began_ms: u64) -> Vitals {
     let used = Duration::from_millis(host.uptime_ms().saturating_sub(began_ms));
-    let read = Box::pin(super::observe::vitals::of(host, nodes));
-    let read = within(host, ETCD_WITHIN.saturating_sub(used), read).await?;
-    read.inspect_err(|error| tracing::debug!("a fact is unknown: {}", in_one_line(error))).ok()
+    let left = ETCD_WITHIN.saturating_sub(used).max(Duration::from_millis(300));
+    let read = within(host, left, Box::pin(vitals::of_nodes(host, nodes))).await;
+    read.and_then(Result::ok).unwrap_or_default()
 }
 
 /// Returns the workloads of others that lack ready pods; `None` if they are unknown.

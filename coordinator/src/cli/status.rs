@@ -50,7 +50,7 @@ impl StatusArgs {
         for warning in kubeconfig::expiring(&session.loaded.spec, now_s) {
             self.cluster.output.print_warning(&warning);
         }
-        Ok(if self.strict && !found.summary.is_in_order() { Exit::Failed } else { Exit::Success })
+        Ok(if self.strict && !found.summary.is_in_order { Exit::Failed } else { Exit::Success })
     }
 
     async fn watch(&self, mut session: Session) -> Result<Exit, CliError> {

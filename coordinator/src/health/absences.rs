@@ -22,8 +22,9 @@ pub(crate) fn may_be_lost(node: &NodeName, observed: &Observed) -> bool {
 /// Returns whether etcd has accepted a write recently, or a machine with its data has just booted.
 pub(crate) fn quorum_may_return(observed: &Observed) -> bool {
     let age_s = |facts: &Facts| {
-        let written_s = facts.kubernetes.etcd_state.as_ref()?.identity.as_ref()?.at_s;
-        let since_s = (facts.machine.clock_ms / 1_000).saturating_sub(written_s.unsigned_abs());
+        let data = facts.kubernetes.etcd_state.as_ref()?;
+        let written_s = data.identity.as_ref().map_or(0, |identity| identity.at_s.unsigned_abs());
+        let since_s = (facts.machine.clock_ms / 1_000).saturating_sub(written_s);
         Some(since_s.min(facts.machine.up_ms / 1_000))
     };
     observed.all_facts().filter_map(age_s).any(|age_s| age_s < LOST_S)

@@ -35,6 +35,8 @@ pub(crate) enum Fault {
     /// An unreachable load balancer may have the address.
     VirtualIpUnseen,
     VirtualIpSplit,
+    /// An API server lists the nodes, but has not answered in time about the following.
+    VitalsUnknown,
     NoDns,
     /// A workload of the pod network, or kube-proxy.
     Workload(LackingWorkload),
@@ -95,7 +97,8 @@ impl Fault {
             | Self::VirtualIpUnseen
             | Self::VirtualIpSplit
             | Self::Workload(_)
-            | Self::Leaderless(_) => State::Degraded,
+            | Self::Leaderless(_)
+            | Self::VitalsUnknown => State::Degraded,
             Self::WrongData(_)
             | Self::Alarm(_)
             | Self::NoLeader
@@ -136,7 +139,8 @@ impl Fault {
             | Self::VirtualIpSplit
             | Self::NoDns
             | Self::Workload(_)
-            | Self::Leaderless(_) => work == Work::Reboot,
+            | Self::Leaderless(_)
+            | Self::VitalsUnknown => work == Work::Reboot,
             Self::Node { .. }
             | Self::WrongData(_)
             | Self::Restoring
@@ -173,6 +177,7 @@ impl fmt::Display for Fault {
             Self::VirtualIpMissing => f.write_str("no load balancer has the virtual IP address"),
             Self::VirtualIpUnseen => f.write_str("no reachable node has the virtual IP address"),
             Self::VirtualIpSplit => f.write_str("several nodes have the virtual IP address"),
+            Self::VitalsUnknown => f.write_str("no API server reports the state of DNS and the pod network"),
             Self::NoDns => f.write_str("no pod serves the cluster's DNS"),
             Self::Workload(LackingWorkload { name, desired: None, .. }) => {
                 write!(f, "{name} is missing")
@@ -201,9 +206,7 @@ impl fmt::Display for NodeFault {
             }
             Self::Stopped(program) => write!(f, "is not running {program}"),
             Self::Crashing(program) => write!(f, "runs {program}, which keeps crashing"),
-            Self::Tainted => {
-                f.write_str("still has the out-of-service taint")
-            }
+            Self::Tainted => f.write_str("still has the out-of-service taint"),
             Self::PodMissing(pod) => write!(f, "has no manifest for {pod}"),
             Self::ApiServerDown => f.write_str("does not serve the API"),
             Self::NotReady => f.write_str("is not Ready"),

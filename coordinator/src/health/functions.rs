@@ -1,7 +1,9 @@
 //! Judges the parts on which all applications depend: DNS, the pod network, kube-proxy and the
 //! controllers.
 
-use quorate_proto::{LackingWorkload, NodeName, Vitals};
+use std::collections::BTreeSet;
+
+use quorate_proto::{Facts, LackingWorkload, VERSION, Vitals};
 
 use super::{BOOT_MS, Fault, NodeFault, has_just_booted};
 use crate::plan::Observed;
@@ -9,6 +11,8 @@ use crate::spec::ClusterSpec;
 
 /// A component that has crashed during a boot counts as recovered two minutes later.
 const SETTLED_MS: u64 = 2 * BOOT_MS;
+/// A controller exits when its API server restarts, and counts as recovered within ten minutes.
+const CONTROLLER_SETTLED_MS: u64 = 660_000;
 
 /// Returns the vitals that a control plane reports; `None` if they are unknown.
 pub(crate) fn vitals(observed: &Observed) -> Option<&Vitals> {
@@ -16,7 +20,12 @@ pub(crate) fn vitals(observed: &Observed) -> Option<&Vitals> {
 }
 
 /// Returns the faults of the cluster as a whole.
-pub(super) fn faults(spec: &ClusterSpec, observed: &Observed, vitals: &Vitals) -> Vec<Fault> {
+pub(super) fn faults(spec: &ClusterSpec, observed: &Observed) -> Vec<Fault> {
+    let Some(vitals) = vitals(observed) else {
+        return Vec::from_iter(
+            observed.all_facts().any(owes_vitals).then_some(Fault::VitalsUnknown),
+        );
+    };
     let mut faults = Vec::new();
     let kubeadm = &spec.custom.kubeadm;
     if !vitals.serves_dns && !kubeadm.dns.image.disabled {
@@ -36,19 +45,30 @@ pub(super) fn faults(spec: &ClusterSpec, observed: &Observed, vitals: &Vitals) -
     faults
 }
 
+/// Returns whether a control plane that should report the vitals has failed to read them.
+pub(crate) fn owes_vitals(facts: &Facts) -> bool {
+    let is_able = facts.nodes.is_some() && facts.under_way.is_none();
+    is_able && facts.agent_version == VERSION && facts.kubernetes.vitals.is_none()
+}
+
 /// Returns the faults of a reachable node.
-pub(super) fn of_node(node: &NodeName, observed: &Observed, vitals: &Vitals) -> Vec<NodeFault> {
-    let is_settled = observed.facts(node).is_some_and(|facts| facts.machine.up_ms >= SETTLED_MS);
-    let crashing = vitals.crashing.get(node.as_str()).filter(|_| is_settled);
-    let crashing = crashing.into_iter().flatten().cloned().map(NodeFault::Crashing);
-    crashing.chain(vitals.tainted.contains(node.as_str()).then_some(NodeFault::Tainted)).collect()
+pub(super) fn of_node(facts: &Facts, vitals: &Vitals) -> Vec<NodeFault> {
+    let is_settled = |component: &&String| match component.as_str() {
+        "etcd" | "kube-apiserver" => facts.machine.up_ms >= SETTLED_MS,
+        _ => facts.kubernetes.api_server_up_ms >= Some(CONTROLLER_SETTLED_MS),
+    };
+    let node = facts.node.as_str();
+    let crashing = vitals.crashing.get(node).into_iter().flatten().filter(is_settled);
+    let tainted = vitals.tainted.contains(node).then_some(NodeFault::Tainted);
+    crashing.cloned().map(NodeFault::Crashing).chain(tainted).collect()
 }
 
 /// Counts the nodes whose own state explains that their system pods are not ready.
 fn nodes_without_pods(spec: &ClusterSpec, observed: &Observed) -> usize {
-    let out_of_service = observed.out_of_service();
-    let nodes = observed.cluster_nodes().iter();
-    let failed = nodes.filter(|node| !node.ready || out_of_service.contains(node.name.as_str()));
+    let mut nodes: BTreeSet<&str> = observed.out_of_service();
+    let not_ready = observed.cluster_nodes().iter().filter(|node| !node.ready);
+    nodes.extend(not_ready.map(|node| node.name.as_str()));
     let facts = spec.kubernetes_nodes().filter_map(|node| observed.facts(&node.name));
-    failed.count() + facts.filter(|facts| has_just_booted(facts)).count()
+    nodes.extend(facts.filter(|facts| has_just_booted(facts)).map(|facts| facts.node.as_str()));
+    nodes.len()
 }

@@ -17,7 +17,7 @@ pub(crate) use absences::{may_be_lost, quorum_may_return};
 pub(crate) use certificates::{LOOPBACK as LOOPBACK_CERTIFICATE, overdue as overdue_certificates};
 pub(crate) use etcd::judged as judged_etcd;
 pub(crate) use fault::{Fault, NodeFault, Work};
-pub(crate) use functions::vitals;
+pub(crate) use functions::{owes_vitals, vitals};
 use quorate_proto::{EtcdFacts, Facts, NodeName};
 use serde::{Serialize, Serializer};
 
@@ -78,8 +78,8 @@ impl Health {
             if out_of_service.contains(node.name.as_str()) && observed.facts(&node.name).is_some() {
                 found.insert(0, NodeFault::OutOfService);
             }
-            if let Some(vitals) = vitals.filter(|_| observed.facts(&node.name).is_some()) {
-                found.extend(functions::of_node(&node.name, observed, vitals));
+            if let Some((facts, vitals)) = observed.facts(&node.name).zip(vitals) {
+                found.extend(functions::of_node(facts, vitals));
             }
             faults.extend(found.into_iter().map(|fault| Fault::Node {
                 node: node.name.clone(),
@@ -94,9 +94,7 @@ impl Health {
         }
         faults.extend(objects.is_none().then_some(Fault::NoApiServer));
         faults.extend(of_virtual_ip(spec, observed));
-        if let Some(vitals) = vitals {
-            faults.extend(functions::faults(spec, observed, vitals));
-        }
+        faults.extend(functions::faults(spec, observed));
         faults.sort_by_key(|fault| Reverse(fault.state()));
 
         let servers = || spec.with_role(Role::ControlPlane).chain(spec.etcd_members());

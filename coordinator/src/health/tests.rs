@@ -1,6 +1,6 @@
 //! The rules of health, and a cluster for the tests of their readers.
 
-use quorate_proto::{CertificateFacts, EtcdDatabase, EtcdMember};
+use quorate_proto::{CertificateFacts, EtcdDatabase, EtcdMember, Vitals};
 
 use super::{Health, OF_CONTROL_PLANES, State, Work};
 use crate::status::tests::{NOW, Site, known, voter};
@@ -17,6 +17,7 @@ impl Site {
         let mut model = site.facts("cp-1").clone();
         model.kubernetes.static_pods = OF_CONTROL_PLANES.map(str::to_owned).into();
         model.kubernetes.static_pods.push("etcd".to_owned());
+        model.kubernetes.vitals = Some(Vitals { serves_dns: true, ..Vitals::default() });
         for plane in PLANES {
             let facts = site.facts(plane);
             facts.kubernetes = model.kubernetes.clone();

@@ -190,7 +190,11 @@ impl Service<'_> {
             return Ok(Next::Now);
         }
         let activity = shared.activity.clone().unwrap_or_default();
-        if activity.holder.is_some() {
+        if let Some(holder) = &activity.holder {
+            // The control planes can report a shutdown only until that command switches them off.
+            if holder.command.starts_with("quorate cluster shutdown") {
+                session.is_shut_down(&session.observe().await);
+            }
             debug!(cluster = name, "no action: another command holds the Lease");
             return Ok(Next::Soon);
         }

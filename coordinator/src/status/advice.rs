@@ -133,7 +133,13 @@ impl Advice<'_> {
     fn boot(&self) -> Option<Next> {
         let mut nodes = Vec::new();
         for fault in self.health.failures() {
-            let Fault::Node { node, fault, .. } = fault else { continue };
+            let Fault::Node { node, fault, .. } = fault else {
+                // After the boot of a whole site, DNS starts last.
+                if *fault == Fault::NoDns && self.observed.all_facts().all(has_just_booted) {
+                    nodes.extend(self.observed.all_facts().map(|facts| &facts.node));
+                }
+                continue;
+            };
             if !self.observed.facts(node).is_some_and(has_just_booted) {
                 return None;
             }

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::advice::Advice;
 use super::next::{Action, Next};
-use super::{Copied, Runs, Status, blocked};
+use super::{Copied, Runs, Stage, Status, blocked};
 use crate::health::{Fault, Health, NodeFault, State, may_be_lost, quorum_may_return, vitals};
 use crate::plan::Observed;
 use crate::run::driver::Survey;
@@ -76,6 +76,9 @@ pub(crate) struct Summary {
     pub(crate) faults: Vec<String>,
     pub(crate) not_examined: &'static [&'static str],
     pub(crate) next: Next,
+    /// Whether `--strict` passes: the cluster serves, and nothing fails.
+    #[serde(skip)]
+    pub(crate) is_in_order: bool,
 }
 
 impl Judgement {
@@ -95,7 +98,9 @@ impl Judgement {
         let is_changing = advice(&status).command_at_work().is_some();
         let state = if circumstances.is_shut_down {
             State::ShutDown
-        } else if is_changing && is_explained_by_change(&health) {
+        } else if is_changing
+            && is_explained_by_change(&health, is_first_apply(&status, circumstances))
+        {
             State::Changing
         } else {
             health.state
@@ -144,19 +149,20 @@ impl Judgement {
         // Without a running cluster in sight, every part of it would be listed.
         let is_seen = self.health.state <= State::Down && state != State::ShutDown;
         let faults = self.health.failures().filter(|_| is_seen).map(Fault::to_string).collect();
-        Summary { state, faults, not_examined: self.not_examined, next: next.for_role(reader) }
-    }
-}
-
-impl Summary {
-    /// Returns whether `--strict` passes: nothing fails, and the cluster serves.
-    pub(crate) fn is_in_order(&self) -> bool {
-        self.state == State::Healthy || (self.state == State::Changing && self.faults.is_empty())
+        let is_in_order = self.health.state == State::Healthy
+            && matches!(state, State::Healthy | State::Changing);
+        Summary {
+            is_in_order,
+            state,
+            faults,
+            not_examined: self.not_examined,
+            next: next.for_role(reader),
+        }
     }
 }
 
 /// A command restarts components and reboots drained nodes, but no other machine should vanish.
-fn is_explained_by_change(health: &Health) -> bool {
+fn is_explained_by_change(health: &Health, is_first_apply: bool) -> bool {
     let nodes_with = |wanted: NodeFault| {
         health.faults.iter().filter_map(move |found| match found {
             Fault::Node { node, fault, .. } if *fault == wanted => Some(node),
@@ -167,8 +173,17 @@ fn is_explained_by_change(health: &Health) -> bool {
     match health.state {
         State::Absent => true,
         State::Healthy | State::Degraded => nodes_with(NodeFault::Unreachable).all(is_drained),
-        State::Down | State::Unknown | State::Changing | State::ShutDown => false,
+        State::Down => is_first_apply,
+        State::Unknown | State::Changing | State::ShutDown => false,
     }
+}
+
+/// Returns whether no apply is recorded. Without the API, only unjoined control planes show that.
+fn is_first_apply(status: &Status, circumstances: &Circumstances) -> bool {
+    let planes = || status.nodes.iter().filter(|node| node.is(crate::spec::Role::ControlPlane));
+    let serves = planes().any(|node| node.ready.is_some());
+    let is_new = planes().any(|node| (Stage::Bare..=Stage::PodsInPlace).contains(&node.stage));
+    !circumstances.is_applied && circumstances.unsettled.is_none() && (serves || is_new)
 }
 
 /// Returns the reasons that block `apply`, as far as they help a reader in this state.

@@ -44,7 +44,7 @@ pub(crate) struct ServiceLine {
 
 impl ContextStatus {
     pub(crate) fn is_in_order(&self) -> bool {
-        self.cluster.as_ref().is_some_and(|cluster| cluster.health.is_in_order())
+        self.cluster.as_ref().is_some_and(|cluster| cluster.health.is_in_order)
             && self.remarks().next().is_none()
     }
 

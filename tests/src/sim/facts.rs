@@ -4,7 +4,7 @@ use quorate::spec::Role;
 use quorate_proto::goal::Kind;
 use quorate_proto::{
     CaFacts, CaRotationFacts, EtcdPki, Facts, InForce, KubernetesFacts, NodeFacts, NodeName,
-    Sha256, UnderWay,
+    Sha256, UnderWay, Vitals,
 };
 
 use super::settings::version;
@@ -55,6 +55,7 @@ impl SimCluster {
                 restore: None,
                 drift: None,
                 ca_rotation: CaRotationFacts::default(),
+                vitals: self.serves(name).then(|| Vitals { serves_dns: true, ..Vitals::default() }),
                 ..KubernetesFacts::default()
             },
             etcd: self.etcd_facts(name),

@@ -11,8 +11,8 @@ use quorate::plan::AbsenceCause;
 use quorate::run::driver::now_ms;
 use quorate::spec::Role;
 use quorate_proto::diagnosis::{Evidence, Objects, PortState, Probes};
-use quorate_proto::inquiry::{Inquiry, Item};
 use quorate_proto::goal::ApplicationStop;
+use quorate_proto::inquiry::{Inquiry, Item};
 use quorate_proto::team::{Holder, Reading, TeamState};
 use quorate_proto::victims::VictimFacts;
 use quorate_proto::wire::OperationRequest;
@@ -155,7 +155,9 @@ impl Nodes {
             let drill = json!({"backup": "1", "at_s": drilled_s, "took_ms": 9_000, "objects": 9, "in_cluster": 9});
             let record = json!({"at_s": at_s, "backups": [backup], "drill": drill});
             kubernetes.backup = serde_json::from_value(record).unwrap();
-            kubernetes.additions.extend(self.is_shut_down.then(|| ApplicationStop::NOTE.to_owned()));
+            kubernetes
+                .additions
+                .extend(self.is_shut_down.then(|| ApplicationStop::NOTE.to_owned()));
             kubernetes.vitals = facts.nodes.as_ref().map(|_| self.vitals.clone());
             kubernetes.victims.clone_from(&self.victims);
         }

@@ -18,25 +18,39 @@ use crate::kubernetes::{SYSTEM, all, list, namespaced, nodes, pods};
 /// The most Nodes whose objects are read.
 const MOST_NODES: usize = 20;
 const CRASHES: i32 = 3;
-/// A container that has run for this time has recovered, or had not crashed at its start.
-const STABLE_S: i64 = 120;
+/// The kubelet forgets the crashes of a container that has run for this time.
+const STABLE_S: i64 = 600;
+const LEAST_RECOVERY_S: i64 = 120;
 
-/// Returns the vitals of a cluster with these nodes.
-pub(crate) async fn of(host: &dyn Host, nodes: &[NodeFacts]) -> Result<Vitals> {
+/// Returns the vitals that do not depend on the list of nodes, which is slow in a large cluster.
+pub(crate) async fn of_cluster(host: &dyn Host) -> Result<Vitals> {
     let now_s = host.clock_s().await;
-    let (serves_dns, lacking, leases, crashing, objects) = tokio::try_join!(
+    let (serves_dns, lacking, leases, crashing) = tokio::try_join!(
         Box::pin(serves_dns(host)),
         Box::pin(lacking(host)),
         Box::pin(leaders(host, now_s)),
         Box::pin(crashing(host, now_s)),
-        Box::pin(objects(host, nodes)),
     )?;
     let expired = leases.into_iter().filter(|lease| lease.age_s >= lease.fault_from_s);
     let leaderless = expired.map(|lease| lease.malfunction.subject).collect();
+    Ok(Vitals { serves_dns, lacking, leaderless, crashing, ..Vitals::default() })
+}
+
+/// Returns the vitals of the Nodes about which their table does not say enough.
+pub(crate) async fn of_nodes(host: &dyn Host, nodes: &[NodeFacts]) -> Result<Vitals> {
+    let released = nodes.iter().filter(|node| node.released).take(MOST_NODES);
+    let not_ready = nodes.iter().filter(|node| !node.ready && !node.released).take(MOST_NODES);
+    let troubled = Vec::from_iter(released.chain(not_ready));
+    let api = all::<Node>(host).await?;
+    let objects = try_join_all(Vec::from_iter(troubled.iter().map(|node| api.get_opt(&node.name))));
+    let objects = Vec::from_iter(objects.await?.into_iter().flatten());
+    let now_s = host.clock_s().await;
     let tainted = objects.iter().filter(|node| nodes::is_out_of_service(node));
-    let tainted = tainted.map(Node::name_any).collect();
-    let not_ready_s = objects.iter().filter_map(|node| not_ready_s(node, now_s)).collect();
-    Ok(Vitals { serves_dns, lacking, leaderless, crashing, tainted, not_ready_s })
+    Ok(Vitals {
+        tainted: tainted.map(Node::name_any).collect(),
+        not_ready_s: objects.iter().filter_map(|node| not_ready_s(node, now_s)).collect(),
+        ..Vitals::default()
+    })
 }
 
 /// Selects objects from the API server's cache, which spares etcd a scan of their kind.
@@ -89,22 +103,15 @@ async fn crashing(host: &dyn Host, now_s: i64) -> Result<BTreeMap<String, Vec<St
 /// The number of restarts includes those of past years, so the last two runs decide.
 fn keeps_crashing(container: &ContainerStatus, now_s: i64) -> bool {
     let last = container.last_state.as_ref().and_then(|state| state.terminated.as_ref());
-    let has_crashed = last.filter(|last| last.exit_code != 0).and_then(|last| {
-        let started_s = last.started_at.as_ref()?.0.as_second();
-        Some(last.finished_at.as_ref()?.0.as_second() - started_s < STABLE_S)
+    let lasted_s = last.filter(|last| last.exit_code != 0).and_then(|last| {
+        Some(last.finished_at.as_ref()?.0.as_second() - last.started_at.as_ref()?.0.as_second())
     });
+    let Some(lasted_s) = lasted_s.filter(|lasted_s| *lasted_s < STABLE_S) else { return false };
     let running = container.state.as_ref().and_then(|state| state.running.as_ref());
     let started = running.and_then(|running| running.started_at.as_ref());
-    let has_recovered = started.is_some_and(|at| now_s - at.0.as_second() >= STABLE_S);
-    container.restart_count >= CRASHES && has_crashed == Some(true) && !has_recovered
-}
-
-/// Returns the Nodes about which their table does not say enough.
-async fn objects(host: &dyn Host, nodes: &[NodeFacts]) -> Result<Vec<Node>> {
-    let api = all::<Node>(host).await?;
-    let troubled = nodes.iter().filter(|node| !node.ready || node.released).take(MOST_NODES);
-    let objects = try_join_all(Vec::from_iter(troubled.map(|node| api.get_opt(&node.name))));
-    Ok(objects.await?.into_iter().flatten().collect())
+    let needed_s = (2 * lasted_s).clamp(LEAST_RECOVERY_S, STABLE_S);
+    let has_recovered = started.is_some_and(|at| now_s - at.0.as_second() >= needed_s);
+    container.restart_count >= CRASHES && !has_recovered
 }
 
 fn not_ready_s(node: &Node, now_s: i64) -> Option<(String, u64)> {
@@ -133,6 +140,7 @@ mod tests {
             keeps_crashing(&serde_json::from_value(status).unwrap(), now_minute * 60)
         };
         assert!(is_crashing(3, 1, 29, 32));
+        assert!(is_crashing(3, 137, 25, 35), "it is killed every five minutes");
         assert!(!is_crashing(2, 1, 29, 32), "too few restarts");
         assert!(!is_crashing(3, 0, 29, 32), "it was stopped");
         assert!(!is_crashing(3, 1, 0, 32), "one failure after a long run");

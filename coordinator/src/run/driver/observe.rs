@@ -12,6 +12,7 @@ use tokio::sync::{Mutex, Semaphore};
 use tokio::time::{sleep, timeout};
 
 use crate::fleet::{Fleet, FleetError, admitted_together};
+use crate::health::{owes_vitals, vitals};
 use crate::plan::{AbsenceCause, Blocked, ClockOffset, NodeList, Observation};
 use crate::procedure::Procedure;
 use crate::run::machine::{Assessment, Checks, Goals, Survey};
@@ -60,7 +61,8 @@ pub(crate) async fn confirmed(
     let is_doubtful = |node: &&NodeSpec| match observed.nodes.get(&node.name) {
         Some(Ok(Observation { facts, .. })) => {
             let runs_api_server = facts.kubernetes.api_server_up_ms.is_some();
-            runs_api_server && facts.nodes.is_none() && facts.under_way.is_none()
+            let is_late = runs_api_server && facts.nodes.is_none() && facts.under_way.is_none();
+            is_late || (owes_vitals(facts) && vitals(observed).is_none())
         }
         Some(Err(absence)) => {
             let is_ready =

@@ -16,8 +16,8 @@ impl Site {
         let mut site = Self::healthy();
         for node in site.survey.observed.nodes.values_mut().flatten() {
             node.facts.machine.up_ms = DAY_MS;
+            node.facts.kubernetes.api_server_up_ms = node.facts.nodes.as_ref().map(|_| DAY_MS);
         }
-        site.vitals().serves_dns = true;
         site
     }
 
@@ -64,6 +64,37 @@ fn cluster_that_does_not_work_is_not_healthy() {
         after(|site| site.vitals().tainted = ["worker-2".to_owned()].into()),
     ];
     assert_eq!(found, [(State::Degraded, Action::Repair); 5]);
+}
+
+#[test]
+fn unread_vitals_are_not_healthy() {
+    let (state, _) = after(|site| {
+        for plane in PLANES {
+            site.facts(plane).kubernetes.vitals = None;
+        }
+    });
+    assert_eq!(state, State::Degraded);
+}
+
+#[test]
+fn controller_may_exit_when_its_server_restarts() {
+    let (state, _) = after(|site| {
+        site.vitals().crashing = [("cp-2".to_owned(), vec!["kube-scheduler".to_owned()])].into();
+        site.facts("cp-2").kubernetes.api_server_up_ms = Some(300_000);
+    });
+    assert_eq!(state, State::Healthy);
+}
+
+#[test]
+fn first_apply_is_changing_and_not_in_order() {
+    let holder = Some("ci is running \"quorate up\"".to_owned());
+    let first = Circumstances { holder, ..Circumstances::default() };
+    let mut without_dns = Site::serving();
+    without_dns.vitals().serves_dns = false;
+    for site in [Site::bare(), without_dns] {
+        let summary = site.judged(&first).summary(Role::Viewer, None);
+        assert_eq!((summary.state, summary.is_in_order), (State::Changing, false));
+    }
 }
 
 #[test]
@@ -139,11 +170,11 @@ fn holder_of_the_lease_explains_a_restart() {
     let holder = Some("ci is running \"quorate apply\"".to_owned());
     let changing = Circumstances { holder, ..applied() };
     let mut site = Site::serving();
-    assert!(site.judged(&changing).summary(Role::Viewer, None).is_in_order());
+    assert!(site.judged(&changing).summary(Role::Viewer, None).is_in_order);
     site.facts("cp-2").nodes = None;
     let summary = site.judged(&changing).summary(Role::Viewer, None);
     assert_eq!((summary.state, summary.next.action), (State::Changing, Action::Wait));
-    assert!(!summary.is_in_order());
+    assert!(!summary.is_in_order);
     site.set_unreachable("worker-1");
     let summary = site.judged(&changing).summary(Role::Viewer, None);
     assert_eq!((summary.state, summary.next.action), (State::Degraded, Action::Wait));

@@ -17,6 +17,9 @@ pub(super) fn get(shared: &Shared, path: &str, query: &str) -> Option<Value> {
     if let Some(object) = shared.objects.get(path) {
         return Some(completed(shared, path, object));
     }
+    if path.ends_with("/namespaces/kube-system/endpointslices") {
+        return Some(slices_of_dns(shared));
+    }
     if !is_list(path) {
         return discovery(path);
     }
@@ -45,6 +48,12 @@ pub(super) fn get(shared: &Shared, path: &str, query: &str) -> Option<Value> {
     );
     let next = rest.next().map(|_| (from + items.len()).to_string()).unwrap_or_default();
     Some(json!({"metadata": {"continue": next}, "items": items}))
+}
+
+fn slices_of_dns(shared: &Shared) -> Value {
+    let coredns = shared.objects.get("/apis/apps/v1/namespaces/kube-system/deployments/coredns");
+    let endpoints = Vec::from_iter(coredns.map(|_| json!({"addresses": ["10.244.0.2"]})));
+    json!({"metadata": {}, "items": [{"addressType": "IPv4", "endpoints": endpoints}]})
 }
 
 /// Returns the objects whose paths start with a text.

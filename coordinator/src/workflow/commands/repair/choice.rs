@@ -247,6 +247,7 @@ pub(super) mod tests {
             remedy: String::new(),
             explains: Vec::new(),
             is_peripheral: false,
+            action: None,
         };
         Case {
             finding,

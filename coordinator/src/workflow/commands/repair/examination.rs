@@ -22,7 +22,7 @@ use crate::doctor::{
     Case, Confidence, Diagnosis, Finding, Gathered, Known, Target, gather_after, verdict, waiting,
 };
 use crate::plan::Blocked;
-use crate::run::driver::{now_ms, survey};
+use crate::run::driver::{confirmed, now_ms, survey};
 use crate::status::{Judgement, Summary};
 use crate::workflow::baseline::{Baseline, is_upgrading};
 use crate::workflow::{Flow, Notice, Session, WorkflowError};
@@ -56,7 +56,8 @@ impl Examination {
     ) -> Result<Self, WorkflowError> {
         let Session { fleet, loaded, .. } = &baseline.session;
         let spec = &loaded.spec;
-        let gathered = Box::pin(gather_after(survey(fleet, spec, None).await, fleet, spec)).await;
+        let survey = Box::pin(confirmed(survey(fleet, spec, None).await, fleet, spec)).await;
+        let gathered = Box::pin(gather_after(survey, fleet, spec)).await;
         let diagnosis = Diagnosis::of(spec, &gathered, known(baseline, &gathered), now_ms());
         Box::pin(Self::judge(diagnosis, gathered, request, file, baseline, progress, patience))
             .await
