@@ -68,8 +68,8 @@ impl Diagnose for Refusal {
                     .hint("complete its join, or remove it first")
             }
             Self::Unhealthy => Diagnostic::new("quorum-unhealthy", "a voter is unhealthy").hint(
-                "bring it back or, if its machine is permanently lost, remove it from \
-                 cluster.yaml and run `quorate node remove NODE` for it first",
+                "start its machine or, if it is permanently lost, follow \
+                 docs/runbooks/control-plane-lost.md",
             ),
             Self::LosesQuorum { healthy, quorum } => Diagnostic::new(
                 "quorum-loses-quorum",

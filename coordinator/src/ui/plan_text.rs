@@ -236,8 +236,8 @@ fn blocked_and_warnings(plan: &Plan) -> String {
         let unreachable = first_few(&Vec::from_iter(unreachable.collect::<BTreeSet<_>>()), 8);
         let steps = blocked(lost.iter().map(|blocked| &blocked.step));
         text.extend([format!(
-            "  {steps} while unreachable: {unreachable}\n    hint: if a machine is permanently lost, remove \
-             it from the specification and run `quorate node remove NAME`\n"
+            "  {steps} while unreachable: {unreachable}\n    hint: start the machines; if one is \
+             permanently lost, see docs/runbooks/README.md\n"
         )]);
     }
     let heading = if plan.blocked.is_empty() { "warnings" } else { "blocked steps and warnings" };

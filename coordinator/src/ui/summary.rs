@@ -159,11 +159,9 @@ fn again(state: &RunState) -> String {
     let unreachable = state.nodes.iter();
     let unreachable = unreachable.filter_map(|(node, it)| Some((node, it.unreachable.as_ref()?)));
     let hints = unreachable.clone().map(|(node, why)| {
-        let hint = format!(
-            "    hint: if the machine is permanently lost, remove it from the specification and run \
-             `quorate node remove {node}`\n"
-        );
-        let hint = if why.is_out_of_order() { "" } else { &hint };
+        let hint =
+            "    hint: start the machine; if it is permanently lost, see docs/runbooks/README.md\n";
+        let hint = if why.is_out_of_order() { "" } else { hint };
         format!("  {node} is {}: {why}\n{hint}", why.word())
     });
     let (failures, hints) = (few(failures), few(hints));

@@ -258,6 +258,7 @@ fn summary_names_unreachable_nodes() {
     ]);
     let stamped = |(seq, event)| Stamped { seq, at_ms: 0, event };
     let (_, text) = fold(&(1..).zip(events).map(stamped).collect::<Vec<_>>());
+    assert!(!text.contains("quorate node remove"), "{text}");
     assert_snapshot!(text);
 }
 

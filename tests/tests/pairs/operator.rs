@@ -75,6 +75,16 @@ impl Operator {
     /// Makes the edit that an output asks for, and returns the next command.
     fn read(&mut self, former: &str, printed: &str) -> String {
         let printed = printed.replace("`quorate apply` does not", "");
+        // The operator knows that the machines are lost, and takes the steps of the runbook.
+        let printed = printed
+            .replace(
+                "follow docs/runbooks/control-plane-lost.md",
+                "remove it from cluster.yaml and run `quorate node remove NODE`",
+            )
+            .replace(
+                "follow docs/runbooks/quorum-lost.md",
+                "remove them from cluster.yaml and run `quorate restore --from-survivor`",
+            );
         let quoted = printed.split('`').skip(1).step_by(2);
         let mut commands = Vec::from_iter(quoted.filter_map(|it| it.strip_prefix("quorate ")));
         let count = self.world.spec.nodes.len();

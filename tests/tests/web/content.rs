@@ -55,6 +55,16 @@ async fn page_works_without_quorum_and_api() {
 }
 
 #[tokio::test]
+async fn plan_after_shutdown_advises_resume() {
+    let stage = Stage::start();
+    stage.fleet.nodes().is_shut_down = true;
+    let admin = stage.owner().await;
+    let page = admin.until("/plan", "<b>Next</b>").await;
+    let next = page.lines().find(|line| line.contains("<b>Next</b>")).unwrap();
+    assert!(next.contains("quorate cluster resume"), "{next}");
+}
+
+#[tokio::test]
 async fn page_status_and_doctor_agree_on_health() {
     let stage = Stage::start();
     let admin = stage.owner().await;

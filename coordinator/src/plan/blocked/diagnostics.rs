@@ -9,6 +9,9 @@ use crate::plan::Absence;
 pub(in crate::plan) const CLOCKS_APART: &str = "clocks-apart";
 const START_MEMBERS: &str =
     "check that they reach each other at port 2380, and run `quorate apply`, which starts them";
+/// Names no command, because a plan cannot know whether the machine is only restarting.
+const IF_LOST: &str =
+    "If the machine is permanently lost, follow docs/runbooks/control-plane-lost.md";
 
 impl Blocked {
     /// The kind of the diagnostic of [`Self::ClockOfNode`].
@@ -98,10 +101,7 @@ impl Diagnose for Blocked {
                 ),
             )
             .on(node)
-            .hint(format!(
-                "start {missing}, run `quorate node remove {missing}` if its machine is \
-                     permanently lost, or revert the change in cluster.yaml"
-            )),
+            .hint(format!("start {missing}, or revert the change in cluster.yaml. {IF_LOST}")),
             Self::InMaintenance { node, missing } => Diagnostic::new(
                 "in-maintenance",
                 format!(
@@ -414,9 +414,7 @@ impl Diagnose for Blocked {
             )
             .hint(format!(
                 "start its machine; on a control plane `pgrep -a etcd` shows whether the \
-                     member is running, on a node of its own `systemctl status etcd`. If the \
-                     machine is permanently lost, remove the node from cluster.yaml and run {}",
-                member.removal()
+                     member is running, on a node of its own `systemctl status etcd`. {IF_LOST}"
             )),
             Self::UnfinishedMember { member } => Diagnostic::new(
                 "unfinished-member",
@@ -426,9 +424,7 @@ impl Diagnose for Blocked {
                 ),
             )
             .hint(format!(
-                "run `systemctl start quorate-agent` there. If the machine is permanently \
-                     lost, remove the node from cluster.yaml and run {}",
-                member.removal()
+                "start its machine, or run `systemctl start quorate-agent` there. {IF_LOST}"
             )),
             Self::StillSpecified { node } => Diagnostic::new(
                 "still-specified",
@@ -531,8 +527,8 @@ impl Diagnose for Blocked {
                     .hint(
                         "start the machines of the members that are down; if all are running, see \
                  `journalctl -u kubelet` on control planes, or `journalctl -u etcd` on nodes of \
-                 role etcd. If most members are permanently lost, remove them from cluster.yaml, \
-                 and run `quorate restore --from-survivor`",
+                 role etcd. If most members are permanently lost, follow \
+                 docs/runbooks/quorum-lost.md",
                     )
             }
             Self::EtcdUnreachable => Diagnostic::new(
@@ -613,4 +609,36 @@ fn absent(nodes: &[(NodeName, Absence)]) -> Diagnostic {
     let refusal = Diagnostic::new("nodes-unreachable", message);
     let refusal = nodes.iter().fold(refusal, |refusal, (node, _)| refusal.on(node));
     refusal.hint(format!("{remedy}, or remove the node from cluster.yaml"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::plan::MemberAt;
+    use crate::plan::quorum::Refusal;
+
+    #[test]
+    fn only_a_declared_loss_names_the_removal() {
+        let member = || MemberAt {
+            node: Some("cp-2".to_owned()),
+            started: true,
+            id: 2,
+            peer_url: "https://10.0.0.12:2380".to_owned(),
+        };
+        let gives_up = |blocked: &Blocked| {
+            blocked.diagnostic().hints.iter().any(|hint| {
+                hint.text.contains("`quorate node remove") || hint.text.contains("`quorate restore")
+            })
+        };
+        for blocked in [
+            Blocked::Disruption { node: "cp-1".parse().unwrap(), missing: "cp-2".to_owned() },
+            Blocked::UnhealthyVoter { member: member() },
+            Blocked::UnfinishedMember { member: member() },
+            Blocked::NoLeader,
+            Blocked::Quorum(Refusal::Unhealthy),
+        ] {
+            assert!(!gives_up(&blocked), "{blocked}");
+        }
+        assert!(gives_up(&Blocked::UnknownMember { member: member() }));
+    }
 }

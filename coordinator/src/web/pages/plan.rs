@@ -160,6 +160,8 @@ pub(in crate::web) async fn plan(
         }
         Ok(plan) => (Tone::Warn, plan_text::pending(plan), command),
     };
+    // Any other advice would work against the shutdown or the command.
+    let only_step = look.judgement.is_on_purpose().then(|| look.summary(&visitor, None).next.text);
     let notes = match shown {
         Ok(plan) => plan.warnings.iter().take(NOTES).map(|it| Text::of(&it.to_string())).collect(),
         Err(reasons) => reasons.iter().take(NOTES).map(|it| Text::of(it)).collect(),
@@ -172,7 +174,7 @@ pub(in crate::web) async fn plan(
             tone,
             headline,
             summary: shown.as_ref().map(summary).unwrap_or_default(),
-            next: Text::of(next),
+            next: Text::of(only_step.as_deref().unwrap_or(next)),
             notes,
             changes: &found.changes,
         },

@@ -72,7 +72,9 @@ async fn plan_text_names_blocked_steps() {
     let site = Site::new();
     site.apply().await;
     site.fleet.set_unreachable("worker-1", true);
-    assert_snapshot!(site.planned().await);
+    let text = site.planned().await;
+    assert!(!text.contains("quorate node remove"), "{text}");
+    assert_snapshot!(text);
 }
 
 #[tokio::test(start_paused = true)]
