@@ -57,19 +57,21 @@ pub(super) async fn put_with_mode(
     host.write(path, text.as_bytes(), mode).await
 }
 
-/// Returns the uptime when a file was last written, or replaced by an older one as `mv` does.
-pub(super) async fn replaced_ms(host: &dyn Host, path: &str) -> Result<u64> {
-    let now_ms = host.uptime_ms();
-    let changed_ms = host.changed_ms(path).await?;
-    // After the clock was set back, a change seems to happen now, so no restart would follow it.
-    if changed_ms < now_ms { Ok(changed_ms) } else { host.written_ms(path).await }
-}
+/// The times of files and of programs come from different clocks.
+pub(super) const TOLERANCE_MS: u64 = 1_000;
 
-/// Returns whether a file was replaced after its program has read it, at the uptime `loaded_ms`.
-pub(super) async fn is_newer(host: &dyn Host, path: &str, loaded_ms: u64) -> Result<bool> {
-    /// The two times come from different clocks.
-    const TOLERANCE_MS: u64 = 1_000;
-    Ok(replaced_ms(host, path).await? > loaded_ms + TOLERANCE_MS)
+/// Returns whether an older file has replaced this one, as with `mv`, after its program has read it
+/// at the uptime `loaded_ms`. An edit, `touch`, `chmod` and `chown` do not count.
+pub(super) async fn was_moved_in(host: &dyn Host, path: &str, loaded_ms: u64) -> Result<bool> {
+    /// From another file system, `mv` creates the file first and sets its times afterwards.
+    const MOVE_MS: u64 = 250;
+    let changed_ms = host.changed_ms(path).await?;
+    if changed_ms <= loaded_ms + TOLERANCE_MS || host.written_ms(path).await? > loaded_ms {
+        return Ok(false);
+    }
+    // A rename also writes the directory, and a change of the mode or the owner does not.
+    let directory = path.rsplit_once('/').map_or("/", |(directory, _)| directory);
+    Ok(host.written_ms(directory).await?.abs_diff(changed_ms) <= MOVE_MS)
 }
 
 /// Texts without comments, such as certificates, are in folders that only quorate writes.

@@ -28,8 +28,8 @@ pub(super) async fn is_due(host: &dyn Host, service: &ServiceState) -> Result<bo
     Ok(older.is_some_and(|older| older == service.invocation))
 }
 
-/// Returns whether a file was replaced since its running service has started or reloaded, as after
-/// a person has restored it.
+/// Returns whether a saved copy has replaced a file since its running service has started or
+/// reloaded. An edit that is not loaded yet is left to the administrator.
 pub(super) async fn has_missed(
     host: &dyn Host,
     service: &ServiceState,
@@ -37,7 +37,7 @@ pub(super) async fn has_missed(
 ) -> Result<bool> {
     Ok(service.active()
         && service.loaded_ms > 0
-        && own_file::is_newer(host, file, service.loaded_ms).await?
+        && own_file::was_moved_in(host, file, service.loaded_ms).await?
         && host.text(&receipt_path(service)).await? != Some(receipt(host, service, file).await?))
 }
 
@@ -68,23 +68,65 @@ mod tests {
     use quorate_proto::Goal;
     use quorate_proto::goal::{BalancerGoal, BalancerProgram, HealthCheck};
 
-    use crate::goal::of;
     use crate::goal::tests::{apply, balancer_of, containerd, virtual_ip};
+    use crate::goal::{balancer, of};
     use crate::host::Clock as _;
     use crate::host::fake::FakeHost;
     use crate::host::systemd::systemctl;
 
-    #[tokio::test]
-    async fn file_restored_with_mv_is_loaded() {
+    fn services() -> [(&'static str, &'static str, Goal); 4] {
         let balancer = |program| Goal::Balancer(BalancerGoal::LoadBalancer(balancer_of(program)));
         let haproxy = balancer(BalancerProgram::Haproxy(HealthCheck::Readyz));
         let keepalived = Goal::Balancer(BalancerGoal::VirtualIp(virtual_ip()));
-        for (unit, path, goal) in [
+        [
             ("haproxy", "/etc/haproxy/haproxy.cfg", haproxy),
             ("nginx", "/etc/nginx/nginx.conf", balancer(BalancerProgram::Nginx)),
             ("keepalived", "/etc/keepalived/keepalived.conf", keepalived),
             ("containerd", "/etc/containerd/config.toml", containerd()),
-        ] {
+        ]
+    }
+
+    #[tokio::test]
+    async fn chmod_and_touch_are_no_drift() {
+        for (unit, path, goal) in services() {
+            let host = FakeHost::with_packages(&[unit, "curl"]);
+            let wait = || host.pause(Duration::from_secs(5));
+            apply(&goal, &host).await.unwrap();
+            wait().await;
+            balancer::record_loaded(&host).await.unwrap();
+
+            host.state().change_mode(path, 0o600);
+            wait().await;
+            assert!(of(&goal).check(&host).await.unwrap().is_satisfied(), "chmod: {unit}");
+
+            let own = host.state().text(path);
+            host.state().put(path, &own);
+            wait().await;
+            assert!(of(&goal).check(&host).await.unwrap().is_satisfied(), "touch: {unit}");
+        }
+    }
+
+    #[tokio::test]
+    async fn containerd_restarts_only_through_the_arbiter() {
+        let (goal, path) = (containerd(), "/etc/containerd/config.toml");
+        let host = FakeHost::with_packages(&["containerd"]);
+        let wait = || host.pause(Duration::from_secs(5));
+        apply(&goal, &host).await.unwrap();
+        wait().await;
+        let own = host.state().text(path);
+        host.state().put(path, &format!("{own}# an edit\n"));
+        wait().await;
+        assert!(of(&goal).check(&host).await.unwrap().is_satisfied());
+
+        systemctl(&host, "restart", "containerd").await.unwrap();
+        wait().await;
+        host.state().move_in(path, &own);
+        assert!(of(&goal).check(&host).await.unwrap().is_in_use());
+    }
+
+    #[tokio::test]
+    async fn file_restored_with_mv_is_loaded() {
+        for (unit, path, goal) in services() {
             let host = FakeHost::with_packages(&[unit, "curl"]);
             let wait = || host.pause(Duration::from_secs(5));
             apply(&goal, &host).await.unwrap();

@@ -6,6 +6,7 @@ mod backend_up;
 mod balancer_answers;
 mod haproxy;
 mod load_balancer;
+mod loaded;
 mod nginx;
 mod other_services;
 mod selinux;
@@ -16,9 +17,10 @@ use quorate_proto::goal::{BalancerGoal, BalancerProgram, HealthCheck, LoadBalanc
 use quorate_proto::{Finding, Secret};
 
 use self::haproxy::HaProxy;
+pub(in crate::goal) use self::loaded::record_loaded;
 use self::nginx::Nginx;
 use super::own_file::WRITTEN;
-use super::{Work, modules, own_file};
+use super::{Work, modules};
 use crate::host::{Command, Host, HostError, Profile, Result, Unit};
 
 /// Returns the implementation of a program.
@@ -74,19 +76,12 @@ pub(in crate::goal) trait Balancer: Sync {
     async fn runs(&self, host: &dyn Host, config: &Config) -> Result<bool> {
         match self.description(host).await {
             // A person who edits the file leaves its description as it is.
-            Ok(description) if description == config.description => self.has_read_file(host).await,
+            Ok(description) if description == config.description => {
+                loaded::has_read(host, self.worker(), self.path()).await
+            }
             Ok(_) | Err(HostError::Unreachable { .. }) => Ok(false),
             Err(error) => Err(error),
         }
-    }
-
-    /// Returns whether a worker has started since the configuration was last replaced.
-    async fn has_read_file(&self, host: &dyn Host) -> Result<bool> {
-        let workers = host.processes(self.worker()).await?;
-        let Some(newest_ms) = workers.iter().map(|worker| worker.started_ms).max() else {
-            return Ok(true);
-        };
-        Ok(!own_file::is_newer(host, self.path(), newest_ms).await?)
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_proto::goal::KubeNode;
 use quorate_proto::{ActivityKind, Drift, Finding};
 
-use crate::goal::{Work, own_file, wait};
+use crate::goal::{Work, wait};
 use crate::host::{Host, Process, Result};
 use crate::kubeadm::{CONTROLLER_MANAGER_CONF, SCHEDULER_CONF, manifest};
 
@@ -66,9 +66,10 @@ async fn running(host: &dyn Host) -> Result<Finding> {
 async fn outdated_processes(host: &dyn Host) -> Result<Vec<(&'static str, &'static str, Process)>> {
     let mut found = Vec::new();
     for (component, path) in CONTROLLERS {
-        let replaced_ms = own_file::replaced_ms(host, path).await?;
+        // `changed_ms` would also count `chmod`, which hardening guides advise.
+        let written_ms = host.written_ms(path).await?;
         let processes = processes(host, component, path).await?.into_iter();
-        let outdated = processes.filter(|process| process.started_ms < replaced_ms);
+        let outdated = processes.filter(|process| process.started_ms < written_ms);
         found.extend(outdated.map(|process| (component, path, process)));
     }
     Ok(found)
@@ -81,4 +82,25 @@ async fn processes(host: &dyn Host, component: &str, path: &str) -> Result<Vec<P
         manifest::process_args(process).get("kubeconfig").is_some_and(|used| used == path)
     });
     Ok(processes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::host::Clock as _;
+    use crate::host::fake::FakeHost;
+
+    #[tokio::test]
+    async fn chmod_of_kubeconfig_restarts_nothing() {
+        let host = FakeHost::with_packages(&[]);
+        let arguments = vec![format!("--kubeconfig={SCHEDULER_CONF}")];
+        host.state().in_pods.push(("kube-scheduler".to_owned(), arguments));
+        host.pause(Duration::from_secs(5)).await;
+        host.state().change_mode(SCHEDULER_CONF, 0o600);
+        host.pause(Duration::from_secs(5)).await;
+        assert!(outdated(&host).await.unwrap().is_empty());
+
+        host.state().put(SCHEDULER_CONF, "renewed");
+        assert_eq!(outdated(&host).await.unwrap().len(), 1);
+    }
 }

@@ -17,6 +17,7 @@ mod trial;
 pub(super) mod vacated;
 pub(super) mod working;
 
+use super::balancer;
 use crate::host::{Host, Result};
 use crate::kubeadm::CONTROLLER_MANAGER_CONF;
 use crate::node::drift;
@@ -29,6 +30,7 @@ pub(crate) async fn keep_records(host: &dyn Host) -> Result<()> {
         return Ok(());
     }
     let of_node = trial::end_abandoned(host).await.and(working::record(host).await);
+    let of_node = of_node.and(balancer::record_loaded(host).await);
     if host.read(CONTROLLER_MANAGER_CONF).await?.is_some() {
         cordons::record(host).await?;
         dns::end_abandoned_trial(host).await?;

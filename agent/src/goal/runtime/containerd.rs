@@ -47,11 +47,10 @@ pub(super) async fn check(host: &dyn Host, goal: &Containerd) -> Result<Finding>
     if !service.active() {
         drifts.push(Drift::stopped_service("containerd", "not active"));
     } else if drifts.is_empty() && is_outdated(host, &service).await? {
-        drifts.push(Drift::of_service(
-            "containerd",
-            "runs with an older configuration",
-            "restarted",
-        ));
+        drifts.push(
+            Drift::of_service("containerd", "runs with an older configuration", "restarted")
+                .in_use(),
+        );
     }
     Ok(Finding::from_drifts(drifts))
 }

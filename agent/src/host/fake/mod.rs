@@ -58,8 +58,8 @@ pub struct State {
     pub files: BTreeMap<String, Vec<u8>>,
     /// The uptime when each file was written.
     pub written_ms: BTreeMap<String, u64>,
-    /// The uptime when a file was replaced by an older one.
-    moved_ms: BTreeMap<String, u64>,
+    /// The uptime when a file was replaced by an older one, or got another mode.
+    inode_ms: BTreeMap<String, u64>,
     /// Modes of the files that were written through the host.
     pub modes: BTreeMap<String, u32>,
     pub machine: Machine,
@@ -222,8 +222,17 @@ impl State {
     pub fn move_in(&mut self, path: &str, content: &str) {
         self.put(path, content);
         self.written_ms.remove(path);
-        self.moved_ms.insert(path.to_owned(), self.uptime_ms);
+        self.inode_ms.insert(path.to_owned(), self.uptime_ms);
+        if let Some((directory, _)) = path.rsplit_once('/') {
+            self.written_ms.insert(directory.to_owned(), self.uptime_ms);
+        }
         self.uptime_ms += 1_000;
+    }
+
+    /// Changes the mode of a file as `chmod` does.
+    pub fn change_mode(&mut self, path: &str, mode: u32) {
+        self.modes.insert(path.to_owned(), mode);
+        self.inode_ms.insert(path.to_owned(), self.uptime_ms);
     }
 
     fn store(&mut self, path: &str, content: Vec<u8>) {
@@ -291,8 +300,8 @@ impl Files for FakeHost {
     }
 
     async fn changed_ms(&self, path: &str) -> Result<u64, HostError> {
-        let moved_ms = self.state().moved_ms.get(path).copied().unwrap_or_default();
-        Ok(self.written_ms(path).await?.max(moved_ms))
+        let inode_ms = self.state().inode_ms.get(path).copied().unwrap_or_default();
+        Ok(self.written_ms(path).await?.max(inode_ms))
     }
 
     async fn sync_times_us(&self, _: &str) -> Result<Vec<u64>, HostError> {
