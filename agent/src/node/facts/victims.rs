@@ -1,13 +1,15 @@
 //! Finds the applications that lack replicas because of lost nodes.
 //!
 //! It lists only the pods of these nodes and those without a node, from the API server's cache. It
-//! reads their controllers and volumes by name, so no request grows with the cluster.
+//! reads their controllers and volumes by name. The pods without a node come last, because a cluster
+//! can have thousands of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet, StatefulSet};
+use k8s_openapi::api::batch::v1::{Job, JobSpec};
 use k8s_openapi::api::core::v1::{
     Node, PersistentVolume, PersistentVolumeClaim, PersistentVolumeSpec, Pod, Taint,
 };
@@ -25,6 +27,8 @@ const DESCRIBE: Duration = Duration::from_secs(4);
 const MOST_NODES: usize = 20;
 const MOST_PODS: usize = 10;
 const SIMULTANEOUS: usize = 8;
+/// Kubernetes usually taints a node within seconds after it has stopped being Ready.
+const TAINTING_S: i64 = 60;
 
 /// The pods of an application that are on a lost node, or on none.
 struct Application {
@@ -41,13 +45,7 @@ pub(crate) async fn of(
     silent: &BTreeSet<String>,
     began_ms: u64,
 ) -> Option<VictimFacts> {
-    let mut lost = BTreeMap::new();
-    for node in nodes {
-        let is_down = !node.ready || silent.contains(&node.name);
-        if is_down || node.released {
-            lost.insert(node.name.clone(), is_down);
-        }
-    }
+    let lost = lost_names(nodes, silent);
     if lost.is_empty() {
         return None;
     }
@@ -63,13 +61,18 @@ pub(crate) async fn of(
     Some(VictimFacts { victims, is_complete: is_bounded && matches!(read, Some(Ok(()))) })
 }
 
+/// Returns the names of the lost nodes, and whether each is down. The released ones come first,
+/// because their taint stays until a person acts.
+fn lost_names(nodes: &[NodeFacts], silent: &BTreeSet<String>) -> Vec<(String, bool)> {
+    let is_down = |node: &NodeFacts| !node.ready || silent.contains(&node.name);
+    let mut lost = Vec::from_iter(nodes.iter().filter(|node| is_down(node) || node.released));
+    lost.sort_by_key(|node| !node.released);
+    lost.into_iter().map(|node| (node.name.clone(), is_down(node))).collect()
+}
+
 /// Adds each victim as soon as it is known, so that a timeout keeps it. `lost` has for each node
 /// whether it is down.
-async fn find(
-    host: &dyn Host,
-    lost: &BTreeMap<String, bool>,
-    victims: &mut Vec<Victim>,
-) -> Result<()> {
+async fn find(host: &dyn Host, lost: &[(String, bool)], victims: &mut Vec<Victim>) -> Result<()> {
     let mut readings = Vec::new();
     for (name, is_down) in lost.iter().take(MOST_NODES) {
         readings.push(read_node(host, name, *is_down));
@@ -83,20 +86,41 @@ async fn find(
     if lost_nodes.is_empty() {
         return Ok(());
     }
+    let on_nodes = applications(lost_pods.clone());
+    examine_all(host, &on_nodes, &lost_nodes, victims).await?;
+    if victims.len() > VictimFacts::MOST {
+        return Ok(());
+    }
     lost_pods.extend(pods_on(host, "").await?);
-    let applications = applications(lost_pods);
+    let mut waiting = applications(lost_pods);
+    waiting.retain(Application::has_pod_without_node);
+    examine_all(host, &waiting, &lost_nodes, victims).await
+}
+
+async fn examine_all(
+    host: &dyn Host,
+    applications: &[Application],
+    lost: &[Node],
+    victims: &mut Vec<Victim>,
+) -> Result<()> {
     for some in applications.chunks(SIMULTANEOUS) {
         let mut readings = Vec::new();
         for application in some {
-            readings.push(examine(host, application, &lost_nodes));
+            readings.push(examine(host, application, lost));
         }
         let found = try_join_all(readings).await?;
-        victims.extend(found.into_iter().flatten());
+        replace_victims(victims, some, found);
         if victims.len() > VictimFacts::MOST {
             break;
         }
     }
     Ok(())
+}
+
+/// Replaces the earlier victims of these applications, which were found without their Pending pods.
+fn replace_victims(victims: &mut Vec<Victim>, examined: &[Application], found: Vec<Vec<Victim>>) {
+    victims.retain(|victim| examined.iter().all(|other| other.workload != victim.workload));
+    victims.extend(found.into_iter().flatten());
 }
 
 /// Returns a Node with its lost pods; `None` if it is deleted, or in service again.
@@ -133,22 +157,33 @@ fn applications(lost_pods: Vec<Pod>) -> Vec<Application> {
     }
     let groups = groups.into_iter().map(|(workload, pods)| Application { workload, pods });
     let mut applications = Vec::from_iter(groups);
-    applications
-        .sort_by_key(|application| application.pods.iter().all(|pod| pods::node(pod).is_none()));
+    applications.sort_by_key(|application| !application.has_pod_on_node());
     applications
 }
 
 async fn examine(host: &dyn Host, application: &Application, lost: &[Node]) -> Result<Vec<Victim>> {
+    let job = job_of(host, application).await?;
+    let now_s = host.clock_s().await;
     let mut losses = Vec::new();
     for pod in &application.pods {
         let volumes = volumes_of(host, pod).await?;
-        losses.extend(Loss::of(application, pod, &volumes, lost));
+        losses.extend(Loss::of(application, job.as_ref(), pod, &volumes, lost, now_s));
     }
     if losses.is_empty() {
         return Ok(Vec::new());
     }
     let reported = reported_replicas(host, &application.workload).await?;
     Ok(application.victims(&losses, reported))
+}
+
+/// Returns the specification of a Job that has a pod on a lost node; `None` for other applications.
+async fn job_of(host: &dyn Host, application: &Application) -> Result<Option<JobSpec>> {
+    let name = application.workload.strip_prefix("Job ").and_then(|name| name.split_once('/'));
+    let Some((namespace, name)) = name.filter(|_| application.has_pod_on_node()) else {
+        return Ok(None);
+    };
+    let job = namespaced::<Job>(host, namespace).await?.get_opt(name).await?;
+    Ok(job.and_then(|job| job.spec))
 }
 
 /// Returns the bound volumes of a pod. Ephemeral ones do not count, because a successor gets its own.
@@ -202,22 +237,28 @@ impl<'a> Loss<'a> {
     /// Returns `None` for a pod without a node that no local volume binds to a lost one.
     fn of(
         application: &Application,
+        job: Option<&JobSpec>,
         pod: &'a Pod,
         volumes: &[PersistentVolumeSpec],
         lost: &'a [Node],
+        now_s: i64,
     ) -> Option<Self> {
-        let binds = |node: &Node, is_mounted: bool| {
-            volumes.iter().any(|volume| volumes::is_local(volume, node, is_mounted))
-        };
+        // Only a node affinity binds a pod, so it does not matter where a volume is mounted.
+        let binds =
+            |node: &Node| volumes.iter().any(|volume| volumes::is_local(volume, node, false));
         let Some(name) = pods::node(pod) else {
-            let node = lost.iter().find(|node| binds(node, false))?;
+            let node = lost.iter().find(|node| binds(node))?;
             return Some(Self { pod, node, recovery: Recovery::LocalVolume });
         };
         let node = lost.iter().find(|node| node.name_any() == name)?;
         let stays = tolerates_permanently(pod, nodes::UNREACHABLE);
-        let is_held = stays || application.is("StatefulSet") || volumes.iter().any(is_exclusive);
+        let is_held = stays
+            || application.is("StatefulSet")
+            || job.is_some_and(replaces_only_failed_pods)
+            || volumes.iter().any(is_exclusive)
+            || (!pods::is_terminating(pod) && is_eviction_paused(node, now_s));
         let is_unschedulable = |other: &Pod| pods::unmet(other, "PodScheduled").is_some();
-        let recovery = if binds(node, true) {
+        let recovery = if binds(node) {
             Recovery::LocalVolume
         } else if stays && tolerates_permanently(pod, nodes::OUT_OF_SERVICE) {
             Recovery::NodeReturn
@@ -241,14 +282,42 @@ fn tolerates_permanently(pod: &Pod, key: &str) -> bool {
     })
 }
 
+/// Returns whether a Job creates no successor for a pod that is still terminating.
+fn replaces_only_failed_pods(job: &JobSpec) -> bool {
+    job.pod_replacement_policy.as_deref() == Some("Failed") || job.pod_failure_policy.is_some()
+}
+
+/// Returns whether Kubernetes withholds the taint that evicts the pods of a node that is not Ready.
+///
+/// It does so while more than two nodes and at least 55 % of a zone are down
+/// (`node_lifecycle_controller.go`).
+fn is_eviction_paused(node: &Node, now_s: i64) -> bool {
+    let readiness = nodes::readiness(node).filter(|_| !nodes::is_ready(node));
+    let since = readiness.and_then(|readiness| readiness.last_transition_time.as_ref());
+    // The node's pods tolerate any such taint that an administrator has set.
+    let is_tainted = nodes::repelling_taints(node)
+        .any(|taint| taint.effect == "NoExecute" && taint.key.starts_with("node.kubernetes.io/"));
+    !is_tainted && since.is_some_and(|since| now_s - since.0.as_second() > TAINTING_S)
+}
+
 /// Returns whether only one node at a time can attach a volume.
 fn is_exclusive(volume: &PersistentVolumeSpec) -> bool {
-    volume.nfs.is_none() && volume.access_modes.iter().flatten().all(|mode| !mode.ends_with("Many"))
+    volume.nfs.is_none()
+        && volume.host_path.is_none()
+        && volume.access_modes.iter().flatten().all(|mode| !mode.ends_with("Many"))
 }
 
 impl Application {
     fn is(&self, kind: &str) -> bool {
         self.workload.split(' ').next() == Some(kind)
+    }
+
+    fn has_pod_on_node(&self) -> bool {
+        self.pods.iter().any(|pod| pods::node(pod).is_some())
+    }
+
+    fn has_pod_without_node(&self) -> bool {
+        self.pods.iter().any(|pod| pods::node(pod).is_none())
     }
 
     /// Returns a victim for each node and recovery, and none if the application has all replicas.
@@ -342,8 +411,10 @@ mod tests {
         let application = Application { workload: format!("{kind} shop/db"), pods };
         let volumes: Vec<PersistentVolumeSpec> = from_value(volumes).unwrap();
         let lost = [node];
-        let losses =
-            application.pods.iter().filter_map(|pod| Loss::of(&application, pod, &volumes, &lost));
+        let losses = application
+            .pods
+            .iter()
+            .filter_map(|pod| Loss::of(&application, None, pod, &volumes, &lost, 100));
         let victims =
             application.victims(&Vec::from_iter(losses), Some(Replicas { ready, desired: 2 }));
         victims.iter().map(|victim| (victim.recovery, victim.replicas.unwrap().ready)).collect()
@@ -352,10 +423,14 @@ mod tests {
     #[test]
     fn recovery_follows_controller_and_volumes() {
         let mode = |mode: &str| json!([{"accessModes": [mode]}]);
+        let host_path =
+            || json!([{"hostPath": {"path": "/data"}, "accessModes": ["ReadWriteOnce"]}]);
         for (kind, volumes, recovery) in [
             ("Deployment", json!([]), Recovery::Automatic),
             ("Deployment", mode("ReadWriteMany"), Recovery::Automatic),
             ("Deployment", mode("ReadWriteOnce"), Recovery::PoweredOff),
+            ("Deployment", host_path(), Recovery::Automatic),
+            ("StatefulSet", host_path(), Recovery::PoweredOff),
             ("StatefulSet", json!([]), Recovery::PoweredOff),
             ("StatefulSet", local("a"), Recovery::LocalVolume),
             ("Pod", json!([]), Recovery::Recreate),
@@ -385,6 +460,76 @@ mod tests {
         let tolerant = pod(|pod| pod["spec"]["tolerations"] = json!([{"operator": "Exists"}]));
         let victims = found("Deployment", vec![tolerant], json!([]), node(false), 2);
         assert_eq!(victims, [(Recovery::NodeReturn, 1)]);
+    }
+
+    #[test]
+    fn pod_that_is_never_evicted_is_held() {
+        for (lost_pod, since, key, recovery) in [
+            (pod(|_| ()), "00:00", "dedicated", Recovery::PoweredOff),
+            (pod(|_| ()), "01:00", "dedicated", Recovery::Automatic),
+            (pod(|_| ()), "00:00", nodes::UNREACHABLE, Recovery::Automatic),
+            (terminating(), "00:00", "dedicated", Recovery::Automatic),
+        ] {
+            let since = format!("1970-01-01T00:{since}Z");
+            let ready = json!({"type": "Ready", "status": "Unknown", "lastTransitionTime": since});
+            let down = json!({
+                "metadata": {"name": "a"},
+                "spec": {"taints": [{"key": key, "effect": "NoExecute"}]},
+                "status": {"conditions": [ready]},
+            });
+            let victims =
+                found("Deployment", vec![lost_pod], json!([]), from_value(down).unwrap(), 1);
+            assert_eq!(Vec::from_iter(victims.iter().map(|victim| victim.0)), [recovery]);
+        }
+    }
+
+    #[test]
+    fn job_that_awaits_a_failure_is_held() {
+        let application = Application { workload: "Job shop/db".to_owned(), pods: Vec::new() };
+        let lost_pod = terminating();
+        let lost = [node(false)];
+        for (job, recovery) in [
+            (json!({"template": {}, "podReplacementPolicy": "Failed"}), Recovery::PoweredOff),
+            (json!({"template": {}, "podFailurePolicy": {"rules": []}}), Recovery::PoweredOff),
+            (json!({"template": {}}), Recovery::Automatic),
+        ] {
+            let job: JobSpec = from_value(job).unwrap();
+            let loss = Loss::of(&application, Some(&job), &lost_pod, &[], &lost, 0).unwrap();
+            assert_eq!(loss.recovery, recovery);
+        }
+    }
+
+    #[test]
+    fn second_examination_replaces_the_first() {
+        let victim = |workload: &str, recovery| Victim {
+            workload: workload.to_owned(),
+            node: "a".to_owned(),
+            pods: Vec::new(),
+            replicas: None,
+            recovery,
+            is_released: false,
+        };
+        let mut victims =
+            vec![victim("db", Recovery::Automatic), victim("web", Recovery::Automatic)];
+        let examined = [Application { workload: "db".to_owned(), pods: Vec::new() }];
+        replace_victims(&mut victims, &examined, vec![vec![victim("db", Recovery::NoOtherNode)]]);
+        assert_eq!(
+            victims,
+            [victim("web", Recovery::Automatic), victim("db", Recovery::NoOtherNode)]
+        );
+    }
+
+    #[test]
+    fn released_nodes_are_read_first() {
+        let facts = |name: &str, ready, released| NodeFacts {
+            name: name.to_owned(),
+            ready,
+            released,
+            ..NodeFacts::default()
+        };
+        let nodes = [facts("a", false, false), facts("b", true, false), facts("c", true, true)];
+        let lost = lost_names(&nodes, &BTreeSet::new());
+        assert_eq!(lost, [("c".to_owned(), false), ("a".to_owned(), true)]);
     }
 
     #[tokio::test]
