@@ -144,7 +144,7 @@ async fn of_cluster(
         ("the list of namespaces", Awaits::Api, admission::stuck_namespaces(host).boxed()),
         ("the list of NetworkPolicies", Awaits::Api, ignored_policies(host).boxed()),
         ("the Service kube-dns", Awaits::Api, resolver::unselected(host).boxed()),
-        ("the list of Secrets", Awaits::Others, secrets::unreadable(host).boxed()),
+        ("the list of Secrets", Awaits::Api, secrets::unreadable(host).boxed()),
         ("a call of the kubelets", Awaits::Others, kubelets::unreachable(host).boxed()),
         (
             "the review of an OIDC token",
@@ -192,7 +192,7 @@ async fn old_ones(
 #[derive(Clone, Copy, PartialEq)]
 enum Awaits {
     Api,
-    /// Also webhooks, kubelets, a KMS or upstream name servers.
+    /// Also webhooks, kubelets or upstream name servers.
     Others,
 }
 

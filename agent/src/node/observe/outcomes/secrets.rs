@@ -28,11 +28,28 @@ pub(super) async fn unreadable(host: &dyn Host) -> Result<Vec<Malfunction>> {
             return Err(HostError::Refused(format!("the list of Secrets has the status {status}")));
         }
         let token = text(&page.body, "/metadata/continue");
-        if token.is_empty() || (path == PAGE && table(host, CACHE).await?.status == 200) {
+        if token.is_empty() {
             return Ok(Vec::new());
+        }
+        if path == PAGE
+            && let Some(found) = shown_by_cache(&table(host, CACHE).await?)
+        {
+            return Ok(found);
         }
         path = format!("{PAGE}&continue={token}");
     }
+}
+
+/// Returns the malfunctions that the watch cache shows; `None` if only the whole list can show them.
+///
+/// Since v1.33, a cache that is not ready answers `storage is (re)initializing: ERROR`
+/// (`cacher/ready.go`).
+fn shown_by_cache(answer: &ApiAnswer) -> Option<Vec<Malfunction>> {
+    if answer.status == 200 {
+        return Some(Vec::new());
+    }
+    let message = text(&answer.body, "/message");
+    message.contains("transform").then(|| vec![malfunction(message)])
 }
 
 async fn table(host: &dyn Host, path: &str) -> Result<ApiAnswer> {
@@ -52,7 +69,20 @@ fn malfunction(message: &str) -> Malfunction {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
+
+    #[test]
+    fn cache_decides_if_ready_or_undecryptable() {
+        let count = |status, message: &str| {
+            let answer = ApiAnswer { status, body: json!({"message": message}) };
+            shown_by_cache(&answer).as_ref().map(Vec::len)
+        };
+        assert_eq!(count(200, ""), Some(0));
+        assert_eq!(count(429, "storage is (re)initializing: unable to transform key"), Some(1));
+        assert_eq!(count(429, "storage is (re)initializing"), None);
+    }
 
     #[test]
     fn only_an_error_of_decryption_is_quoted() {
