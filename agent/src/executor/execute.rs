@@ -83,12 +83,20 @@ async fn watch_etcd(host: Arc<dyn Host>) {
 /// Keeps the records of a repair current, except while an operation or a restore changes the node.
 async fn keep_records(worker: Arc<Worker>) {
     let host = &**worker.host();
+    let mut is_annotated = false;
     loop {
         host.pause(RECORD_INTERVAL).await;
         let is_idle = worker.under_way().await.is_none()
             && restore::record(host).await.is_ok_and(|restore| restore.is_none());
         if is_idle && let Err(error) = Box::pin(goal::keep_records(host)).await {
             tracing::debug!("the records of a repair are not current: {}", in_one_line(&error));
+        }
+        // This reads all Nodes, so it is repeated only until it has succeeded.
+        if is_idle && !is_annotated {
+            match Box::pin(goal::annotate_released(host)).await {
+                Ok(()) => is_annotated = true,
+                Err(error) => tracing::debug!("cannot annotate Nodes: {}", in_one_line(&error)),
+            }
         }
     }
 }

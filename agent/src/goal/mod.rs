@@ -40,7 +40,7 @@ pub(crate) use self::host::agent::package as agent_package;
 pub(crate) use self::host::updated::list_if_due as list_updates;
 pub(crate) use self::inquiry::answer;
 pub(crate) use self::kubeadm::renewal::OwnCertificates;
-pub(crate) use self::repair::keep_records;
+pub(crate) use self::repair::{annotate_released, keep_records};
 pub use crate::host::work::Work;
 use crate::host::{Host, HostError, Result};
 

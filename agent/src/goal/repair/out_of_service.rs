@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Node, Pod, Taint};
 use kube::ResourceExt as _;
-use kube::api::{DeleteParams, Preconditions};
+use kube::api::{DeleteParams, ListParams, Preconditions};
 use quorate_proto::{Drift, NodeName};
-use serde_json::json;
+use serde_json::{Value, json};
 use tracing::debug;
 
 use crate::host::{Host, HostError, Result};
+use crate::kubeadm::CONTROLLER_MANAGER_CONF;
 use crate::kubernetes::{all, full_name, list, namespaced, nodes, pods};
 
 const KEY: &str = nodes::OUT_OF_SERVICE;
@@ -21,6 +22,34 @@ const EVICTION: Duration = Duration::from_secs(1);
 
 fn taints(node: &Node) -> impl Iterator<Item = &Taint> {
     node.spec.iter().flat_map(|spec| spec.taints.iter().flatten())
+}
+
+fn has_own_taint(node: &Node) -> bool {
+    taints(node).any(|taint| taint.key == KEY && taint.value.as_deref() == Some(VALUE))
+}
+
+/// Adds the annotation to the Nodes that 0.5.0 has tainted without it. Only a control plane does so.
+pub(crate) async fn annotate_released(host: &dyn Host) -> Result<()> {
+    if host.read(CONTROLLER_MANAGER_CONF).await?.is_none() {
+        return Ok(());
+    }
+    let lacking =
+        |node: Node| annotation_patch(&node).zip(node.name_any().parse::<NodeName>().ok());
+    for (patch, name) in list(all(host).await?, ListParams::default(), lacking).await? {
+        nodes::patch(host, &name, patch).await?;
+    }
+    Ok(())
+}
+
+/// Returns the patch for a Node that has quorate's taint without the annotation.
+///
+/// The API server rejects it if the Node has changed, so it cannot follow the taint's removal.
+fn annotation_patch(node: &Node) -> Option<Value> {
+    let is_lacking = has_own_taint(node) && !node.annotations().contains_key(nodes::RELEASED);
+    let version = node.resource_version().filter(|_| is_lacking)?;
+    Some(json!({
+        "metadata": {"resourceVersion": version, "annotations": {(nodes::RELEASED): "true"}},
+    }))
 }
 
 /// Returns the difference if a node lacks the taint.
@@ -47,7 +76,7 @@ pub(super) async fn to_add(host: &dyn Host, name: &NodeName) -> Result<Option<Dr
 /// If it is not Ready, or one of its previous pods has not ended.
 pub(super) async fn to_remove(host: &dyn Host, name: &NodeName) -> Result<Option<Drift>> {
     let node = nodes::get(host, name).await?.unwrap_or_default();
-    if !taints(&node).any(|it| it.key == KEY && it.value.as_deref() == Some(VALUE)) {
+    if !has_own_taint(&node) {
         return Ok(None);
     }
     let ending = |pod: Pod| pods::is_terminating(&pod).then(|| full_name(&pod));
@@ -101,4 +130,24 @@ async fn delete_terminating_pods(host: &dyn Host, name: &NodeName) -> Result<()>
         namespaced::<Pod>(host, &namespace).await?.delete(&pod, &options).await?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_own_taint_gets_the_annotation() {
+        let patch = |value: &str, annotation: &str| {
+            let node = json!({
+                "metadata": {"resourceVersion": "7", "annotations": {annotation: "true"}},
+                "spec": {"taints": [{"key": KEY, "value": value, "effect": "NoExecute"}]},
+            });
+            annotation_patch(&serde_json::from_value(node).unwrap())
+        };
+        assert_eq!(patch(VALUE, "other").unwrap()["metadata"]["resourceVersion"], "7");
+        assert_eq!(patch(VALUE, nodes::RELEASED), None);
+        assert_eq!(patch("nodeshutdown", "other"), None);
+        assert_eq!(annotation_patch(&Node::default()), None);
+    }
 }
