@@ -125,8 +125,8 @@ impl RepairArgs {
         }
         if !self.dry_run {
             self.consent.ask(&format!(
-                "The pods of {node} will move to other nodes, except those with local volumes. Is \
-                 its machine switched off?"
+                "The pods of {node} will move to other nodes, except those with local volumes. Data \
+                 in hostPath volumes stays behind. Is its machine switched off?"
             ))?;
         }
         let (id, action) = (Uuid::now_v7().to_string(), Action::Release(node.clone()));

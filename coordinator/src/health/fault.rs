@@ -206,7 +206,9 @@ impl fmt::Display for NodeFault {
             }
             Self::Stopped(program) => write!(f, "is not running {program}"),
             Self::Crashing(program) => write!(f, "runs {program}, which keeps crashing"),
-            Self::Tainted => f.write_str("still has the out-of-service taint"),
+            Self::Tainted => {
+                f.write_str("runs again, but still has the taint that keeps pods away")
+            }
             Self::PodMissing(pod) => write!(f, "has no manifest for {pod}"),
             Self::ApiServerDown => f.write_str("does not serve the API"),
             Self::NotReady => f.write_str("is not Ready"),

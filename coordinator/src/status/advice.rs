@@ -106,7 +106,8 @@ impl Advice<'_> {
         let nodes = self.nodes().filter(|node| node.in_maintenance).map(|node| &node.node);
         let nodes = Vec::from_iter(nodes);
         (!nodes.is_empty() && self.reachable_are_up()).then(|| {
-            let text = "run `kubectl uncordon` when the work is complete on";
+            let first = nodes.first().map(ToString::to_string).unwrap_or_default();
+            let text = format!("run `kubectl uncordon {first}` when the work is complete on");
             Action::Uncordon.with(format!("{text} {}", names(nodes)))
         })
     }
@@ -119,7 +120,7 @@ impl Advice<'_> {
         let (check, lost) = (recovery(self.unreachable()), if_lost(nodes(), self.observed));
         Some(if self.health.state == State::Unknown {
             // Only the control planes, and the state directory that has seen them, know of a shutdown.
-            let resume = "after a planned shutdown, run `quorate cluster resume`";
+            let resume = "after a planned shutdown, switch on all machines, then run `quorate cluster resume`";
             Action::CheckMachines.with(format!("{check}; {resume}"))
         } else if self.is_rotating_password() || self.reachable_are_up() || self.is_complete() {
             Action::CheckMachines.with(check + &lost)

@@ -100,7 +100,7 @@ pub fn recovery<'a>(unreachable: impl IntoIterator<Item = (&'a NodeName, &'a Abs
     let nodes = names(unreachable.iter().map(|(node, _)| *node));
     let causes = Vec::from_iter(unreachable.iter().map(|(_, why)| why.cause));
     match causes.first().filter(|first| causes.iter().all(|it| it == *first)) {
-        Some(AbsenceCause::Rejected) => format!("repair {nodes}"),
+        Some(AbsenceCause::Rejected) => format!("correct what the agent reports on {nodes}"),
         Some(AbsenceCause::AgentStopped) => {
             format!("run `systemctl start quorate-agent` on {nodes}")
         }

@@ -17,8 +17,8 @@ mod trial;
 pub(super) mod vacated;
 pub(super) mod working;
 
-use super::balancer;
 pub(crate) use self::out_of_service::annotate_released;
+use super::balancer;
 use crate::host::{Host, Result};
 use crate::kubeadm::CONTROLLER_MANAGER_CONF;
 use crate::node::drift;
