@@ -148,7 +148,7 @@ web-shots: ## screenshots of the page at two widths, light and dark, in target/s
 	SHOTS=$(abspath $(or $(SHOTS),target/shots)) WEB_SCRIPT=shots $(IN_CHROMIUM)
 
 schema: ## the fields, flags and feature gates of Kubernetes for `quorate spec check`, from its Go modules
-	go run tests/schema/main.go v1.30.14 v1.31.14 v1.32.13 v1.33.13 v1.34.4 v1.35.4 v1.36.3 v1.37.2 >target/kubernetes.txt
+	go run tests/schema/main.go v1.30.14 v1.31.14 v1.32.13 v1.33.13 v1.34.4 v1.35.12 v1.36.8 v1.37.4 v1.38.0 >target/kubernetes.txt
 	mv target/kubernetes.txt coordinator/src/spec/model/kubernetes.txt
 
 fuzz: ## every reader of strangers' bytes, for SECONDS_EACH=n (60) each (needs cargo-fuzz and g++)
@@ -185,7 +185,7 @@ monitoring-test: agent-deb ## Prometheus and Alertmanager watch a cluster during
 vm-test: agent-deb ## a virtual machine's first boot: cloud-init, the .deb, enrolment, real kernel modules (root, Debian); WHOLE=1 to a cluster, and to a worker
 	$(PLAY) $(if $(WHOLE),vm-cluster,first-boot)
 
-upgrade-chain: agent-deb ## upgrades from v1.30 to v1.37, and one with failures in the middle; ONLY=adopted for some (root, Debian, hours)
+upgrade-chain: agent-deb ## upgrades from v1.30 to v1.38, and one with failures in the middle; ONLY=adopted for some (root, Debian, hours)
 	$(PLAY) upgrade-chain
 
 restore-matrix: agent-deb ## etcd is restored after each kind of loss, while everything is killed; ONLY=external for some (root, Debian, an hour)

@@ -4,7 +4,7 @@ apiVersion: quorate.dev/v1alpha1
 kind: Cluster
 metadata: {name: lab}
 spec:
-  kubernetes: {version: v1.35.4}
+  kubernetes: {version: v1.35.12}
   # Where clients reach the cluster, here the load balancer. `quorate endpoint change` changes it.
   endpoint: {host: 10.77.0.10, port: 6443}
   network:

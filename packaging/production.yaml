@@ -4,7 +4,7 @@ apiVersion: quorate.dev/v1alpha1
 kind: Cluster
 metadata: {name: production}
 spec:
-  kubernetes: {version: v1.37.2}
+  kubernetes: {version: v1.37.4}
   # A free address in the load balancers' subnet. Only `quorate endpoint change` moves it later.
   endpoint: {host: 192.0.2.10, port: 6443}
   network:

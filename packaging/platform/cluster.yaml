@@ -4,7 +4,7 @@ apiVersion: quorate.dev/v1alpha1
 kind: Cluster
 metadata: {name: production}
 spec:
-  kubernetes: {version: v1.36.3}
+  kubernetes: {version: v1.36.8}
   endpoint: {host: 192.0.2.10, port: 8443}
   loadBalancer: {haproxy: {}, virtualIP: {}}
   # You cannot change the plugin or the subnets later.

@@ -21,7 +21,7 @@ pub struct Version {
 
 impl Version {
     /// The supported minor versions of Kubernetes. Others are not tested.
-    pub const MINORS: std::ops::RangeInclusive<u16> = 30..=37;
+    pub const MINORS: std::ops::RangeInclusive<u16> = 30..=38;
 
     /// Returns whether quorate supports this version of Kubernetes.
     pub fn supported(&self) -> bool {

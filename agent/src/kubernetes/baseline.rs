@@ -1,4 +1,4 @@
-//! The level `baseline` of the Pod Security Standards, as k8s.io/pod-security-admission v0.37 has it.
+//! The level `baseline` of the Pod Security Standards, as k8s.io/pod-security-admission v0.38 has it.
 //!
 //! The API server judges a pod only against the label of its namespace, so it cannot say which
 //! templates of an unlabelled namespace it would reject.
@@ -62,6 +62,7 @@ fn of_container(container: &Value) -> Option<&'static str> {
     let image = text(container, "/image");
     first_true([
         (items(container, "/ports").any(has_host_port), "hostPort"),
+        (is_true(container, "/hostCgroupNamespace"), "hostCgroupNamespace"),
         (HANDLERS.iter().filter_map(|at| container.pointer(at)).any(names_host), "a probe's host"),
         (PROVISIONERS.iter().any(|name| image.contains(name)), "its helper pods"),
     ])
@@ -115,6 +116,7 @@ mod tests {
             (json!({"volumes": [{"hostPath": {"path": "/"}}]}), Some("hostPath")),
             (json!({"containers": [{"ports": [{"containerPort": 80, "hostPort": 0}]}]}), None),
             (json!({"containers": [{"ports": [{"hostPort": 80}]}]}), Some("hostPort")),
+            (json!({"containers": [{"hostCgroupNamespace": true}]}), Some("hostCgroupNamespace")),
             (with(json!({"capabilities": {"add": ["KILL"]}, "procMount": "Default"})), None),
             (with(json!({"capabilities": {"add": ["NET_RAW"]}})), Some("capabilities")),
             (with(json!({"seLinuxOptions": {"level": "s0"}})), None),

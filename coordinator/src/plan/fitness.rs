@@ -10,7 +10,7 @@ use crate::spec::{ClusterSpec, NodeSpec, Role};
 
 /// The first recommended release of each branch of containerd, by the minor version of Kubernetes.
 /// From "Kubernetes Support" in RELEASES.md of containerd 2.4.3, and of 2.1 for the first two rows.
-const RECOMMENDED: [(u16, &[[u16; 3]]); 8] = [
+const RECOMMENDED: [(u16, &[[u16; 3]]); 9] = [
     (30, &[[1, 6, 28], [1, 7, 13], [2, 0, 0]]),
     (31, &[[1, 6, 34], [1, 7, 20], [2, 0, 0]]),
     (32, &[[1, 6, 36], [1, 7, 24], [2, 0, 1]]),
@@ -19,6 +19,8 @@ const RECOMMENDED: [(u16, &[[u16; 3]]); 8] = [
     (35, &[[1, 7, 28], [2, 1, 5]]),
     (36, &[[2, 2, 0]]),
     (37, &[[2, 3, 0]]),
+    // containerd has not published this row yet, so it repeats the previous one.
+    (38, &[[2, 3, 0]]),
 ];
 
 /// Returns the warnings about the reachable machines. Their number does not grow with the nodes.

@@ -50,7 +50,7 @@ pub use model::cluster::{
     VirtualIp,
 };
 use model::releases;
-pub(crate) use model::releases::{end_of_life, newest_tested};
+pub(crate) use model::releases::{default_release, end_of_life};
 pub(crate) use model::{bundle_index, needs};
 use parser::companion::{Companions, ReadError};
 pub(crate) use parser::companion::{NO_CREDENTIALS, Recorded};

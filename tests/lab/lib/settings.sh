@@ -14,7 +14,7 @@ PUBLISHED=${PUBLISHED:-}
 # If it is set, the sample has one control plane and one worker.
 SMALL=${SMALL:-}
 
-if [[ -n $PUBLISHED ]]; then KUBERNETES=${KUBERNETES:-v1.36.3}; fi
+if [[ -n $PUBLISHED ]]; then KUBERNETES=${KUBERNETES:-v1.36.8}; fi
 KUBERNETES=${KUBERNETES:-v1.33.4}
 # The versions to which tests can upgrade: the next minor version, and a patch version of that.
 if [[ $KUBERNETES == v1.33.4 ]]; then UPGRADES=${UPGRADES-v1.34.0 v1.34.3}; fi

@@ -20,8 +20,8 @@ const VARIANTS: &str = include_str!("../../../docs/start/variants.md");
 const IN_THE_LAB: [(&str, &str); 7] = [
     // The story `ssh` has the virtual address: the lab has no HAProxy for a control plane with dnf.
     ("--virtual-ip", "--load-balancers"),
-    ("v1.36.3", "v1.33.4"),
-    ("v1.37.2", NEXT_PATCH),
+    ("v1.36.8", "v1.33.4"),
+    ("v1.37.4", NEXT_PATCH),
     ("192.0.2.", "10.77.0."),
     ("https://download.docker.com/linux/centos/", "http://10.77.0.1:8080/rpm/docker-ce/"),
     ("quorate up\n", "quorate up --yes\n"),

@@ -14,6 +14,7 @@ const WRITE_GAP: Duration = Duration::from_secs(10);
 /// A longer gap passes, but its connections are printed, so that its cause can be found.
 const USUAL_GAP: Duration = Duration::from_secs(3);
 const STACKED: [&str; 6] = ["lb-1", "cp-1", "cp-2", "cp-3", "worker-1", "worker-2"];
+const ONE_WORKER: [&str; 5] = ["lb-1", "cp-1", "cp-2", "cp-3", "worker-1"];
 const EXTERNAL: [&str; 7] = ["lb-1", "etcd-1", "etcd-2", "etcd-3", "cp-1", "cp-2", "worker-1"];
 /// A Deployment, and a budget that allows no eviction.
 pub(crate) const BUDGET: &str = "
@@ -97,6 +98,21 @@ fn troubled_upgrade_is_completed() {
     cluster.kubectl(&["delete", "poddisruptionbudget", "web"]);
     upgrade(&cluster, "v1.35.4, interrupted", &["upgrade"]);
     cluster.lab.lab(&["down"]);
+}
+
+#[test]
+#[ignore = "make upgrade-chain builds the versions"]
+fn cluster_reaches_the_newest_version() {
+    let cluster = Cluster::of(&ONE_WORKER, &[], &[]);
+    cluster.edit(&[("v1.37.4", "v1.38.0")]);
+    upgrade(&cluster, "v1.37.4", &["upgrade"]);
+    all_kubelets_are(&cluster, "v1.38.0");
+    cluster.lab.lab(&["down"]);
+}
+
+fn all_kubelets_are(cluster: &Cluster, version: &str) {
+    let found = cluster.typed("get nodes -o jsonpath={.items[*].status.nodeInfo.kubeletVersion}");
+    assert_eq!(found, [version; 4].join(" "));
 }
 
 /// Runs an upgrade with a writing client, and prints a row for it.

@@ -50,7 +50,7 @@ pub(in crate::cli) struct NewArgs {
     /// Name the cluster
     #[arg(long, default_value = "kubernetes")]
     name: String,
-    /// Install this version of Kubernetes, instead of the newest tested one that the network plugin
+    /// Install this version of Kubernetes, instead of the newest known one that the network plugin
     /// supports
     #[arg(long, value_name = "VERSION", alias = "version")]
     kubernetes_version: Option<Version>,
@@ -330,7 +330,7 @@ mod tests {
 
     #[test]
     fn version_is_the_newest_for_the_plugin() {
-        for (plugin, version) in [("cilium", "v1.36.3"), ("calico", "v1.35.4")] {
+        for (plugin, version) in [("cilium", "v1.36.8"), ("calico", "v1.35.12")] {
             let (text, warnings) =
                 new(&format!("--control-planes 10.0.0.1 --network {plugin}")).unwrap();
             let experimental =

@@ -321,7 +321,7 @@ pub(in crate::spec) fn containerd(
     settings
 }
 
-/// Returns the tag that `kubeadm config images list` shows (constants.go of v1.30.14 to v1.37.2).
+/// Returns the tag that `kubeadm config images list` shows (constants.go of v1.30.14 to v1.38.0).
 fn pause_tag(version: Version) -> &'static str {
     match version.minor {
         ..31 => "3.9",

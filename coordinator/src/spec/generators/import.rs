@@ -224,7 +224,7 @@ impl Import {
         let number = number.unwrap_or_default();
         let of_minor = || {
             let first: Version = format!("{}.0", number.trim_end_matches('.')).parse().ok()?;
-            Some(if first.supported() { releases::newest_tested(first.minor) } else { first })
+            Some(if first.supported() { releases::default_release(first.minor) } else { first })
         };
         let version = number.parse().ok().or_else(of_minor).unwrap_or_else(|| {
             match draft.spec.pointer("/network/plugin").and_then(Value::as_str) {

@@ -142,7 +142,7 @@ impl Template {
     pub(crate) fn choice_of_version(&self) -> Option<String> {
         let (version, plugin) = (self.plugin.newest_kubernetes(), self.plugin.title());
         self.version.is_none().then(|| {
-            format!("Kubernetes {version} is the newest tested version that {plugin} supports")
+            format!("Kubernetes {version} is the newest known version that {plugin} supports")
         })
     }
 

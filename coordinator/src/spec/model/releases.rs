@@ -1,26 +1,28 @@
-//! The minor versions of Kubernetes: the tested release of each, and its end of life.
+//! The minor versions of Kubernetes: the default release of each, and its end of life.
 
 use jiff::civil::{Date, date};
 use jiff::tz::TimeZone;
 use quorate_proto::Version;
 
-/// Each minor version, its newest patch version in docs/reference/platforms.md, and its end of life
+/// Each minor version, its default patch version in docs/reference/platforms.md, and its end of life
 /// according to <https://kubernetes.io/releases/>.
-const RELEASES: [(u16, u16, Date); 8] = [
+const RELEASES: [(u16, u16, Date); 9] = [
     (30, 14, date(2025, 7, 15)),
     (31, 4, date(2025, 11, 11)),
     (32, 3, date(2026, 2, 28)),
     (33, 13, date(2026, 6, 28)),
     (34, 3, date(2026, 10, 27)),
-    (35, 4, date(2027, 2, 28)),
-    (36, 3, date(2027, 6, 28)),
-    (37, 2, date(2027, 10, 28)),
+    (35, 12, date(2027, 2, 28)),
+    (36, 8, date(2027, 6, 28)),
+    (37, 4, date(2027, 10, 28)),
+    // The date follows from the 14 months for which upstream maintains a release.
+    (38, 0, date(2028, 2, 28)),
 ];
 /// Upstream fixes only critical faults in the last two months.
 const WARNING_S: i64 = 60 * 86_400;
 
-/// Returns the newest tested release up to a minor version.
-pub(crate) fn newest_tested(up_to: u16) -> Version {
+/// Returns the default release of the newest supported minor version up to this one.
+pub(crate) fn default_release(up_to: u16) -> Version {
     let [oldest, ..] = RELEASES;
     let (minor, patch, _) = RELEASES.into_iter().rfind(|it| it.0 <= up_to).unwrap_or(oldest);
     Version { major: 1, minor, patch }
@@ -40,8 +42,8 @@ pub(crate) fn end_of_life(version: Version, now_s: i64) -> Option<String> {
 
 /// Returns the remedy for [`end_of_life`].
 pub(in crate::spec) fn successor_hint(now_s: i64) -> String {
-    let mut tested = Version::MINORS.map(newest_tested);
-    match tested.find(|it| end_of_life(*it, now_s).is_none()) {
+    let mut releases = Version::MINORS.map(default_release);
+    match releases.find(|it| end_of_life(*it, now_s).is_none()) {
         Some(Version { minor, .. }) => format!(
             "use v1.{minor} or newer; `quorate upgrade` takes a running cluster there, one minor \
              version at a time"
@@ -59,11 +61,11 @@ mod tests {
     }
 
     #[test]
-    fn each_supported_minor_has_a_tested_release() {
+    fn each_supported_minor_has_a_default_release() {
         assert!(Version::MINORS.eq(RELEASES.map(|it| it.0)));
-        let tested = include_str!("../../../../docs/reference/platforms.md");
-        for version in Version::MINORS.map(newest_tested) {
-            assert!(tested.contains(&format!("| {version} |")), "{version}");
+        let page = include_str!("../../../../docs/reference/platforms.md");
+        for version in Version::MINORS.map(default_release) {
+            assert!(page.contains(&format!("| {version} |")), "{version}");
         }
     }
 
@@ -78,6 +80,6 @@ mod tests {
     #[test]
     fn hint_names_a_version_that_is_maintained() {
         assert!(successor_hint(second("2027-05-01")).starts_with("use v1.37 "));
-        assert!(successor_hint(second("2028-01-01")).starts_with("install a newer quorate"));
+        assert!(successor_hint(second("2028-03-01")).starts_with("install a newer quorate"));
     }
 }

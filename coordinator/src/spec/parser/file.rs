@@ -170,7 +170,7 @@ pub(in crate::spec) struct Spec {
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(in crate::spec) struct Kubernetes {
-    /// A released version from v1.30 to v1.37, such as v1.35.4.
+    /// A released version from v1.30 to v1.38, such as v1.35.4.
     #[schemars(required)]
     pub(in crate::spec) version: Option<String>,
 }

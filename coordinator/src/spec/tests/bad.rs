@@ -96,7 +96,7 @@ fn head_version_and_nodes_are_checked() {
         (swapped("kind: Cluster", "kind: cluster"), "kind"),
         (swapped("name: lab}", "name: My_Lab}"), "metadata.name"),
         (swapped("v1.35.4", "v1.29.15"), "spec.kubernetes.version"),
-        (swapped("v1.35.4", "v1.38.0"), "spec.kubernetes.version"),
+        (swapped("v1.35.4", "v1.39.0"), "spec.kubernetes.version"),
         (swapped("v1.35.4", "1.35"), "spec.kubernetes.version"),
         (swapped("name: lb-1", "name: LB-1"), "spec.nodes[0].name"),
         (swapped("cp-[1-3]", "cp-[1-3"), "spec.nodes[1].name"),

@@ -27,7 +27,7 @@ fn sample_matches_the_lab() {
     assert_eq!(spec.kubeadm.kubelet_configuration["failCgroupV1"], Value::Bool(false));
     assert_eq!(spec.kubeadm.kube_proxy_configuration["conntrack"]["maxPerCore"], 0);
     assert_eq!(spec.containerd.sandbox_image, "registry.k8s.io/pause:3.10.1");
-    assert_eq!(spec.packages.kubernetes, "1.35.4-1.1");
+    assert_eq!(spec.packages.kubernetes, "1.35.12-1.1");
     assert_eq!(spec.packages.repository.unwrap().deb.unwrap().key, KEY);
     assert_eq!(spec.images.len(), 1);
 }

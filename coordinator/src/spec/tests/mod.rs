@@ -102,7 +102,7 @@ fn with(extra: &str) -> String {
 
 /// Like [`with`], for a version that is far from its end of life.
 fn current(extra: &str) -> String {
-    with(extra).replace("v1.35.4", &newest_tested(u16::MAX).to_string())
+    with(extra).replace("v1.35.4", &default_release(u16::MAX).to_string())
 }
 
 fn swapped(old: &str, new: &str) -> String {

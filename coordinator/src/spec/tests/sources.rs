@@ -22,7 +22,7 @@ fn upstream_has_repositories_of_the_minor() {
     assert_eq!(mirror.rpm.unwrap().url, "http://m/core:/stable:/v1.35/rpm/");
     let key = mirror.upstream.unwrap();
     assert_eq!(key.fingerprint, "AB12".repeat(10));
-    let minors = [35, 37, 36].into_iter().chain(38..=46);
+    let minors = [35, 38, 37, 36].into_iter().chain(39..=47);
     let urls = minors.map(|minor| format!("http://m/core:/stable:/v1.{minor}"));
     assert_eq!(key.minors, Vec::from_iter(urls));
 }

@@ -14,9 +14,9 @@ pub(crate) enum NetworkPlugin {
 }
 
 impl NetworkPlugin {
-    /// Returns the newest tested release of Kubernetes that the plugin supports.
+    /// Returns the newest known release of Kubernetes that the plugin supports.
     pub(crate) fn newest_kubernetes(self) -> Version {
-        releases::newest_tested(match self {
+        releases::default_release(match self {
             // It names no versions of Kubernetes, and has run with each.
             Self::Flannel => *Version::MINORS.end(),
             Self::Cilium => CILIUM.newest_minor,

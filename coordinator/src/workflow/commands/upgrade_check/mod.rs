@@ -13,7 +13,7 @@ use quorate_proto::{Diagnose as _, Finding, Goal, NodeName, Right, Version};
 
 use crate::plan::{Observed, Warning, bad_release, containerd_releases, old_containerd};
 use crate::procedure::{Procedure, Upgrade};
-use crate::spec::{Role, Variant, newest_tested, plural};
+use crate::spec::{Role, Variant, default_release, plural};
 use crate::status::readiness::{Grade, Readiness, Remark};
 use crate::workflow::{Observer, Problem, Session, WorkflowError, load};
 
@@ -43,7 +43,7 @@ pub(crate) async fn check(
             .into());
     };
     let stop = |minor| {
-        via.iter().copied().find(|it| it.minor == minor).unwrap_or_else(|| newest_tested(minor))
+        via.iter().copied().find(|it| it.minor == minor).unwrap_or_else(|| default_release(minor))
     };
     let stops = Vec::from_iter((from.minor + 1..to.minor).map(stop));
     let at = |version| -> Result<Session, WorkflowError> {
