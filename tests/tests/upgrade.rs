@@ -303,6 +303,15 @@ fn paused_upgrade_leaves_later_nodes() {
 }
 
 #[test]
+fn workers_wait_only_within_the_skew() {
+    let before = |next: &str| {
+        changed_by(&Upgrade { next: next.parse().ok(), ..Upgrade::of(&to("v1.36.0").0.spec) })
+    };
+    assert_eq!(before("v1.38.0"), ("cp-2 cp-3 cp-1".to_owned(), true));
+    assert_eq!(before("v1.39.0"), ("cp-2 cp-3 cp-1 worker-1 worker-2".to_owned(), true));
+}
+
+#[test]
 fn only_failed_drains_are_skipped() {
     let step = |goal: &str| StepId { node: name("cp-1"), goal: goal.into() };
     let drain = [step("node-drained:worker-1")];

@@ -11,7 +11,7 @@ use super::procedure::{add_losses, carry_out, exit_of, judge, print_plan, run, s
 use super::terminal::Terminal;
 use super::{CliError, ClusterArgs, Exit, warn};
 use crate::plan::older_kubelets;
-use crate::procedure::{BackupDrill, Procedure, Rehearse, UpgradePreparation};
+use crate::procedure::{BackupDrill, Procedure, Rehearse, Upgrade, UpgradePreparation};
 use crate::status::readiness::Grade;
 use crate::ui::plan_text::{self, Detail};
 use crate::ui::{self, upkeep_text};
@@ -130,7 +130,9 @@ impl UpgradeArgs {
         if let Some((first, upgrade)) = judge(cluster, session, request).await?.first()
             && let Ok(assessed) = first
                 .assess(
-                    &Procedure::Upgrade(upgrade.clone()).with_drained_pods(request.pods.clone()),
+                    // The question also covers the workers that a later version drains.
+                    &Procedure::Upgrade(Upgrade { next: None, ..upgrade.clone() })
+                        .with_drained_pods(request.pods.clone()),
                 )
                 .await
         {

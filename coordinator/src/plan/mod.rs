@@ -78,6 +78,7 @@ pub use scope::Scope;
 use serde::{Deserialize, Serialize};
 pub(crate) use versions::{
     bad_release, check as check_versions, check_etcd, check_kubelets, older_kubelets,
+    workers_within_skew,
 };
 pub(crate) use withheld::Confinement;
 

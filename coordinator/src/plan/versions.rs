@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use quorate_proto::{Diagnostic, NodeName, Version};
 
 use super::{Blocked, NodeList, Observed, Warning};
-use crate::spec::ClusterSpec;
+use crate::spec::{ClusterSpec, Role};
 
 /// How many minor versions an API server may be older than the others.
 const API_SERVER: u16 = 1;
@@ -140,6 +140,25 @@ pub(crate) fn older_kubelets(spec: &ClusterSpec, observed: &Observed) -> BTreeSe
     let running = running.filter(|node| node.kubelet_version.as_ref().is_some_and(is_older));
     let running = running.filter_map(|node| NodeName::try_from(node.name.as_str()).ok());
     installed.cloned().chain(running).collect()
+}
+
+/// Returns the workers whose kubelet Kubernetes still supports with API servers of version `next`.
+/// kube-proxy may be newer than a kubelet by as many minor versions.
+pub(crate) fn workers_within_skew(
+    spec: &ClusterSpec,
+    observed: &Observed,
+    next: Version,
+) -> BTreeSet<NodeName> {
+    let nodes = observed.node_list();
+    let is_supported = |node: &NodeName| {
+        let installed = observed.facts(node).and_then(|facts| facts.kubernetes.kubelet_version);
+        // After an interrupted change, the running kubelet is older than the installed one.
+        let running = nodes.as_ref().ok().and_then(|all| all.get(node)?.kubelet_version);
+        let oldest = installed.into_iter().chain(running).min();
+        oldest.is_some_and(|oldest| oldest.can_change_to(next, KUBELET))
+    };
+    let workers = spec.nodes.iter().filter(|node| node.main_role() == Role::Worker);
+    workers.map(|node| node.name.clone()).filter(is_supported).collect()
 }
 
 #[cfg(test)]

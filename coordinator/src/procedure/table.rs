@@ -154,6 +154,7 @@ impl Procedure {
             Self::WithDrainedPods(_) => return self.plain().traits(),
             //                                               source        record                  confinement wrong data     gates  add-ons    restore shutdown  rotation  etcd     password  advice
             Self::BringUp                                => (Given,        Whole(None),            C::Steps,   Stops,         Gated, Installed, Waits,  Waits,    Waits,    Any,     Shared,   Both),
+            Self::Upgrade(it) if it.next.is_some()       => (Given,        Part,                   C::Nodes,   Stops,         Gated, Changed,   Waits,  Waits,    Waits,    Any,     Shared,   Fitness),
             Self::Upgrade(upgrade) if upgrade.is_whole() => (Given,        Whole(None),            C::Nodes,   Stops,         Gated, Changed,   Waits,  Waits,    Waits,    Any,     Shared,   Fitness),
             Self::Upgrade(_)                             => (Given,        Part,                   C::Nodes,   Spreads,       Gated, Changed,   Waits,  Waits,    Runs,     Any,     Shared,   Fitness),
             Self::PrepareUpgrade(_)                      => (Given,        Part,                   C::Nodes,   Spreads,       Free,  Left,      Waits,  Waits,    Runs,     Any,     Shared,   Usual),

@@ -2,7 +2,7 @@
 //!
 //! etcd is saved first. Outdated components are then replaced node by node: etcd, control planes,
 //! kubelets, add-ons. Before another minor version, API servers report the clients that it would
-//! break.
+//! break. If another version follows, workers keep their kubelets as long as the skew permits.
 
 use std::collections::BTreeSet;
 
@@ -10,9 +10,12 @@ use quorate_proto::goal::{ClusterGoal, Evictions, Kind};
 use quorate_proto::{Facts, Goal, GoalId, NodeName, Role, StepId, Version};
 
 use super::etcd_snapshot::save_etcd;
+use super::restore_recovery::without;
 use super::steps::ClusterSteps;
 use super::{NO_BACKUP, Stage, Steps, Title, encryption};
-use crate::plan::{Blocked, ClusterState, DesiredSteps, Observed, Scope, Step, VERSIONS};
+use crate::plan::{
+    Blocked, ClusterState, DesiredSteps, Observed, Scope, Step, VERSIONS, workers_within_skew,
+};
 use crate::spec::{self, ClusterSpec};
 
 /// An upgrade to a version.
@@ -23,6 +26,8 @@ pub struct Upgrade {
     pub etcd: Option<Version>,
     /// The versions to which the same command upgrades first.
     pub via: Vec<Version>,
+    /// The version to which the same command upgrades afterwards.
+    pub next: Option<Version>,
     pub evictions: Evictions,
     pub nodes: UpgradedNodes,
     /// Whether a backup comes first. Otherwise two nodes save a snapshot of etcd.
@@ -57,6 +62,7 @@ impl Upgrade {
             to: spec.version,
             etcd: spec.external_etcd.as_ref().map(|release| release.version),
             via: Vec::new(),
+            next: None,
             evictions: Evictions::default(),
             nodes: UpgradedNodes::All,
             backup: true,
@@ -79,8 +85,10 @@ impl Upgrade {
         is_further
     }
 
-    fn scope(&self, spec: &ClusterSpec) -> Scope {
-        let skipped = self.skipped.clone().unwrap_or_default();
+    /// Returns the scope, in which the `deferred` workers are not drained.
+    fn scope(&self, spec: &ClusterSpec, deferred: BTreeSet<NodeName>) -> Scope {
+        let mut skipped = deferred;
+        skipped.extend(self.skipped.iter().flatten().cloned());
         match &self.nodes {
             UpgradedNodes::All => Scope { skipped, ..Scope::default() },
             UpgradedNodes::Canary(node) => Scope::canary(node.clone()),
@@ -96,7 +104,7 @@ impl Upgrade {
 
 impl Steps for Upgrade {
     fn title(&self, cluster: &str) -> Title {
-        let Self { to, etcd, via, evictions, nodes, backup, skipped, apis } = self;
+        let Self { to, etcd, via, next, evictions, nodes, backup, skipped, apis } = self;
         let etcd = etcd.map(|version| format!(" with etcd {version}")).unwrap_or_default();
         let to = format!("{to}{etcd}");
         let via: String = via.iter().map(|version| format!(" --via {version}")).collect();
@@ -107,6 +115,10 @@ impl Steps for Upgrade {
             idle: format!("cluster {cluster} runs Kubernetes {to} already"),
             ..Title::default()
         };
+        if next.is_some() {
+            title.done = format!("the control planes of cluster {cluster} run Kubernetes {to}");
+            title.idle = format!("{} already", title.done);
+        }
         let partial = |node: &NodeName, nodes: String, option: &str| Title {
             command: format!("{} {option} {node}", title.command),
             subject: Some(node.clone()),
@@ -168,7 +180,12 @@ impl Steps for Upgrade {
         if let Some(apis) = self.apis {
             all.steps.extend(check_clients(spec, observed, apis));
         }
-        Ok(DesiredSteps { scope: self.scope(spec), ..all })
+        let deferred =
+            self.next.map(|next| workers_within_skew(spec, observed, next)).unwrap_or_default();
+        let all = without(all, |step| {
+            step.goal.kind() == Kind::PackagesDownloaded && deferred.contains(&step.id.node)
+        });
+        Ok(DesiredSteps { scope: self.scope(spec, deferred), ..all })
     }
 }
 

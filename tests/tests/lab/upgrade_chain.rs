@@ -47,6 +47,22 @@ fn adopted_cluster_passes_four_minor_versions() {
     assert_eq!(nodes.matches("v1.34.3").count(), 5, "{nodes}");
 }
 
+/// From v1.31 to v1.34.
+#[test]
+#[ignore = "make upgrade-chain builds the versions"]
+fn three_minor_versions_drain_a_worker_once() {
+    let cluster = Cluster::of(&ONE_WORKER, &[], &[]);
+    cluster.typed("create deployment web --image=registry.k8s.io/pause:3.10");
+    cluster.typed("rollout status deployment/web");
+    cluster.edit(&[("v1.31.4", "v1.34.3")]);
+    upgrade(&cluster, "v1.31.4", &["upgrade", "--via", "v1.32.3", "--via", "v1.33.4"]);
+    all_kubelets_are(&cluster, "v1.34.3");
+    cluster.typed("rollout status deployment/web --timeout=2m");
+    let pods = cluster.typed("get events --field-selector=reason=SuccessfulCreate --no-headers");
+    assert_eq!(pods.lines().count(), 2, "{pods}");
+    cluster.lab.lab(&["down"]);
+}
+
 /// From v1.33 to v1.37, with the versions of etcd that its upgrade guides demand.
 #[test]
 #[ignore = "make upgrade-chain builds the versions"]

@@ -216,13 +216,30 @@ async fn killed_restore_continues() {
 #[tokio::test(start_paused = true)]
 async fn killed_upgrade_continues() {
     let runs = kill_everywhere(
-        || upgrade(&["v1.36.4"], "v1.37.4"),
+        || upgrade(&["v1.36.4", "v1.37.4"], "v1.38.4"),
         |bench, _| {
             assert!(bench.fleet.nodes().world.is_complete_cluster());
-            assert_eq!(bench.sent("cp-2/static-pods").len(), 2);
+            assert_eq!(bench.sent("cp-2/static-pods").len(), 3);
+            assert_eq!(drains(bench), [3, 1, 1]);
         },
     );
-    assert_eq!(runs.await, 2);
+    assert_eq!(runs.await, 3);
+}
+
+/// Returns how often cp-2, worker-1 and worker-2 were drained.
+fn drains(bench: &Bench) -> [usize; 3] {
+    ["cp-2", "worker-1", "worker-2"].map(|node| bench.sent(&format!("node-drained:{node}")).len())
+}
+
+#[tokio::test(start_paused = true)]
+async fn finished_stop_is_not_repeated_for_workers() {
+    let (bench, request) = upgrade(&["v1.36.4", "v1.37.4"], "v1.38.4");
+    assert!(bench.run_by(&bench.process(3), &request).await.is_none());
+    assert_eq!(drains(&bench), [1, 0, 0]);
+    let process = bench.process(0);
+    let course = workflow::Workflow::judge(&request, &bench.session(), &mut (), &process).await;
+    let stages = course.unwrap().into_iter().map(|(_, upgrade)| upgrade.to.minor);
+    assert_eq!(Vec::from_iter(stages), [37, 38]);
 }
 
 #[tokio::test(start_paused = true)]

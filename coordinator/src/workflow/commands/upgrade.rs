@@ -8,6 +8,7 @@ use quorate_proto::goal::{DrainedPods, Evictions};
 use quorate_proto::{NodeName, Role as OperatorRole, StepId, Version};
 use serde::{Deserialize, Serialize};
 
+use crate::plan::workers_within_skew;
 use crate::procedure::{Procedure, Upgrade, UpgradedNodes};
 use crate::run::Outcome;
 use crate::spec::{Role, Variant};
@@ -134,23 +135,28 @@ impl UpgradeRequest {
         if self.via.is_empty() {
             return Vec::new();
         }
+        let spec = &session.loaded.spec;
         let observed = session.observe().await;
-        let nodes = || observed.all_facts().map(|facts| &facts.kubernetes);
-        let newest = nodes().filter_map(|it| it.in_force.version).max();
-        let kubelets = nodes().filter(|it| it.kubelet_conf).filter_map(|it| it.kubelet_version);
-        let oldest = nodes().filter_map(|it| it.in_force.version).chain(kubelets).min();
-        let is_pending = |stop: &&Version| {
-            oldest.is_some_and(|oldest| oldest < **stop)
-                && newest.is_some_and(|newest| newest.minor <= stop.minor)
+        let servers = || observed.all_facts().filter_map(|it| it.kubernetes.in_force.version);
+        let is_pending = |&(stop, next): &(Version, Version)| {
+            // A finished stop cannot run again once a node has the kubeadm of the next one.
+            let deferred = workers_within_skew(spec, &observed, next);
+            let nodes = spec.nodes.iter().filter(|node| !deferred.contains(&node.name));
+            let nodes = nodes.filter_map(|node| Some(&observed.facts(&node.name)?.kubernetes));
+            let kubelets = nodes.filter(|it| it.kubelet_conf).filter_map(|it| it.kubelet_version);
+            servers().chain(kubelets).any(|version| version < stop)
+                && servers().max().is_some_and(|newest| newest.minor <= stop.minor)
         };
-        self.via.iter().filter(is_pending).copied().collect()
+        legs(&self.via, spec.version).filter(is_pending).map(|(stop, _)| stop).collect()
     }
 
     fn upgrade(&self, session: &Session, last: Version) -> Upgrade {
         let canary = self.canary.clone().map(UpgradedNodes::Canary);
         let until = self.pause_after.clone().map(UpgradedNodes::Until);
+        let to = session.loaded.spec.version;
         Upgrade {
             via: self.via.clone(),
+            next: legs(&self.via, last).find(|(stop, _)| *stop == to).map(|(_, next)| next),
             evictions: self.evictions,
             nodes: canary.or(until).unwrap_or(UpgradedNodes::All),
             backup: self.backup,
