@@ -34,8 +34,8 @@ pub(super) struct UpgradeArgs {
     /// Report what would stop the upgrade, or break after it, without changing anything
     ///
     /// It checks the path of versions, removed APIs and their clients, the kubeVersion of charts,
-    /// the network plugin, containerd, PodDisruptionBudgets and gates. The exit code is 4 if one of
-    /// them blocks, or is unknown.
+    /// the network plugin, kube-proxy's mode, containerd, PodDisruptionBudgets and gates. The exit
+    /// code is 4 if one of them blocks, or is unknown.
     #[arg(long, group = "trial", conflicts_with_all = ["dry_run", "canary", "pause_after"])]
     check: bool,
     /// Do the same, then let the next version's API server read all objects of the newest backup

@@ -1,5 +1,6 @@
 //! Finds what would stop an upgrade, or break after it. Changes nothing.
 
+mod kube_proxy;
 mod range;
 mod waits;
 
@@ -55,6 +56,7 @@ pub(crate) async fn check(
     Box::pin(check.plan(&first)).await;
     Box::pin(check.apis()).await;
     Box::pin(check.charts()).await;
+    Box::pin(check.kube_proxy()).await;
     check.containerd();
     Box::pin(check.budgets()).await;
     Box::pin(check.gates()).await;
