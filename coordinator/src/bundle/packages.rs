@@ -123,7 +123,7 @@ fn packages(parts: &Parts<'_>) -> impl Iterator<Item = Package> {
         Some(it) if it == settings.kubernetes => {
             Package::pinned(&name, settings.accepted_kubernetes())
         }
-        version => Package { name, version, held: false },
+        version => Package { name, version, held: false, may_downgrade: false },
     })
 }
 

@@ -39,6 +39,18 @@ pub struct Customisation {
     /// For the failover, kube-proxy pings the API every second, and waits so long for an answer.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub kube_proxy_ping_s: Option<u64>,
+    /// `None` unless a rollback lets the component of this goal return to an older version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub downgrade: Option<Downgrade>,
+}
+
+/// How far a component returns in the rollback of an upgrade.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Downgrade {
+    Patch,
+    /// Only for the kubelet of a drained node, which loses its checkpoints.
+    Minor,
 }
 
 impl Customisation {

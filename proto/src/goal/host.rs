@@ -411,12 +411,15 @@ pub struct Package {
     /// not installed.
     #[serde(default)]
     pub held: bool,
+    /// Whether it replaces a newer version, in the rollback of an upgrade.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_downgrade: bool,
 }
 
 impl Package {
     /// Returns a package of any version.
     pub fn any(name: &str) -> Self {
-        Self { name: name.to_owned(), version: None, held: false }
+        Self { name: name.to_owned(), version: None, held: false, may_downgrade: false }
     }
 
     /// Returns a package that another goal installs, and that is held at its version.
@@ -426,7 +429,7 @@ impl Package {
 
     /// Returns a package that is held at a version.
     pub fn pinned(name: &str, version: &str) -> Self {
-        Self { name: name.to_owned(), version: Some(version.to_owned()), held: true }
+        Self { version: Some(version.to_owned()), ..Self::held(name) }
     }
 
     /// Returns whether a version of a packager is the wanted one. Without a revision, `2.2.1`

@@ -35,7 +35,7 @@ pub use cluster::{
     RemovalRecord, Scheduling, Taint, TaintEffect, TaintError,
 };
 pub use custom::{
-    Addition, CertificatePolicy, Customisation, Dns, DnsImage, EtcdFolder, FORWARDING,
+    Addition, CertificatePolicy, Customisation, Dns, DnsImage, Downgrade, EtcdFolder, FORWARDING,
     KERNEL_DEFAULTS, Patch, PatchKind, UnmanagedEtcd, Variable, Volume, merge_fields,
 };
 pub use etcd::{

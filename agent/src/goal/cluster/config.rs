@@ -100,6 +100,7 @@ fn kubeadm_differences(node: &KubeNode, mut found: Value) -> Vec<Difference> {
         takes_traffic: _,
         token_algorithm: _,
         kube_proxy_ping_s: _,
+        downgrade: _,
     } = &*node.cluster.custom;
     // v1beta3 has a map of arguments, which contains removed ones.
     let (removable, defaults) =

@@ -217,7 +217,7 @@ impl PackageManager for Apt {
             vec!["--no-install-recommends", "--allow-change-held-packages", "install", "--"];
         args.extend(names.iter().map(String::as_str));
         args.splice(..0, only.split_whitespace());
-        if missing.iter().any(|it| matches!(&*it.name, "kubeadm" | "kubectl")) {
+        if missing.iter().any(|it| it.may_downgrade || matches!(&*it.name, "kubeadm" | "kubectl")) {
             // The goal has decided whether these may go back.
             args.insert(0, "--allow-downgrades");
         }

@@ -117,7 +117,7 @@ fn drift(package: &Package, state: Option<&State>) -> Option<Drift> {
     Some(Drift::new(what, found, wanted))
 }
 
-/// Rejects a version that is older than the installed one.
+/// Rejects a version that is older than the installed one, except in a rollback.
 async fn refuse_downgrades(
     manager: &dyn PackageManager,
     host: &dyn Host,
@@ -131,7 +131,8 @@ async fn refuse_downgrades(
         // With its epoch, every version would be newer than one without.
         let epoch = state.version.split_once(':').filter(|_| !wanted.contains(':'));
         let found = epoch.map_or(state.version.as_str(), |(_, version)| version);
-        if !package.accepts(&state.version)
+        if !package.may_downgrade
+            && !package.accepts(&state.version)
             && manager.is_newer(host, found, wanted).await?
             && !takes_back_upgrade(manager, host, package).await?
         {
@@ -267,7 +268,7 @@ fn select(package: &Package, state: Option<&State>, known: &Versions) -> Option<
     };
     names.into_iter().find_map(|name| {
         let version = known.get(name)?.iter().find(|version| package.accepts(version))?;
-        Some(Package::pinned(name, version))
+        Some(Package { may_downgrade: package.may_downgrade, ..Package::pinned(name, version) })
     })
 }
 

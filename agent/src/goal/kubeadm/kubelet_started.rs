@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use quorate_proto::goal::{Entry, KubeNode, Package, Packages};
+use quorate_proto::goal::{Downgrade, Entry, KubeNode, Package, Packages};
 use quorate_proto::{ActivityKind, Drift, Finding};
 use serde_json::Value;
 
@@ -168,7 +168,8 @@ async fn start(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<()> 
 }
 
 fn package(node: &KubeNode) -> Package {
-    Package::pinned(KUBELET, &node.cluster.package_version)
+    let may_downgrade = node.cluster.custom.downgrade.is_some();
+    Package { may_downgrade, ..Package::pinned(KUBELET, &node.cluster.package_version) }
 }
 
 /// Installs the specified version of the kubelet. A running one continues with its former program.
@@ -196,7 +197,11 @@ async fn configure(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<
         // after a second.
         hand_over_lead(host, node).await?;
     }
-    let checkpoints = outdated_checkpoints(host, [config.as_bytes(), flags.as_bytes()]).await?;
+    let checkpoints: &[&str] = if node.cluster.custom.downgrade == Some(Downgrade::Minor) {
+        &kubelet_state::OF_VERSION
+    } else {
+        outdated_checkpoints(host, [config.as_bytes(), flags.as_bytes()]).await?
+    };
     let change = async {
         systemctl(host, "stop", KUBELET).await?;
         kubelet_state::remove(host, checkpoints).await?;

@@ -10,6 +10,17 @@ use crate::node::facts;
 /// The kubelet exits if its settings differ from those in these files.
 pub(super) const CHECKPOINTS: [&str; 2] =
     ["/var/lib/kubelet/cpu_manager_state", "/var/lib/kubelet/memory_manager_state"];
+/// The checkpoints whose format changes between minor versions. A kubelet converts those of older
+/// ones, and exits on newer ones. It rebuilds all of them on a drained node.
+pub(super) const OF_VERSION: [&str; 7] = [
+    "/var/lib/kubelet/actuated_pods_state",
+    "/var/lib/kubelet/allocated_pods_state",
+    "/var/lib/kubelet/cpu_manager_state",
+    "/var/lib/kubelet/dra_health_state",
+    "/var/lib/kubelet/dra_manager_state",
+    "/var/lib/kubelet/memory_manager_state",
+    "/var/lib/kubelet/pod_status_manager_state",
+];
 /// The certificate is removed last: it shows that the renewal is pending.
 pub(super) const SELF_SIGNED: [&str; 2] = ["/var/lib/kubelet/pki/kubelet.key", KUBELET_SELF_SIGNED];
 /// A new self-signed certificate is valid for a year, and no renewal makes it last longer.

@@ -152,10 +152,15 @@ async fn write(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<()> 
 /// Refuses a version to which the running components cannot change.
 async fn refuse_version(host: &dyn Host, node: &KubeNode) -> Result<()> {
     let wanted = node.cluster.version;
+    // An older minor version must not start on the data of this one, also in a rollback.
+    let may_change = |found: Version| {
+        found.can_change_to(wanted, 1)
+            || (node.cluster.custom.downgrade.is_some() && found.minor == wanted.minor)
+    };
     for component in COMPONENTS {
         let Some(pod) = manifest::read(host, component).await? else { continue };
         let found = pod.tag();
-        if !found.parse::<Version>().is_ok_and(|found| found.can_change_to(wanted, 1)) {
+        if !found.parse::<Version>().is_ok_and(may_change) {
             return Err(HostError::Refused(format!(
                 "{} runs {component} {found}, which changes to a newer patch version or the next minor \
                  version, and not to {wanted}",

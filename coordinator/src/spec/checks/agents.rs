@@ -101,6 +101,7 @@ fn parts(spec: &ClusterSpec, has_bundle: bool) -> Vec<(&'static str, Value)> {
         takes_traffic: _,
         kube_proxy_ping_s: _,
         token_algorithm: _,
+        downgrade: _,
     } = customisation;
     let ExtraArgs { api_server, controller_manager, scheduler, etcd, kubelet } =
         &kubeadm.extra_args;
