@@ -38,6 +38,9 @@ pub enum Wanted {
     AllChanges,
     /// The objects, prepared for `kubectl apply`.
     Objects,
+    /// The same as `Changes`, and the cluster's created and changed objects for `kubectl apply`, in
+    /// the versions that the backup's API server serves.
+    Undone,
 }
 
 /// A resource, or one of its objects.
@@ -59,7 +62,10 @@ impl Target {
 impl Query {
     /// Returns the right that the operator needs. Objects can be Secrets.
     pub fn right(&self) -> Right {
-        if self.wanted == Wanted::Objects { Right::Repository } else { Right::Objects }
+        match self.wanted {
+            Wanted::Objects | Wanted::Undone => Right::Repository,
+            Wanted::Changes | Wanted::AllChanges => Right::Objects,
+        }
     }
 
     /// Checks that each text is a single line of limited length, and no relative path.
@@ -91,6 +97,7 @@ impl fmt::Display for Query {
             Wanted::Changes => "diff",
             Wanted::AllChanges => "diff --all",
             Wanted::Objects => "get",
+            Wanted::Undone => "diff (with the objects, for a rollback)",
         })?;
         if self.wanted == Wanted::Objects && !self.only_missing {
             f.write_str(" --include-existing")?;

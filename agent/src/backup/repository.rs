@@ -303,6 +303,7 @@ impl<'a> Repository<'a> {
             }
         }
         let mut kept = ways_back(&snapshots, VERIFIED_AT, since_s);
+        kept.extend(before_last_upgrade(&snapshots));
         // These are the only backups of a previous cluster with the same name.
         for (name, own) in [("etcd-ca", new.cluster.as_ref().map(Sha256::as_str)), (UID, uid)] {
             let found = BTreeSet::from_iter(snapshots.iter().filter_map(|it| tag(it, name)));
@@ -415,6 +416,19 @@ fn ways_back(snapshots: &[Value], at: &str, since_s: i64) -> Vec<String> {
     };
     let recent = [Occasion::Upgrade, Occasion::Restore].into_iter().filter(is_recent);
     recent.map(|occasion| format!("--keep-tag=before={occasion}")).collect()
+}
+
+/// Returns the options that keep the backups which a rollback needs: the newest one of etcd from
+/// before an upgrade and, with an external etcd, that of a control plane.
+fn before_last_upgrade(snapshots: &[Value]) -> Vec<String> {
+    let all = snapshots.iter().filter_map(|snapshot| described(snapshot, VERIFIED_AT));
+    let backups = Vec::from_iter(all.filter(|backup| backup.before == Some(Occasion::Upgrade)));
+    let newest = |has_etcd: bool| {
+        let alike = backups.iter().filter(|backup| backup.etcd.is_some() == has_etcd);
+        let at_s = alike.map(|backup| backup.at_s).max()?;
+        Some(format!("--keep-tag={VERIFIED_AT}={at_s}"))
+    };
+    [true, false].into_iter().filter_map(newest).collect()
 }
 
 /// Returns whether restic could not connect. It also asks then whether there is a repository.

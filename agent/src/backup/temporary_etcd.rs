@@ -73,6 +73,19 @@ impl Programs {
         }
     }
 
+    /// Returns them with the external etcd of the backup's older minor version, if the node has it.
+    /// The rollback of an upgrade starts that one with the data.
+    pub(super) async fn as_old_as(self, host: &dyn Host, saved: Option<Version>) -> Result<Self> {
+        let Some(version) = saved.filter(|saved| saved.minor < self.version.minor) else {
+            return Ok(self);
+        };
+        let name = format!("etcd-{version}");
+        if !host.list("/usr/local/bin").await?.contains(&name) {
+            return Ok(self);
+        }
+        Ok(Self { version, etcd: format!("/usr/local/bin/{name}"), ..self })
+    }
+
     async fn of_image(host: &dyn Host, image: &str) -> Result<Self> {
         let version = version_of(image).map_err(|error| {
             HostError::Refused(format!("the image of etcd is {image:?}: {error}"))

@@ -166,7 +166,8 @@ async fn backup_that_undoes_a_change_stays_for_a_week() {
         host.state().restic.etcd_failure.clone_from(&failure);
         host.state().put(REQUESTED, occasion);
         let changed_ms = host.state().machine.clock_ms;
-        for (days, kept) in [(0, None), (6, Some(format!("before={occasion}"))), (8, None)] {
+        let last = (occasion == "upgrade").then(|| format!("at={}", changed_ms / 1_000));
+        for (days, kept) in [(0, None), (6, Some(format!("before={occasion}"))), (8, last)] {
             host.state().machine.clock_ms = changed_ms + days * 86_400_000;
             assert_eq!(run(&host).await.is_ok(), failure.is_none());
             assert_eq!(host.state().restic.kept_tag, kept, "{occasion}, after {days} days");

@@ -12,7 +12,7 @@ use serde_json::Value;
 use super::api::{Api, Collection, Objects, text};
 use super::catalogue::{Catalogue, Resource};
 use super::selection::{self, Selected};
-use super::{Sink, explained, noise};
+use super::{Sink, explained, export, noise, undone};
 use crate::host::{HostError, Result};
 
 /// The fields that differ without a meaning.
@@ -42,7 +42,7 @@ pub(super) async fn list(saved: &Api, live: &Api, query: &Query, sink: Sink<'_>)
     if let Some((namespace, resource)) = query.namespace.as_deref().zip(before.get("namespaces")) {
         require_namespace([saved, live], resource, namespace).await?;
     }
-    let mut comparison = Comparison { query, sink, compared: 0 };
+    let mut comparison = Comparison { query, before: &before, sink, compared: 0 };
     if query.targets.is_empty() {
         let mut gaps = before.gaps.clone();
         gaps.extend(now.gaps.clone());
@@ -53,6 +53,9 @@ pub(super) async fn list(saved: &Api, live: &Api, query: &Query, sink: Sink<'_>)
     }
     let shows_all = query.wanted == Wanted::AllChanges;
     selected.retain(|one| shows_all || one.is_explicit || !noise::is_transient(one.resource));
+    if query.wanted == Wanted::Undone {
+        selected.sort_by_key(|one| export::rank(one.resource));
+    }
     let mut missing = Vec::new();
     for one in selected {
         match (comparison.of_resource(one, [(saved, &before), (live, &now)]).await, one.name) {
@@ -87,6 +90,7 @@ async fn require_namespace(servers: [&Api; 2], namespaces: &Resource, name: &str
 
 struct Comparison<'a> {
     query: &'a Query,
+    before: &'a Catalogue,
     sink: Sink<'a>,
     compared: u64,
 }
@@ -99,8 +103,10 @@ impl Comparison<'_> {
         servers: [(&Api, &Catalogue); 2],
     ) -> Result<bool> {
         let [(saved, before), (live, now)] = servers;
-        let mut old = Side::open("the backup", saved, before, selected).await?;
-        let mut new = Side::open("the cluster", live, now, selected).await?;
+        // In a rollback, the two servers have different versions on purpose.
+        let may_lack = self.query.wanted == Wanted::Undone || selected.resource.is_custom;
+        let mut old = Side::open("the backup", saved, before, selected, may_lack).await?;
+        let mut new = Side::open("the cluster", live, now, selected, may_lack).await?;
         let has_objects = old.head.is_some() || new.head.is_some();
         let mut has_other_version = false;
         loop {
@@ -154,7 +160,12 @@ impl Comparison<'_> {
         if !is_shown || (change == Change::Changed && fields.is_empty()) {
             return Ok(());
         }
-        self.sink.send(&Part::Changed { change, object: selected.resource.name_of(object), fields })
+        let name = selected.resource.name_of(object);
+        self.sink.send(&Part::Changed { change, object: name, fields })?;
+        if self.query.wanted == Wanted::Undone && change != Change::Deleted {
+            undone::send(selected.resource, object, self.before, self.sink)?;
+        }
+        Ok(())
     }
 
     fn shows(&self, selected: Selected<'_>, object: &Value) -> bool {
@@ -200,7 +211,7 @@ fn is_untouched(then: &Value, now: &Value) -> bool {
 /// The position in the list of one server.
 struct Side<'a> {
     place: &'static str,
-    /// `None` if the definition of a custom resource does not exist, so it has no objects.
+    /// `None` if the server lacks the resource, so it has no objects.
     objects: Option<Objects<'a>>,
     /// The current object with its key; `None` at the end of the list.
     head: Option<(String, Value)>,
@@ -212,13 +223,14 @@ impl<'a> Side<'a> {
         api: &'a Api,
         catalogue: &'a Catalogue,
         selected: Selected<'a>,
+        may_lack: bool,
     ) -> Result<Self> {
         let Selected { resource, namespace, name, .. } = selected;
         let gap =
             [&resource.name, &resource.group].into_iter().find_map(|name| catalogue.gaps.get(name));
         let objects = match (catalogue.get(&resource.name), gap) {
             (Some(own), _) => Some(api.list(in_common_version(own, resource), namespace, name)),
-            (None, None) if resource.is_custom => None,
+            (None, None) if may_lack => None,
             (None, None) => {
                 return Err(HostError::Refused(format!("{place} does not have this API")));
             }

@@ -125,7 +125,7 @@ pub(super) async fn print(
 }
 
 /// Custom resources follow the built-in ones, so that an operator finds its Secrets and claims.
-fn rank(resource: &Resource) -> (usize, bool) {
+pub(super) fn rank(resource: &Resource) -> (usize, bool) {
     let name = resource.name.as_str();
     let after_first = FIRST.len() + usize::from(LAST.contains(&name));
     (FIRST.iter().position(|first| *first == name).unwrap_or(after_first), resource.is_custom)
@@ -353,7 +353,7 @@ fn digest(object: &Value) -> Sha256 {
 }
 
 /// Returns why an object is printed only if the query names it.
-fn reason_to_omit(resource: &Resource, object: &Value) -> Option<Note> {
+pub(super) fn reason_to_omit(resource: &Resource, object: &Value) -> Option<Note> {
     let ends_job = |condition: &Value| {
         let ends = ["Complete", "Failed", "SuccessCriteriaMet", "FailureTarget"];
         ends.contains(&text(condition, "/type")) && text(condition, "/status") == "True"

@@ -16,6 +16,7 @@ mod selection;
 mod servers;
 #[cfg(test)]
 mod tests;
+mod undone;
 mod unit;
 mod volumes;
 
@@ -69,7 +70,7 @@ async fn answer(host: &dyn Host, query: &Query, sink: Sink<'_>) -> Result<()> {
             let about = explained(error);
             sink.note(about, notes::Note::ClusterUnknown)?;
         }
-        let saved = servers::temporary(host, query.snapshot.as_deref(), sink).await?;
+        let saved = servers::temporary(host, query, sink).await?;
         let live = live.ok();
         return export::print(&saved.api, live.as_ref().map(|live| &live.api), query, sink).await;
     }
@@ -79,7 +80,7 @@ async fn answer(host: &dyn Host, query: &Query, sink: Sink<'_>) -> Result<()> {
             explained(&error)
         ))
     })?;
-    let saved = servers::temporary(host, query.snapshot.as_deref(), sink).await?;
+    let saved = servers::temporary(host, query, sink).await?;
     changes::list(&saved.api, &live.api, query, sink).await
 }
 

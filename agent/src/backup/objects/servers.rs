@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
-use quorate_proto::backup_objects::Part;
+use quorate_proto::backup_objects::{Part, Query, Wanted};
 use quorate_proto::{Backup, Version};
 
 use super::Sink;
@@ -55,9 +55,10 @@ pub(super) async fn live(host: &dyn Host) -> Result<Connection> {
 /// Starts etcd and an API server with a backup, and connects to them.
 pub(super) async fn temporary(
     host: &dyn Host,
-    id: Option<&str>,
+    query: &Query,
     sink: Sink<'_>,
 ) -> Result<Connection> {
+    let id = query.snapshot.as_deref();
     sink.progress("opening the repository")?;
     check_space(host).await?;
     let plan = plan(host).await?;
@@ -75,8 +76,11 @@ pub(super) async fn temporary(
 
     sink.progress("starting a temporary API server")?;
     let saved = drill::saved_api_server(host).await?;
-    let own = manifest::read(host, "kube-apiserver").await?;
-    let pod = api_server(saved, own, &host.image_names().await?);
+    let images = host.image_names().await?;
+    // A rollback has to know which APIs the backup's own version serves.
+    let keeps_version = query.wanted == Wanted::Undone && images.contains(&saved.image);
+    let own = manifest::read(host, "kube-apiserver").await?.filter(|_| !keeps_version);
+    let pod = api_server(saved, own, &images);
     let since_s = host.clock_s().await;
     drill::start_api_server(host, &pod, &ARGUMENTS).await?;
     match when_ready(host).await {
@@ -100,7 +104,8 @@ pub(super) fn api_server(
     };
     let versions = own.tag().parse::<Version>().ok().zip(saved.tag().parse().ok());
     let reads_data = versions.is_some_and(|(own, saved)| own.reads_data_of(saved));
-    if reads_data || !images.contains(&saved.image) {
+    let is_older = versions.is_some_and(|(own, saved)| own.minor < saved.minor);
+    if reads_data || !(is_older || images.contains(&saved.image)) {
         saved.image = own.image;
         saved.args.retain(|name, _| !OF_VERSION.contains(&name.as_str()));
         saved

@@ -578,6 +578,21 @@ async fn service_keeps_only_a_chosen_address() {
     }
 }
 
+#[tokio::test]
+async fn rollback_prints_only_the_objects_of_users() {
+    let of_kubernetes =
+        json!({"metadata": {"annotations": {"apf.kubernetes.io/autoupdate-spec": "true"}}});
+    let live = shop()
+        .with("secrets", "new", json!({}))
+        .with("secrets", "maintained", of_kubernetes)
+        .with("secrets", "kube-system/quorate-applied", json!({}));
+    let undone = query(Wanted::Undone, None, &[]);
+    assert_eq!(diff(&shop(), &live, &undone).await.len(), 3);
+    let mut sent = parts(&shop(), Some(&live), &undone).await.unwrap();
+    sent.retain(|part| matches!(part, Part::Object(_)));
+    assert!(matches!(&sent[..], [Part::Object(json)] if json.expose().contains("\"new\"")));
+}
+
 #[test]
 fn newer_api_server_reads_an_older_backup() {
     let pod = |version: &str| StaticPod {
@@ -593,6 +608,7 @@ fn newer_api_server_reads_an_older_backup() {
         ("v1.35.0", &["v1.33.4", "v1.35.0"], "v1.33.4"),
         ("v1.35.0", &["v1.35.0"], "v1.35.0"),
         ("v1.32.3", &["v1.32.3", "v1.33.4"], "v1.33.4"),
+        ("v1.32.3", &["v1.32.3"], "v1.33.4"),
     ] {
         let images = Vec::from_iter(present.iter().map(|version| pod(version).image));
         let used = servers::api_server(pod("v1.33.4"), Some(pod(own)), &images);

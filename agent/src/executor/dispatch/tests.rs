@@ -244,6 +244,7 @@ async fn objects_of_a_backup_need_an_admin() {
         (Role::Viewer, Wanted::Changes, false),
         (Role::Operator, Wanted::Changes, true),
         (Role::Operator, Wanted::Objects, false),
+        (Role::Operator, Wanted::Undone, false),
         (Role::Admin, Wanted::Objects, true),
     ] {
         let query = Query { wanted, ..Query::default() };
