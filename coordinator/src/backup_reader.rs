@@ -1,9 +1,14 @@
-//! Selects the control plane that reads the objects of a backup.
+//! Selects the control plane that reads the objects of a backup, and receives its answer.
 
+use std::ops::ControlFlow;
+
+use quorate_proto::backup_objects::{Part, Query};
 use quorate_proto::goal::EtcdGoal;
-use quorate_proto::{Backup, Diagnose as _, Diagnostic, Goal, NodeName};
+use quorate_proto::{Backup, Diagnose as _, Diagnostic, Goal, NodeName, plain};
+use serde_json::Value;
+use tokio::sync::mpsc;
 
-use crate::fleet::Fleet;
+use crate::fleet::{Fleet, FleetError};
 use crate::plan::{Blocked, Observed, skew};
 use crate::spec::{ClusterSpec, Role};
 
@@ -40,6 +45,43 @@ pub(crate) async fn select(
     Err(lacking
         .hint("run `quorate backup drill`, which installs them, then run the same command again")
         .into())
+}
+
+/// Sends a query, and passes the parts of its answer to `consume` until that breaks. The inner error
+/// is the node's own.
+pub(crate) async fn read(
+    fleet: &dyn Fleet,
+    node: &NodeName,
+    query: Query,
+    mut consume: impl FnMut(Part) -> ControlFlow<()>,
+) -> Result<Result<(), String>, FleetError> {
+    let (sender, mut portions) = mpsc::channel::<Vec<Part>>(1);
+    let receive = async move {
+        while let Some(portion) = portions.recv().await {
+            for part in portion {
+                if let Part::Ended { failure } = part {
+                    return failure.map_or(Ok(()), Err);
+                }
+                if consume(part).is_break() {
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
+    };
+    let (called, received) = tokio::join!(fleet.read_backup(node, query, sender), receive);
+    called.map(|()| received)
+}
+
+/// Returns an object as a YAML document; `None` if the text is not JSON.
+pub(crate) fn document(json: &str) -> Option<String> {
+    let object: Value = serde_json::from_str(json).ok()?;
+    // kubectl's parser rejects a block scalar that begins with a tab.
+    let options = serde_saphyr::ser_options! { prefer_block_scalars: !json.contains("\\t") };
+    let yaml = serde_saphyr::to_string_with_options(&object, options).ok();
+    // The JSON has escapes for the characters that could control a terminal, and is valid YAML.
+    let yaml = yaml.filter(|yaml| yaml.split('\n').all(|line| plain(line) == line));
+    Some(format!("---\n{}", yaml.unwrap_or_else(|| format!("{json}\n"))))
 }
 
 /// Returns the reachable control planes whose repository has the backup, and the ID to request.
@@ -87,4 +129,22 @@ async fn may_have_etcd(
     let Some(release) = spec.sources(observed.facts(node)).etcd.cloned() else { return true };
     let findings = fleet.check(node, &[Goal::Etcd(EtcdGoal::EtcdInstalled(release))]).await;
     !matches!(findings.as_deref(), Ok([quorate_proto::Finding::Drifted(_)]))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn document_has_the_values_of_the_object() {
+        for text in ["no", "010", "a: b\n---\n c\n\n", "\u{202e}\u{1b}[2J", "a\r\nb", "\ta\n"] {
+            let object = json!({"data": {"key": text}});
+            let Part::Object(json) = Part::object(&object) else { panic!("it is an object") };
+            let yaml = document(json.expose()).unwrap();
+            assert_eq!(serde_saphyr::from_str::<Value>(&yaml).unwrap(), object);
+            assert!(!yaml.contains(['\u{202e}', '\u{1b}', '\r', '\t']), "{yaml:?}");
+        }
+    }
 }

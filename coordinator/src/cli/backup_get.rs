@@ -7,9 +7,10 @@ use quorate_proto::backup_objects::{Part, Query, Wanted};
 
 use super::backup_query::{self, QueryArgs};
 use super::{CliError, ClusterArgs, Exit};
+use crate::backup_reader;
 use crate::spec::{first_few, plural};
 use crate::ui::Output;
-use crate::ui::objects_text::{self, Notes};
+use crate::ui::objects_text::Notes;
 
 /// Print objects of a backup as YAML for `kubectl apply --server-side`
 ///
@@ -95,7 +96,7 @@ impl GetArgs {
         let text = if self.cluster.output.format == Output::Json {
             Some(format!("{json}\n"))
         } else {
-            objects_text::document(json)
+            backup_reader::document(json)
         };
         let text = text.ok_or_else(|| io::Error::other("the node has sent an invalid object"))?;
         io::stdout().lock().write_all(text.as_bytes())

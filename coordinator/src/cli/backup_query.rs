@@ -5,7 +5,6 @@ use std::ops::ControlFlow;
 use quorate_proto::Backup;
 use quorate_proto::backup_objects::{Part, Query, Target, Wanted, is_name};
 use serde::Serialize;
-use tokio::sync::mpsc;
 
 use super::{CliError, ClusterArgs, Exit};
 use crate::backup_reader::{self, Reader};
@@ -112,38 +111,30 @@ pub(super) async fn read(
     let Reader { node, snapshot } = reader.map_err(|why| CliError::with(Exit::Blocked, *why))?;
     query.snapshot = snapshot;
 
-    let (sender, mut portions) = mpsc::channel::<Vec<Part>>(1);
-    let (output, node) = (&cluster.output, &node);
-    let receive = async move {
-        let mut answer = Answer::default();
-        while let Some(portion) = portions.recv().await {
-            for part in portion {
-                match part {
-                    Part::Progress(text) => output.print_error(&format!("{node}: {text}\n")),
-                    Part::Selected(backup) => {
-                        output.print_error(&backup_text::selected(&backup, false, now_ms()));
-                        answer.backup = Some(backup);
-                    }
-                    Part::Unread { resource, why } => answer.unread.push(Unread { resource, why }),
-                    Part::Ended { failure } => return failure.map_or(Ok(answer), Err),
-                    Part::Object(_) | Part::Changed { .. } | Part::Note { .. } => {
-                        if consume(part).is_break() {
-                            return Ok(answer);
-                        }
-                    }
-                }
+    let (output, node, mut answer) = (&cluster.output, &node, Answer::default());
+    let receive = |part| {
+        match part {
+            Part::Progress(text) => output.print_error(&format!("{node}: {text}\n")),
+            Part::Selected(backup) => {
+                output.print_error(&backup_text::selected(&backup, false, now_ms()));
+                answer.backup = Some(backup);
+            }
+            Part::Unread { resource, why } => answer.unread.push(Unread { resource, why }),
+            Part::Object(_) | Part::Changed { .. } | Part::Note { .. } | Part::Ended { .. } => {
+                return consume(part);
             }
         }
-        Ok(answer)
+        ControlFlow::Continue(())
     };
+    let received = backup_reader::read(&*session.fleet, node, query, receive).await;
     let failed = |why: String| {
         CliError::message(Exit::Failed, format!("{node} cannot return the objects of the backup"))
             .because(why)
     };
-    match tokio::join!(session.fleet.read_backup(node, query, sender), receive) {
-        (Ok(()), Ok(answer)) => Ok(answer),
-        (Ok(()), Err(why)) => Err(failed(why).hint("`quorate backup list` shows the backups that --snapshot selects")),
-        (Err(error), _) => Err(failed(error.why())
+    match received {
+        Ok(Ok(())) => Ok(answer),
+        Ok(Err(why)) => Err(failed(why).hint("`quorate backup list` shows the backups that --snapshot selects")),
+        Err(error) => Err(failed(error.why())
             .hint("discard the output so far, check the node with `quorate status`, and run the same command again; an agent that is older than quorate needs `quorate agent upgrade`")),
     }
 }

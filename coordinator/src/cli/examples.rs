@@ -53,6 +53,7 @@ const EXAMPLES: &[(&str, &str, &[Example])] = &[
                 "Stop after the first control plane, to check it",
                 "quorate upgrade --pause-after cp-1",
             ),
+            ("Return to the version from before the last upgrade", "quorate upgrade --rollback"),
         ],
     ),
     (

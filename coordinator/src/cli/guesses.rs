@@ -35,8 +35,8 @@ const GUESSES: &[(&[&str], &str)] = &[
     (&["validate", "spec validate", "spec lint"], "`quorate spec check` validates cluster.yaml"),
     (
         &["rollback", "downgrade", "undo"],
-        "to undo an edit, revert it in cluster.yaml and run `quorate up`; to undo an upgrade, follow \
-         docs/runbooks/upgrade-wrong.md",
+        "to undo an edit, revert it in cluster.yaml and run `quorate up`; to undo an upgrade, run \
+         `quorate upgrade --rollback`",
     ),
 ];
 

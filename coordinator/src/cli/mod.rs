@@ -49,6 +49,7 @@ mod renew;
 mod repair;
 mod replace;
 mod restore;
+mod rollback;
 mod rotate;
 mod rotate_keys;
 mod rotate_password;

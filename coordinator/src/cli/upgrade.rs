@@ -8,6 +8,7 @@ use super::args::{BackupArgs, EvictionArgs};
 use super::confirm::Consent;
 use super::drains::{Drains, Order, announce_losses};
 use super::procedure::{add_losses, carry_out, exit_of, judge, print_plan, run, show};
+use super::rollback::RollbackOptions;
 use super::terminal::Terminal;
 use super::{CliError, ClusterArgs, Exit, warn};
 use crate::plan::older_kubelets;
@@ -50,6 +51,13 @@ pub(super) struct UpgradeArgs {
     /// prepares the first version.
     #[arg(long, conflicts_with_all = ["trial", "canary", "pause_after"])]
     prepare: bool,
+    /// Return to the version from before the last upgrade, also an interrupted one
+    ///
+    /// Within a minor version, the nodes return one after the other, and nothing is lost. Across a
+    /// minor version, the kubelets return, and the backup from before the upgrade is restored: the
+    /// command first lists the changes that this undoes, and saves the objects to a file.
+    #[arg(long, conflicts_with_all = ["trial", "prepare", "canary", "pause_after", "via", "allow_removed_apis", "skip_after_timeout"])]
+    rollback: bool,
     /// Check or rehearse this version instead of that in the specification
     #[arg(long, value_name = "VERSION", requires = "trial")]
     to: Option<Version>,
@@ -93,6 +101,16 @@ impl UpgradeArgs {
         if self.check || self.rehearse {
             return Box::pin(self.try_out(&session)).await;
         }
+        if self.rollback {
+            let Self { cluster, consent, dry_run, timings, .. } = self;
+            let options = RollbackOptions {
+                cluster,
+                consent: *consent,
+                dry_run: *dry_run,
+                timings: *timings,
+            };
+            return Box::pin(options.run(&session, &self.evictions, self.first.backup)).await;
+        }
         let request = UpgradeRequest {
             via: self.via.clone(),
             file: self.cluster.file.clone(),
@@ -123,7 +141,7 @@ impl UpgradeArgs {
         }
     }
 
-    /// Asks after the warnings of the first plan, since an upgrade has no way back.
+    /// Asks after the warnings of the first plan, since a rollback can lose data.
     async fn confirm(&self, session: &Session, request: &UpgradeRequest) -> Result<(), CliError> {
         let (cluster, spec) = (&self.cluster, &session.loaded.spec);
         let action = format!("upgrade to Kubernetes {}", spec.version);

@@ -18,6 +18,11 @@ pub(super) fn save_etcd(
     observed: &Observed,
     backup: bool,
 ) -> Vec<StepId> {
+    if spec.custom.rolls_back {
+        // With the occasion of an upgrade, it would replace the backup that a rollback returns to.
+        let before = || back_up::before(Occasion::Restore, builder, spec, observed, &[]);
+        return backup.then(before).unwrap_or_default();
+    }
     builder.warn(
         (!spec.manages_etcd() && !has_begun(spec, observed)).then_some(Warning::EtcdNotSaved),
     );

@@ -37,6 +37,7 @@ mod restore;
 mod restore_recovery;
 mod restore_source;
 mod restore_start;
+mod rollback;
 mod shutdown;
 mod steps;
 mod table;
@@ -74,6 +75,7 @@ pub(crate) use restore::unfinished_restore;
 pub use restore::{AbortRestore, Restoration};
 pub use restore_recovery::Recovery;
 pub use restore_source::{From as RestoreFrom, Outside};
+pub use rollback::Rollback;
 pub use shutdown::Shutdown;
 pub(crate) use shutdown::ShutdownStage;
 pub(crate) use table::{Advice, During, Password, Record, Source};
@@ -117,6 +119,8 @@ pub enum Procedure {
     Join(Join),
     /// Upgrades Kubernetes on a running cluster.
     Upgrade(Upgrade),
+    /// Returns to the versions from before an upgrade.
+    Rollback(Rollback),
     /// Changes the endpoint of a running cluster.
     ChangeEndpoint,
     /// Removes a node that is not in the specification.
@@ -217,6 +221,7 @@ impl Procedure {
             Self::ChangeEndpoint => &EndpointChange,
             Self::Join(join) => join,
             Self::Upgrade(upgrade) => upgrade,
+            Self::Rollback(rollback) => rollback,
             Self::Remove(removal) => removal,
             Self::Replace(replacement) => replacement,
             Self::Reset(reset) => reset,

@@ -300,7 +300,7 @@ pub(crate) fn unfinished_restore(observed: &Observed) -> Option<String> {
     under_way(observed).map(|record| command(&record.restore))
 }
 
-fn incomplete(restore: &Restore) -> Blocked {
+pub(super) fn incomplete(restore: &Restore) -> Blocked {
     Blocked::RestoreIncomplete { command: command(restore) }
 }
 

@@ -92,7 +92,7 @@ pub(super) fn known<'a>(
     of_members().find(|(_, backup)| *backup == selected)
 }
 
-fn recorded(observed: &Observed) -> impl Iterator<Item = (&NodeName, &Backup)> {
+pub(super) fn recorded(observed: &Observed) -> impl Iterator<Item = (&NodeName, &Backup)> {
     let records = observed.nodes.keys().filter_map(|node| Some((node, observed.backups(node)?)));
     records.flat_map(|(node, record)| record.backups.iter().map(move |backup| (node, backup)))
 }

@@ -12,7 +12,7 @@ use quorate_proto::{
 use super::restore::members;
 use super::restore_source::{known, kubernetes_of};
 use crate::plan::{
-    Blocked, ConcurrencyGroup, ENDPOINT, Observed, StepsBuilder, VERSION, check_etcd,
+    Blocked, ConcurrencyGroup, ENDPOINT, Observed, StepsBuilder, VERSION, VERSIONS, check_etcd,
     check_immutable, check_kubelets, check_machines,
 };
 use crate::spec::{ClusterSpec, NodeSpec, Role};
@@ -45,6 +45,9 @@ impl<'a> Start<'a> {
     }
 
     fn resumable(&self) -> Option<Version> {
+        if self.spec.custom.rolls_back {
+            return None;
+        }
         let etcd = self.servers(self.node)?.etcd?;
         let newest = self.all_servers().filter_map(|servers| servers.api_server).max()?;
         let Some(backup) = self.backup() else { return Some(newest) };
@@ -104,7 +107,8 @@ impl<'a> Start<'a> {
         let versions = [in_force().filter_map(|it| it.version).max(), saved.map(|it| it.1)];
         let version = versions.contains(&Some(spec.version)).then_some(VERSION);
         let endpoint = in_force().any(|it| it.endpoint == Some(spec.endpoint.to_string()));
-        let begun = Vec::from_iter(version.into_iter().chain(endpoint.then_some(ENDPOINT)));
+        let mut begun = Vec::from_iter(version.into_iter().chain(endpoint.then_some(ENDPOINT)));
+        begun.extend(VERSIONS.into_iter().filter(|_| spec.custom.rolls_back));
         match check_immutable(&servers, observed, &begun) {
             Err(Blocked::Edited(edits)) => {
                 let refusal = |edit: crate::plan::Edit| {
@@ -122,6 +126,10 @@ impl<'a> Start<'a> {
             checked => checked?,
         }
         check_machines(&servers, observed)?;
+        // A rollback checks its restore before it replaces the kubelets, and the restore replaces etcd.
+        if spec.custom.rolls_back {
+            return Ok(());
+        }
         check_etcd(spec, observed)?;
         check_kubelets(spec, observed)
     }

@@ -158,6 +158,8 @@ impl Procedure {
             Self::Upgrade(upgrade) if upgrade.is_whole() => (Given,        Whole(None),            C::Nodes,   Stops,         Gated, Changed,   Waits,  Waits,    Waits,    Any,     Shared,   Fitness),
             Self::Upgrade(_)                             => (Given,        Part,                   C::Nodes,   Spreads,       Gated, Changed,   Waits,  Waits,    Runs,     Any,     Shared,   Fitness),
             Self::PrepareUpgrade(_)                      => (Given,        Part,                   C::Nodes,   Spreads,       Free,  Left,      Waits,  Waits,    Runs,     Any,     Shared,   Usual),
+            Self::Rollback(run) if run.only_kubelets     => (Given,        Part,                   C::None,    Stops,         Gated, Left,      Waits,  Waits,    Waits,    Managed, Shared,   Usual),
+            Self::Rollback(_)                            => (Given,        Whole(None),            C::Nodes,   Stops,         Gated, Changed,   Waits,  Waits,    Waits,    Any,     Shared,   Usual),
             Self::Rehearse(_)                            => (Given,        Kept,                   C::None,    Spreads,       Free,  Left,      Waits,  Waits,    Runs,     Managed, Shared,   Usual),
             Self::ChangeEndpoint                         => (Given,        Whole(None),            C::None,    Stops,         Gated, Left,      Waits,  Waits,    Waits,    Any,     Shared,   Usual),
             Self::Join(join)                             => (Given,        Joined(&join.workers),  C::None,    Spreads,       Free,  Left,      Waits,  Waits,    Runs,     Any,     Shared,   Usual),

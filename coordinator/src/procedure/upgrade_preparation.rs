@@ -6,7 +6,7 @@ use quorate_proto::{Goal, Role, Version};
 use super::restore_recovery::without;
 use super::steps::ClusterSteps;
 use super::{Steps, Title, Upgrade};
-use crate::plan::{Blocked, ClusterState, DesiredSteps, Observed, VERSIONS};
+use crate::plan::{Blocked, ClusterState, DesiredSteps, Observed, Step, VERSIONS};
 use crate::spec::ClusterSpec;
 
 /// The downloads, and the settings for them. Other edits of the specification wait for the upgrade.
@@ -65,9 +65,12 @@ impl Steps for UpgradePreparation {
             runs && (observed.facts(&node.name).is_none() || observed.has_joined(&node.name))
         }));
         steps.download_kubelets();
-        Ok(without(steps.builder.finish(), |step| {
-            let is_late = matches!(&step.goal, Goal::Host(HostGoal::Files(it)) if !it.is_early);
-            is_late || step.goal.interrupts().is_some() || !FETCHING.contains(&step.goal.kind())
-        }))
+        Ok(without(steps.builder.finish(), |step| !is_fetching(step)))
     }
+}
+
+/// Returns whether a step fetches the software of another version, and interrupts nothing.
+pub(super) fn is_fetching(step: &Step) -> bool {
+    let is_late = matches!(&step.goal, Goal::Host(HostGoal::Files(it)) if !it.is_early);
+    !is_late && step.goal.interrupts().is_none() && FETCHING.contains(&step.goal.kind())
 }

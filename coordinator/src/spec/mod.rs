@@ -114,6 +114,12 @@ impl Loaded {
         self.read_in(edition)
     }
 
+    /// Reads another text in its directory, with the defaults of an edition.
+    pub(crate) fn with_text(&self, text: &str, edition: Edition) -> Result<Self, Problems> {
+        let companions = Companions::on_disk(&self.origin.directory);
+        parse_with(text, "cluster.yaml", companions, Variant::Tolerant, edition)
+    }
+
     /// Reads its text again, with the defaults of an edition.
     pub(crate) fn read_in(&self, edition: Edition) -> Result<Self, Problems> {
         let (Origin { directory, files, variant, .. }, text) = (&self.origin, &self.spec.text);
@@ -122,6 +128,7 @@ impl Loaded {
         } else {
             parse_with(text, "cluster.yaml", Companions::on_disk(directory), *variant, edition)?
         };
+        loaded.spec.custom.rolls_back = self.spec.custom.rolls_back;
         // A command may have left nodes out.
         if loaded.spec.nodes.len() != self.spec.nodes.len() {
             loaded.spec.nodes.retain(|node| self.spec.node(&node.name).is_some());

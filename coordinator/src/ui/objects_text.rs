@@ -3,9 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_proto::backup_objects::{Change, ObjectName};
-use quorate_proto::plain;
 use serde::Serialize;
-use serde_json::Value;
 
 use super::table;
 use crate::spec::first_few;
@@ -25,17 +23,6 @@ pub(crate) fn change(change: Change, object: &ObjectName, fields: &[String]) -> 
         format!(" ({})", first_few(fields, MOST_FIELDS))
     };
     format!("{change:<8} {namespace:<16} {object}{fields}\n")
-}
-
-/// Returns an object as a YAML document; `None` if the text is not JSON.
-pub(crate) fn document(json: &str) -> Option<String> {
-    let object: Value = serde_json::from_str(json).ok()?;
-    // kubectl's parser rejects a block scalar that begins with a tab.
-    let options = serde_saphyr::ser_options! { prefer_block_scalars: !json.contains("\\t") };
-    let yaml = serde_saphyr::to_string_with_options(&object, options).ok();
-    // The JSON has escapes for the characters that could control a terminal, and is valid YAML.
-    let yaml = yaml.filter(|yaml| yaml.split('\n').all(|line| plain(line) == line));
-    Some(format!("---\n{}", yaml.unwrap_or_else(|| format!("{json}\n"))))
 }
 
 /// The numbers of objects that differ from a backup.
@@ -137,21 +124,7 @@ impl Notes {
 
 #[cfg(test)]
 mod tests {
-    use quorate_proto::backup_objects::Part;
-    use serde_json::json;
-
     use super::*;
-
-    #[test]
-    fn document_has_the_values_of_the_object() {
-        for text in ["no", "010", "a: b\n---\n c\n\n", "\u{202e}\u{1b}[2J", "a\r\nb", "\ta\n"] {
-            let object = json!({"data": {"key": text}});
-            let Part::Object(json) = Part::object(&object) else { panic!("it is an object") };
-            let yaml = document(json.expose()).unwrap();
-            assert_eq!(serde_saphyr::from_str::<Value>(&yaml).unwrap(), object);
-            assert!(!yaml.contains(['\u{202e}', '\u{1b}', '\r', '\t']), "{yaml:?}");
-        }
-    }
 
     #[test]
     fn long_lists_are_shortened() {

@@ -29,6 +29,8 @@ use quorate_trust::Role;
 pub use remove::RemoveRequest;
 pub use replace::{ReplaceCourse, ReplaceProgress, ReplaceRequest};
 pub use restore::RestoreRequest;
+pub(crate) use rollback::Undone;
+pub use rollback::{RollbackCourse, RollbackRequest};
 pub use rotate_roots::RotateRootsRequest;
 pub(crate) use saved_plan::SavedPlan;
 pub use selection::Selection;
@@ -42,7 +44,8 @@ pub use upgrade::UpgradeRequest;
 
 pub use self::commands::{agent_upgrade, destroy, install, up};
 use self::commands::{
-    auto_join, drill, hand_over, maintain, remove, replace, restore, rotate_roots, update, upgrade,
+    auto_join, drill, hand_over, maintain, remove, replace, restore, rollback, rotate_roots,
+    update, upgrade,
 };
 pub(crate) use self::commands::{bmc_test, key_risks, repair, rollout, shutdown, upgrade_check};
 pub(crate) use self::framework::judging;

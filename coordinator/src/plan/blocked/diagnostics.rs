@@ -277,8 +277,8 @@ impl Diagnose for Blocked {
             .hint(format!(
                 "set spec.kubernetes.version to {found}, a newer patch version or the next \
                      minor version; for a later one, run `quorate upgrade --via VERSION` with a \
-                     version of each minor version between. To undo an upgrade, see \
-                     docs/runbooks/upgrade-wrong.md"
+                     version of each minor version between. To undo an upgrade, run \
+                     `quorate upgrade --rollback`"
             )),
             Self::UnspecifiedKubelets { nodes, wanted } => Diagnostic::new(
                 "unspecified-kubelets",

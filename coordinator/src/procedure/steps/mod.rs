@@ -66,11 +66,17 @@ impl<'a> ClusterSteps<'a> {
         let other_layout = check_layout(observed.all_facts()).map_err(Blocked::Withheld)?;
         let (state, withheld) = check_apart(spec, observed, |observed| {
             check_without_clocks(spec, observed)?;
-            check_etcd(spec, observed)?;
+            // A rollback has its own rules for versions.
+            let checks_versions = !spec.custom.rolls_back;
+            if checks_versions {
+                check_etcd(spec, observed)?;
+            }
             let state = ClusterState::of(spec, observed)?;
             if state.initialised {
                 check_immutable(spec, observed, changed)?;
-                check_versions(spec, observed)?;
+                if checks_versions {
+                    check_versions(spec, observed)?;
+                }
             } else if let Some(first) = spec.version.first_for_new_clusters() {
                 return Err(Blocked::PatchTooOld { found: spec.version, first });
             }

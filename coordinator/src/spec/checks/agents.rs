@@ -86,6 +86,7 @@ fn parts(spec: &ClusterSpec, has_bundle: bool) -> Vec<(&'static str, Value)> {
         security: _,
         failover_ms: _,
         edition: _,
+        rolls_back: _,
     } = &**custom;
     let Customisation {
         patches: _,

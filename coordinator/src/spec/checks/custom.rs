@@ -57,6 +57,9 @@ pub struct Custom {
     pub failover_ms: Option<u64>,
     /// The earliest edition with all changed defaults that the file gets; `None` if it gets none.
     pub edition: Option<usize>,
+    /// Whether a rollback returns to this specification, so that nodes may have newer versions. No
+    /// file sets it.
+    pub rolls_back: bool,
 }
 
 /// Completes what `patches` and `hardening` have begun.

@@ -15,6 +15,7 @@ pub(super) mod remove;
 pub(crate) mod repair;
 pub(super) mod replace;
 pub(super) mod restore;
+pub(super) mod rollback;
 pub(crate) mod rollout;
 pub(super) mod rotate_roots;
 pub(crate) mod shutdown;

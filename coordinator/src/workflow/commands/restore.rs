@@ -92,47 +92,56 @@ impl Workflow for RestoreRequest {
         (procedure, _): Self::Course,
         flow: &mut Flow<'_, ()>,
     ) -> Result<Outcome, WorkflowError> {
-        // The restored cluster has an older record.
-        let removed = Box::pin(flow.session.removed_nodes()).await;
-        let outcome = flow.run(procedure.clone()).await?;
-        if outcome != Outcome::Satisfied {
+        let session = flow.session;
+        Box::pin(carry_out(procedure, session, flow)).await
+    }
+}
+
+/// Runs a restore or its abort, and then the runs that complete it.
+pub(super) async fn carry_out(
+    procedure: Procedure,
+    given: &Session,
+    flow: &mut Flow<'_, ()>,
+) -> Result<Outcome, WorkflowError> {
+    // The restored cluster has an older record.
+    let removed = Box::pin(given.removed_nodes()).await;
+    let outcome = flow.run_in(given, procedure.clone()).await?;
+    if outcome != Outcome::Satisfied {
+        return Ok(outcome);
+    }
+    let observed = given.observe().await;
+    let session = &given.with_defaults_of(origin(&procedure, given, &observed))?;
+    let spec = &session.loaded.spec;
+    let whole = Procedure::BringUp.desired_steps(spec, &observed);
+    let Procedure::Restore(restoration) = procedure else {
+        if matches!(whole, Err(Blocked::Edited(_))) {
+            flow.notify(Notice::Result("next: run `quorate status`"));
             return Ok(outcome);
         }
-        let observed = flow.session.observe().await;
-        let session =
-            &flow.session.with_defaults_of(origin(&procedure, flow.session, &observed))?;
-        let spec = &session.loaded.spec;
-        let whole = Procedure::BringUp.desired_steps(spec, &observed);
-        let Procedure::Restore(restoration) = procedure else {
-            if matches!(whole, Err(Blocked::Edited(_))) {
-                flow.notify(Notice::Result("next: run `quorate status`"));
-                return Ok(outcome);
-            }
-            return flow.run(Procedure::BringUp).await;
-        };
-        let plan = if whole.is_ok() { plan_of_specification(session).await? } else { None };
-        let runs = Recovery::runs(spec, &observed, plan.as_ref());
-        let outcome = recover(runs, removed, session, flow).await;
-        if let Some(backup) = restoration.source(spec, &observed) {
-            flow.notify(Notice::Restored(backup));
-        }
-        if !matches!(outcome, Ok(Outcome::Satisfied)) {
-            return outcome;
-        }
-        if let Some(warning) = Box::pin(super::key_risks::after_restore(session, &observed)).await {
-            flow.notify(Notice::Warning(&warning));
-        }
-        if runs != [Recovery::Specification] {
-            flow.notify(Notice::Note("probe: skipped, because cluster.yaml is not applied yet"));
-            return outcome;
-        }
-        flow.complete()?;
-        if let Some(ended) = Box::pin(pull_addon_images(flow)).await {
-            return Ok(ended);
-        }
-        // Other data concern every node.
-        flow.probe(session, &spec.nodes.iter().map(|node| node.name.clone()).collect(), None).await
+        return flow.run_in(given, Procedure::BringUp).await;
+    };
+    let plan = if whole.is_ok() { plan_of_specification(session).await? } else { None };
+    let runs = Recovery::runs(spec, &observed, plan.as_ref());
+    let outcome = recover(runs, removed, session, flow).await;
+    if let Some(backup) = restoration.source(spec, &observed) {
+        flow.notify(Notice::Restored(backup));
     }
+    if !matches!(outcome, Ok(Outcome::Satisfied)) {
+        return outcome;
+    }
+    if let Some(warning) = Box::pin(super::key_risks::after_restore(session, &observed)).await {
+        flow.notify(Notice::Warning(&warning));
+    }
+    if runs != [Recovery::Specification] {
+        flow.notify(Notice::Note("probe: skipped, because cluster.yaml is not applied yet"));
+        return outcome;
+    }
+    flow.complete()?;
+    if let Some(ended) = Box::pin(pull_addon_images(given, flow)).await {
+        return Ok(ended);
+    }
+    // Other data concern every node.
+    flow.probe(session, &spec.nodes.iter().map(|node| node.name.clone()).collect(), None).await
 }
 
 /// Returns the restored backup. If etcd has kept its data, its members' newest one describes them.
@@ -149,14 +158,14 @@ fn origin<'a>(
 
 /// Pulls the images that the restore has left out. A failure is only a warning, so it returns an
 /// outcome only if the command has to end.
-async fn pull_addon_images(flow: &mut Flow<'_, ()>) -> Option<Outcome> {
+async fn pull_addon_images(session: &Session, flow: &mut Flow<'_, ()>) -> Option<Outcome> {
     let procedure = Procedure::Recover(Recovery::Images);
-    if flow.session.loaded.spec.addons.images.is_empty()
-        || flow.session.assess(&procedure).await.is_ok_and(|found| found.plan.is_complete())
+    if session.loaded.spec.addons.images.is_empty()
+        || session.assess(&procedure).await.is_ok_and(|found| found.plan.is_complete())
     {
         return None;
     }
-    match flow.run(procedure).await {
+    match flow.run_in(session, procedure).await {
         Ok(Outcome::Satisfied) => return None,
         Ok(ended @ (Outcome::Interrupted { .. } | Outcome::Superseded { .. })) => {
             return Some(ended);

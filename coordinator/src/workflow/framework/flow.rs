@@ -20,7 +20,7 @@ use super::purge;
 use crate::doctor::waiting;
 use crate::elapsed::duration;
 use crate::plan::{Plan, backup_password};
-use crate::procedure::{Advice, Password, Procedure, Source, Title};
+use crate::procedure::{Advice, Password, Procedure, Rollback, Source, Title};
 use crate::run::driver::{
     ActiveCommand, Assessment, LockError, LockHolder, Record, Request, RunLock, apply, now_ms,
     watch_for_drift,
@@ -318,7 +318,11 @@ impl<'a, P: Default + Serialize + Send + Sync> Flow<'a, P> {
         procedure: Procedure,
         view: impl FnOnce() -> Box<dyn View> + Send,
     ) -> Result<Outcome, WorkflowError> {
-        let title = procedure.title(&session.loaded.spec.name);
+        let mut title = procedure.title(&session.loaded.spec.name);
+        // The command of a restore would continue with the versions of cluster.yaml.
+        if session.loaded.spec.custom.rolls_back && !title.command.starts_with(Rollback::COMMAND) {
+            Rollback::COMMAND.clone_into(&mut title.command);
+        }
         Box::pin(self.start(session, procedure, title, view)).await
     }
 

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::edits::{Edit, Edits, Settings};
 use super::source::Source;
+use super::undo::Undo;
 use super::{Applied, Joined};
 use crate::spec::{self, Loaded, NodeSpec, Role, first_few};
 use crate::workflow::team::who;
@@ -64,6 +65,9 @@ pub(super) struct History {
     /// The change that has outdated the specification. Releases before 0.5.0 have not stored it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) begun: Option<Begun>,
+    /// Releases up to 0.5.0 have not stored it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) undo: Option<Undo>,
 }
 
 /// A change that a run has begun, and has not completed.
@@ -154,6 +158,7 @@ impl Applied {
             let new = history.settings(source, |node| now.contains(node));
             let edit = history.edit(&by);
             history.edits.add(&previous.source.settings(), &new, &edit);
+            history.undo = Undo::after(history.undo.take(), &previous.source, source);
         }
         History { author: by, begun: None, ..history }
     }

@@ -10,6 +10,7 @@ mod recording;
 mod source;
 #[cfg(test)]
 pub(in crate::workflow) mod tests;
+mod undo;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -272,6 +273,7 @@ impl Change {
             && !(matches!(source, Ok(Some(_))) && former.has_settings_of(loaded))
         {
             former
+                .noting_upgrade(procedure, loaded)
                 .outdated_by(Begun::Source(Source::read(loaded).digest()))
                 .write(state, cluster)?;
         }

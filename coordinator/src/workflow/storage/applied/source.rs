@@ -201,6 +201,7 @@ fn without_secrets(mut spec: ClusterSpec) -> ClusterSpec {
     spec.custom.upkeep.files = None;
     // `--skip-gates` has removed them for one command.
     spec.custom.upkeep.gates.clear();
+    spec.custom.rolls_back = false;
     spec.kubeadm.patches.directory = None;
     if let Plugin::Addon(_) = spec.plugin {
         spec.plugin = Plugin::None;
