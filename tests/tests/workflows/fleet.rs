@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use quorate::fleet::FleetError;
 use quorate::plan::AbsenceCause;
 use quorate::run::driver::now_ms;
+use quorate_proto::backup_objects::{Part, Query};
 use quorate_proto::diagnosis::{Evidence, Objects, Probes};
 use quorate_proto::drill::{Measurement, STEADY, Sample};
 use quorate_proto::goal::{ClusterGoal, DrainPurpose, EtcdGoal, HostGoal, Kind, KubeadmGoal};
@@ -15,14 +16,17 @@ use quorate_proto::inquiry::{Inquiry, Item};
 use quorate_proto::wire::OperationRequest;
 use quorate_proto::{
     Activity, ActivityKind, Drift, EtcdDatabase, Event, Facts, Finding, Goal, InstalledAgent,
-    NodeName, PackageForm, RepositoryFile, Sha256, StepId, Term,
+    NodeName, Occasion, PackageForm, RepositoryFile, Sha256, StepId, Term,
 };
 use quorate_tests::sim::{Random, SimCluster};
-use serde_json::json;
-use tokio::sync::mpsc::UnboundedSender;
+use serde_json::{Value, json};
+use tokio::sync::mpsc::{Sender, UnboundedSender};
 use tokio::time::sleep;
 
 use crate::doctor::evidence_of;
+
+/// The ID of a backup from before an upgrade.
+pub(super) const BEFORE_UPGRADE: &str = "2";
 
 pub(super) struct SimFleet(Mutex<Nodes>);
 
@@ -46,6 +50,8 @@ pub(super) struct Nodes {
 pub(super) struct Extras {
     /// The number of its backups.
     pub backups: i64,
+    /// The last of them that has preceded an upgrade.
+    pub before_upgrade: Option<Value>,
     /// The package of its agent, and the one that it has received.
     pub installed: Vec<u8>,
     pub received: Vec<u8>,
@@ -110,6 +116,16 @@ impl Nodes {
             None if self.own_check(node, &goal).is_some() => {
                 let machine = self.machines.entry(node.clone()).or_default();
                 machine.backups += i64::from(goal.kind() == Kind::BackupMade);
+                if let Goal::Etcd(EtcdGoal::BackupMade(request)) = &goal
+                    && request.before == Some(Occasion::Upgrade)
+                {
+                    let version = self.world.answer_describe(node).kubernetes.in_force.version;
+                    machine.before_upgrade = Some(json!({
+                        "id": BEFORE_UPGRADE, "node": node, "at_s": now_ms() / 1_000,
+                        "kubernetes": version, "before": "upgrade",
+                        "etcd": {"version": "v3.6.8", "revision": 1, "keys": 1},
+                    }));
+                }
                 if goal.kind() == Kind::AgentInstalled {
                     machine.installed = std::mem::take(&mut machine.received);
                 }
@@ -202,13 +218,14 @@ impl quorate::fleet::RestrictedFleet for SimFleet {
             facts.kubernetes.etcd_database =
                 Some(EtcdDatabase { version, has_leader: true, ..EtcdDatabase::default() });
         }
-        if let Some(Extras { backups, is_old, .. }) = nodes.machines.get(node) {
+        if let Some(Extras { backups, before_upgrade, is_old, .. }) = nodes.machines.get(node) {
             facts.machine.architecture = "x86_64".to_owned();
             if *is_old {
                 "0.2.0".clone_into(&mut facts.agent_version);
             }
             let backup = json!({"id": "1", "node": node, "at_s": backups});
-            let record = json!({"at_s": backups, "backups": [backup]});
+            let all = Vec::from_iter([&backup].into_iter().chain(before_upgrade));
+            let record = json!({"at_s": backups, "backups": all});
             facts.kubernetes.backup = serde_json::from_value(record).ok().filter(|_| *backups > 0);
         }
         for object in facts.nodes.iter_mut().flatten() {
@@ -258,6 +275,18 @@ impl quorate::fleet::RestrictedFleet for SimFleet {
             node: node.clone(),
             why: "it does not support this call".to_owned(),
         })
+    }
+
+    /// One object was created since each backup.
+    async fn read_backup(
+        &self,
+        _: &NodeName,
+        _: Query,
+        parts: Sender<Vec<Part>>,
+    ) -> Result<(), FleetError> {
+        let object = Part::object(&json!({"kind": "ConfigMap"}));
+        parts.send(vec![object, Part::Ended { failure: None }]).await.ok();
+        Ok(())
     }
 
     async fn repository_files(&self, node: &NodeName) -> Result<Vec<RepositoryFile>, FleetError> {

@@ -5,6 +5,7 @@ mod bench;
 mod destroy;
 mod fleet;
 mod maintain;
+mod rollback;
 mod service;
 mod stored;
 mod whole;
