@@ -66,6 +66,7 @@ mod reports;
 mod restore;
 mod restore_matrix;
 mod restraint;
+mod rollback;
 mod rpm;
 mod runbook;
 mod runbooks;

@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use quorate_tests::lab::text;
 
-use crate::cluster::{CONTROL_PLANES, Cluster, WORKERS};
+use crate::cluster::Cluster;
 
 /// The user and the group of the operator on this machine.
 const NOBODY: u32 = 65_534;
@@ -124,8 +124,8 @@ impl Runbook {
         let mut failed = Vec::new();
         for Example { line, shown } in self.examples(section) {
             let began = Instant::now();
-            let outputs = self.execute(cluster, line);
-            let printed: String = outputs.iter().map(text).collect();
+            let output = self.execute(cluster, line);
+            let printed = text(&output);
             println!("{line}\n{printed}after {:.1} s", began.elapsed().as_secs_f64());
             for shown in shown {
                 assert!(
@@ -133,7 +133,7 @@ impl Runbook {
                     "{line} does not print: {shown}"
                 );
             }
-            failed.extend(outputs.iter().any(|output| !output.status.success()).then_some(line));
+            failed.extend((!output.status.success()).then_some(line));
         }
         failed
     }
@@ -154,23 +154,16 @@ impl Runbook {
         examples
     }
 
-    /// Runs a command on the admin machine, or as root on the nodes that its comment names.
-    fn execute(&self, cluster: &Cluster, line: &str) -> Vec<Output> {
+    /// Runs a command on the admin machine, or as root on the node that its comment names.
+    fn execute(&self, cluster: &Cluster, line: &str) -> Output {
         let (prompt, line) = line.split_once(' ').unwrap();
         let (command, comment) = line.split_once(" # ").unwrap_or((line, ""));
         if prompt == "$" {
             let script = format!("{CONFIRMED}{command}");
             let run = if self.is_of_user { as_user } else { as_operator };
-            return vec![run(cluster, &script)];
+            return run(cluster, &script);
         }
-        let on = |node: &&str| cluster.lab.in_node(node, &["bash", "-c", command]);
-        match comment.strip_prefix("on ").unwrap() {
-            "each control plane and worker" => {
-                CONTROL_PLANES.iter().chain(&WORKERS).map(on).collect()
-            }
-            "each worker" => WORKERS.iter().map(on).collect(),
-            node => vec![on(&node)],
-        }
+        cluster.lab.in_node(comment.strip_prefix("on ").unwrap(), &["bash", "-c", command])
     }
 }
 

@@ -1,5 +1,5 @@
 //! Upgrades of a running cluster with a writing client: to the next minor version, for which the
-//! nodes are drained, then to a patch version of that. The runbook undoes both.
+//! nodes are drained, then to a patch version of that.
 
 use std::time::Duration;
 
@@ -7,13 +7,12 @@ use quorate_tests::lab::{FIRST, NEXT_MINOR, NEXT_PATCH, Watch, text};
 use serde_json::{Value, json};
 
 use crate::cluster::{CONTROL_PLANES, Cluster, MIRROR_POD_DELAY, WORKERS, until};
-use crate::runbook::Runbook;
 use crate::upgrade_chain::BUDGET;
 
 /// While one of the nodes unpacks images, all of them share two slow cores and one disk.
-const WRITE_GAP: Duration = Duration::from_secs(10);
-const KUBELETS: &str = "{.items[*].status.nodeInfo.kubeletVersion}";
-const CORDONED: &str = "{.items[*].spec.unschedulable}";
+pub(crate) const WRITE_GAP: Duration = Duration::from_secs(10);
+pub(crate) const KUBELETS: &str = "{.items[*].status.nodeInfo.kubeletVersion}";
+pub(crate) const CORDONED: &str = "{.items[*].spec.unschedulable}";
 
 #[test]
 #[ignore = "needs the lab"]
@@ -22,21 +21,12 @@ fn cluster_serves_during_upgrades() {
     let watch = Watch::start(&cluster.lab);
     prepare(&cluster, FIRST, NEXT_MINOR);
     begin(&cluster, FIRST, NEXT_MINOR);
-    let backup = cluster.backup_before("upgrade");
     cluster.must(&["upgrade", "--pause-after", "cp-3"]);
     stuck_node_is_skipped(&cluster, FIRST, NEXT_MINOR);
     finish(&cluster, &watch, FIRST, NEXT_MINOR);
     begin(&cluster, NEXT_MINOR, NEXT_PATCH);
     finish(&cluster, &watch, NEXT_MINOR, NEXT_PATCH);
     drop(watch);
-
-    let page = Runbook::of("upgrade-wrong").with("07376582", &backup);
-    page.be_sure(&cluster);
-    page.run(&cluster, "Continue");
-    cluster.edit(&[(NEXT_PATCH, FIRST)]);
-    page.run(&cluster, "Go back");
-    page.run(&cluster, "Check");
-    has_version(&cluster, FIRST, NEXT_PATCH);
     cluster.has_edits();
 }
 
@@ -61,11 +51,11 @@ fn stuck_node_is_skipped(cluster: &Cluster, former: &str, next: &str) {
     assert_eq!(of_nodes(cluster, CORDONED), "", "a node is still cordoned");
 }
 
-fn of_nodes(cluster: &Cluster, path: &str) -> String {
+pub(crate) fn of_nodes(cluster: &Cluster, path: &str) -> String {
     cluster.kubectl(&["get", "nodes", &format!("--output=jsonpath={path}")])
 }
 
-fn api_version(cluster: &Cluster, node: &str) -> String {
+pub(crate) fn api_version(cluster: &Cluster, node: &str) -> String {
     cluster.in_node(node, "curl --silent --insecure https://127.0.0.1:6443/version")
 }
 
@@ -134,7 +124,7 @@ fn has_version(cluster: &Cluster, next: &str, former: &str) {
 }
 
 /// Asks the running program, because a mirror pod may still name the former image.
-fn runs(cluster: &Cluster, node: &str, program: &str, version: &str) {
+pub(crate) fn runs(cluster: &Cluster, node: &str, program: &str, version: &str) {
     let running = cluster.in_node(node, &format!("/proc/$(pidof {program})/exe --version"));
     assert_eq!(running.trim(), format!("Kubernetes {version}"), "{program} on {node}");
 }
