@@ -59,7 +59,7 @@ impl RollbackCourse {
                 "the endpoint or a node has got another address since the upgrade",
             ));
         }
-        let mut session = present.with(applied.before_upgrade(file, None)?)?;
+        let mut session = present.with(applied.before_upgrade(file, None, false)?)?;
         let observed = session.observe().await;
         let running = Rollback::running(&observed).ok_or(Blocked::NoApiServer)?;
         let since_s = applied.undo().and_then(|undo| undo.since_s);
@@ -76,8 +76,11 @@ impl RollbackCourse {
                 *version == running || *version > recorded || (running == recorded && !is_prepared)
             }
         });
-        if other.is_some() {
-            session = present.with(applied.before_upgrade(file, other)?)?;
+        // An external etcd changes first, so a later backup of the same upgrade has its newer data.
+        let keeps_etcd =
+            saved.is_some_and(|(backup, _)| has_newer_etcd(backup, &session.loaded.spec));
+        if other.is_some() || keeps_etcd {
+            session = present.with(applied.before_upgrade(file, other, keeps_etcd)?)?;
         }
         let spec = &session.loaded.spec;
         let is_unknown =
@@ -118,6 +121,12 @@ impl RollbackCourse {
                 spec.version
             )));
         };
+        if has_newer_etcd(backup, spec) {
+            let message = format!("backup {} is of a newer etcd than cluster.yaml has", backup.id);
+            let hint =
+                "set spec.etcd.external to the release that `quorate backup list` shows for it";
+            return Err(Problem::blocked(message).unchanged().hint(hint).into());
+        }
         self.session.require_role(Role::Admin)?;
         // Its kubelet would be newer than the API servers.
         let mut nodes = spec.kubernetes_nodes().filter(|_| self.stage == Stage::BeforeRestore);
@@ -204,6 +213,12 @@ fn check_cluster(
     );
     let hint = "remove these nodes from the cluster, then run the same command again";
     Err(Problem::blocked(message).unchanged().hint(hint).into())
+}
+
+/// Returns whether the external etcd of a specification is too old for the data of a backup.
+fn has_newer_etcd(backup: &Backup, spec: &ClusterSpec) -> bool {
+    let versions = backup.etcd.zip(spec.external_etcd.as_ref());
+    versions.is_some_and(|(saved, release)| saved.version.minor > release.version.minor)
 }
 
 fn refused(why: &str) -> WorkflowError {

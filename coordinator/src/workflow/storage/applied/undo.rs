@@ -18,6 +18,7 @@ use crate::workflow::Problem;
 const KEPT: [&str; 5] =
     ["spec.backup", "spec.containerd", "spec.encryption", "spec.endpoint", "spec.nodes"];
 const VERSION: &str = "/spec/kubernetes/version";
+const ETCD: &str = "/spec/etcd";
 
 type Fields = Map<String, Value>;
 
@@ -80,11 +81,13 @@ impl Applied {
     }
 
     /// Returns the specification of a rollback: this one without the edits of its last upgrade, and
-    /// optionally with another version. Add-ons and other files are read beside `file`.
+    /// optionally with another version. With `keeps_etcd`, etcd stays as the upgrade has made it.
+    /// Add-ons and other files are read beside `file`.
     pub(in crate::workflow) fn before_upgrade(
         &self,
         file: &Loaded,
         version: Option<Version>,
+        keeps_etcd: bool,
     ) -> Result<Loaded, Problem> {
         let mut document = fields(&self.source.text);
         if !self.source.omitted.is_empty() {
@@ -92,8 +95,18 @@ impl Applied {
             document = fields(&file.spec.text);
             merge_fields(&mut document, &patch(&Source::read(file), &self.source, &[]));
         }
+        // Until an upgrade is complete, only cluster.yaml has its settings.
+        let is_recorded = self.undo().is_some_and(|undo| !undo.settings.is_empty());
+        let upgraded = if is_recorded {
+            Value::Object(document.clone())
+        } else {
+            spec::document(&file.spec.text)
+        };
         self.undo().into_iter().for_each(|undo| merge_fields(&mut document, &undo.settings));
         let mut document = Value::Object(document);
+        if let Some(etcd) = upgraded.pointer(ETCD).filter(|_| keeps_etcd) {
+            set(&mut document, ETCD, etcd.clone());
+        }
         if self.joined.is_some() || !self.removed.is_empty() {
             let nodes = spec::document(&file.spec.text).pointer("/spec/nodes").cloned();
             set(&mut document, "/spec/nodes", nodes.unwrap_or_default());
