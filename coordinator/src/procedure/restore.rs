@@ -337,7 +337,7 @@ fn check_reachable(spec: &ClusterSpec, observed: &Observed) -> Result<(), Blocke
     }
 }
 
-fn has_leader(observed: &Observed) -> bool {
+pub(super) fn has_leader(observed: &Observed) -> bool {
     etcd_view(observed).is_some_and(|etcd| etcd.leader.is_some())
 }
 

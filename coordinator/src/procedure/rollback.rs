@@ -8,7 +8,7 @@ use quorate_proto::{
     Backup, Goal, NodeName, Occasion, RestoreSource, RestoreStage, Role, StepId, Version,
 };
 
-use super::restore::{incomplete, under_way};
+use super::restore::{has_leader, incomplete, under_way};
 use super::restore_recovery::without;
 use super::restore_source::{kubernetes_of, recorded};
 use super::upgrade_preparation::is_fetching;
@@ -71,6 +71,12 @@ impl Rollback {
         let etcd = etcd.max().zip(spec.external_etcd.as_ref());
         Self::running(observed).is_some_and(|running| running.minor > spec.version.minor)
             || etcd.is_some_and(|(used, release)| used.minor > release.version.minor)
+    }
+
+    /// Returns whether a restore has stopped too few members to keep clients from writing.
+    pub(crate) fn still_takes_writes(observed: &Observed) -> bool {
+        under_way(observed).is_some_and(|record| record.stage < RestoreStage::Restored)
+            && has_leader(observed)
     }
 
     /// Returns whether the nodes have begun the rollback's restore of a backup.

@@ -45,6 +45,8 @@ enum Stage {
     /// No server has a newer minor version.
     Rolling,
     BeforeRestore,
+    /// The restore has begun, and the remaining members still have their quorum.
+    Stopping,
     Restoring,
 }
 
@@ -100,7 +102,7 @@ impl RollbackCourse {
         let saved = saved.map(|(backup, _)| backup.clone());
         check_cluster(spec, &observed, running, saved.as_ref().map(|it| it.at_s).or(since_s))?;
         let stage = if Rollback::is_restoring(saved.as_ref(), spec, &observed)? {
-            Stage::Restoring
+            if Rollback::still_takes_writes(&observed) { Stage::Stopping } else { Stage::Restoring }
         } else if Rollback::needs_restore(spec, &observed) {
             Stage::BeforeRestore
         } else {
@@ -146,12 +148,16 @@ impl RollbackCourse {
 
     /// Returns the same while etcd still has the later changes.
     pub(crate) fn discards_since(&self) -> Option<&Backup> {
-        self.saved.as_ref().filter(|_| self.stage == Stage::BeforeRestore)
+        self.saved.as_ref().filter(|_| matches!(self.stage, Stage::BeforeRestore | Stage::Stopping))
     }
 
     /// Returns the procedure of the next run.
     pub(crate) fn first(&self, request: &RollbackRequest) -> Procedure {
-        match self.saved.as_ref().filter(|_| self.stage == Stage::Restoring) {
+        match self
+            .saved
+            .as_ref()
+            .filter(|_| matches!(self.stage, Stage::Stopping | Stage::Restoring))
+        {
             Some(backup) => self.restore(backup, request.backup),
             None => self.rollback(request, self.stage == Stage::BeforeRestore),
         }
@@ -269,18 +275,20 @@ impl Workflow for RollbackRequest {
         let session = &course.session;
         flow.expect_runs(match course.stage {
             Stage::Rolling => 1,
-            Stage::Restoring => 3,
+            Stage::Stopping | Stage::Restoring => 3,
             Stage::BeforeRestore => 4,
         });
-        if let Some(backup) = course.discards_since() {
+        if course.stage == Stage::BeforeRestore {
             let outcome = flow.run_in(session, course.rollback(self, true)).await?;
             if outcome != Outcome::Satisfied {
                 return Ok(outcome);
             }
-            // Only now, because clients write during the drains.
-            if Box::pin(self.save_objects(backup, flow)).await?.is_none() {
-                return Ok(flow.interrupted());
-            }
+        }
+        // Only now, because clients write during the drains.
+        if let Some(backup) = course.discards_since()
+            && Box::pin(self.save_objects(backup, flow)).await?.is_none()
+        {
+            return Ok(flow.interrupted());
         }
         if let Some(backup) = course.restored() {
             let restoration = course.restore(backup, self.backup);
