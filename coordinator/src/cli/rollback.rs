@@ -49,7 +49,8 @@ impl RollbackOptions<'_> {
             if course.restored().is_some() {
                 let warning = format!(
                     "The rollback to Kubernetes {to} replaces the data of etcd. The API of cluster \
-                     {name} is unavailable meanwhile."
+                     {name} is unavailable meanwhile. Stop clients that write: changes from the last \
+                     minutes before the API stops are not among the saved objects."
                 );
                 self.consent.ask_for_name(&warning, name)?;
             } else {

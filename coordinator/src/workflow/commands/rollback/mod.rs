@@ -17,6 +17,9 @@ use crate::workflow::{Applied, Flow, Notice, Observer, Problem, Session, Workflo
 
 /// How far the clock of a node may be behind that of the machine that began the upgrade.
 const CLOCK_SKEW_S: i64 = 600;
+const UNSAVED: &str = "warning: the saved objects lack the changes from the last minutes before \
+                       the API stopped, and those of Nodes and of kubeadm's objects, such as \
+                       CoreDNS's ConfigMap";
 const CONTINUE: &str = "correct the problem with the present version, and run `quorate upgrade`";
 
 /// A request to return to the versions from before the last upgrade.
@@ -179,6 +182,9 @@ impl RollbackCourse {
     fn advise(&self, flow: &Flow<'_, ()>) {
         for edit in Applied::edits_towards(&flow.session.loaded, &self.session.loaded) {
             flow.notify(Notice::Result(&format!("next: in cluster.yaml, {edit}")));
+        }
+        if self.restored().is_some() {
+            flow.notify(Notice::Note(UNSAVED));
         }
         let file = self.saved.as_ref().map(|backup| objects::file(backup, &self.session));
         if let Some(file) = file.filter(|file| file.exists()) {
