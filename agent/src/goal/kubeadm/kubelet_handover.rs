@@ -136,7 +136,7 @@ async fn end(host: &dyn Host, component: &str, process: &Process) -> Result<()> 
 }
 
 /// Returns whether the node has a ready API server, and its installed kubelet can be executed and has
-/// a newer minor version than the running one.
+/// another minor version than the running one.
 async fn is_due(host: &dyn Host, node: &KubeNode) -> bool {
     if !api_server::serves(host, node).await {
         return false;
@@ -145,5 +145,5 @@ async fn is_due(host: &dyn Host, node: &KubeNode) -> bool {
     let running =
         object.and_then(|object| object.status?.node_info?.kubelet_version.parse::<Version>().ok());
     let versions = running.zip(kubelet_version(host).await);
-    versions.is_some_and(|(running, installed)| running.minor < installed.minor)
+    versions.is_some_and(|(running, installed)| running.minor != installed.minor)
 }

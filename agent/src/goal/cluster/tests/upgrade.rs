@@ -145,7 +145,7 @@ async fn api_server_may_use_its_shutdown_delay() {
 
 #[tokio::test]
 async fn clients_leave_only_for_a_new_minor_kubelet() {
-    for (running, leave) in [("v1.34.3", true), ("v1.35.4", false)] {
+    for (running, leave) in [("v1.34.3", true), ("v1.35.4", false), ("v1.36.3", true)] {
         let host = outdated().await;
         edit(&host, "/api/v1/nodes/cp-1", |node| {
             node["status"]["nodeInfo"]["kubeletVersion"] = running.into();
