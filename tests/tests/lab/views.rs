@@ -58,7 +58,9 @@ impl Reader {
         let announced: Value = serde_json::from_str(&line).unwrap();
         let url = announced["url"].as_str().unwrap().trim_end_matches('/').to_owned();
         reader.dashboard = Some((child, url));
-        reader.fetch(announced["link"].as_str().unwrap());
+        let (_, secret) = announced["link"].as_str().unwrap().split_once('#').unwrap();
+        fs::write(reader.home.path().join("link"), secret).unwrap();
+        assert!(reader.curl("/login").args(["--data", "@link"]).status().unwrap().success());
         reader
     }
 
@@ -95,14 +97,17 @@ impl Reader {
         parsed(&self.command(&format!("{line} --output json")).output().unwrap())
     }
 
-    fn fetch(&self, url: &str) -> Output {
+    fn curl(&self, path: &str) -> Command {
+        let url = format!("{}{path}", self.dashboard.as_ref().unwrap().1);
         let mut curl = Command::new("curl");
-        curl.args(["--silent", "--fail", "--noproxy", "*", url]).current_dir(self.home.path());
-        curl.args(["--cookie", "cookies", "--cookie-jar", "cookies"]).output().unwrap()
+        curl.args(["-sS", "--fail-with-body", "--noproxy", "*", &url])
+            .current_dir(self.home.path());
+        curl.args(["--cookie", "cookies", "--cookie-jar", "cookies"]);
+        curl
     }
 
     fn page(&self, path: &str) -> Output {
-        self.fetch(&format!("{}{path}", self.dashboard.as_ref().unwrap().1))
+        self.curl(path).output().unwrap()
     }
 
     /// Returns what each view of the role prints as JSON.
