@@ -62,11 +62,11 @@ async fn second_copy_of_a_site_keeps_up() {
     fleet.quorate(0, "state backup second").await;
     fleet.quorate(0, "trust deny operator dave").await;
     fleet.quorate(0, "trust renew --all").await;
-    fleet.quorate(0, "status --strict --credentials erin.json").await;
+    fleet.quorate(0, "certs status --strict --credentials erin.json").await;
     fleet.quorate(0, "trust deny operator erin --state second").await;
     fleet.quorate(0, "trust push").await;
     for name in ["dave", "erin"] {
-        fleet.quorate(1, &format!("status --strict --credentials {name}.json")).await;
+        fleet.quorate(1, &format!("certs status --strict --credentials {name}.json")).await;
     }
 }
 

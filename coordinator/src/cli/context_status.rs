@@ -1,15 +1,17 @@
 //! `quorate context status`: shows the cluster and the service of each context in one line.
 
+use clap::CommandFactory as _;
 use futures_util::future::join_all;
 use serde_json::json;
 
 use super::args::OutputArgs;
-use super::{CliError, Exit};
+use super::{Cli, CliError, Exit};
 use crate::context::{Context, Contexts, Ports};
 use crate::run::driver::{last_survey, now_ms};
 use crate::service::Ledger;
 use crate::spec::{self, Variant};
 use crate::ui::context_text::{self, ClusterLine, ContextStatus, ServiceLine};
+use crate::ui::hints::Hints;
 use crate::workflow::judging::Explained;
 use crate::workflow::{Paths, Session};
 
@@ -61,8 +63,10 @@ async fn complete(status: &mut ContextStatus, context: &Context) -> Result<(), C
     let paths = Paths { state: state.clone(), credentials: credentials.clone() };
     let session = Session::open(loaded, paths)?;
     let spec = &session.loaded.spec;
-    let Explained { judgement, summary, .. } =
+    let Explained { judgement, mut summary, .. } =
         session.explain(last_survey(&session.fleet, spec).await).await;
+    let hints = Hints::new(vec![("context", context.name.clone())], Cli::command);
+    summary.next.text = hints.text(&summary.next.text);
     let nodes = &judgement.status.nodes;
     status.cluster = Some(ClusterLine {
         health: summary,

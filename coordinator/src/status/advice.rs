@@ -213,7 +213,11 @@ impl Advice<'_> {
 
     fn failure(&self) -> Option<Next> {
         let fault = self.health.failures().next()?;
-        Some(Action::Repair.with(format!("run `quorate repair`, because {fault}")))
+        // Without a record, the facts do not tell a fault from the end of an interrupted join.
+        let may_be_joining =
+            !self.is_complete() && matches!(fault, Fault::Node { fault: NodeFault::NotReady, .. });
+        let first = if may_be_joining { "run `quorate verify`, then " } else { "" };
+        Some(Action::Repair.with(format!("{first}run `quorate repair`, because {fault}")))
     }
 
     fn backups(&self) -> Option<Next> {

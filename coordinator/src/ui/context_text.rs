@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::{duration, table};
 use crate::context::{Context, Contexts, Ports};
 use crate::health::State;
-use crate::status::Summary;
+use crate::status::{Action, Summary};
 
 const NONE: &str = "no contexts yet; `quorate up` and `quorate context add` create one\n";
 
@@ -50,6 +50,14 @@ impl ContextStatus {
 
     fn state(&self) -> State {
         self.cluster.as_ref().map_or(State::Unknown, |cluster| cluster.health.state)
+    }
+
+    fn next(&self) -> String {
+        let next = self.cluster.as_ref().map(|cluster| &cluster.health.next);
+        match next.filter(|next| next.action != Action::None) {
+            Some(next) => format!("for {}, {}", self.name, next.text),
+            None => format!("run `quorate status --context {}`", self.name),
+        }
     }
 
     fn needs_attention(&self) -> bool {
@@ -100,9 +108,7 @@ pub(crate) fn status(all: &[ContextStatus], now_ms: u64) -> String {
     let mut text = table(&rows, 0..0);
     text.extend(all.iter().flat_map(ContextStatus::remarks));
     let troubled = all.iter().find(|status| status.needs_attention());
-    text.extend(
-        troubled.map(|status| format!("next: run `quorate status --context {}`\n", status.name)),
-    );
+    text.extend(troubled.map(|status| format!("next: {}\n", status.next())));
     text
 }
 

@@ -160,6 +160,7 @@ fn facts(at: usize) -> Facts {
         held["static_pods"] =
             json!(["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"]);
         held["in_force"] = json!({ "name": "lab", "version": "v1.35.4", "encryption": "/etc/kubernetes/pki/encryption/1.yaml" });
+        held["vitals"] = json!({ "serves_dns": true });
         held["servers"] =
             json!({ "api_server": "v1.35.4", "etcd": "v3.6.6", "quota_bytes": 2_u64 << 30 });
     }

@@ -168,10 +168,13 @@ fn verdict(report: &Value) -> (String, String) {
     (word("/health/state"), word("/health/next/action"))
 }
 
-/// Returns the next step without the flags that select the cluster, which a context does not need.
+/// Returns the next step without the flags that select the cluster.
 fn next_step(report: &Value) -> String {
     let text = report["health"]["next"]["text"].as_str().unwrap_or_default();
-    let parts = text.split('`').map(|part| part.split(" -f ").next().unwrap_or_default());
+    let parts = text.split('`').map(|part| {
+        let flags = [" -f ", " --context "].iter().filter_map(|flag| part.find(flag)).min();
+        flags.map_or(part, |at| part.split_at(at).0)
+    });
     Vec::from_iter(parts).join("`")
 }
 

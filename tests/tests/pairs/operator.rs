@@ -78,6 +78,10 @@ impl Operator {
         // The operator knows that the machines are lost, and takes the steps of the runbook.
         let printed = printed
             .replace(
+                "if that does not help, see docs/runbooks/README.md",
+                "remove it from cluster.yaml and run `quorate node remove NODE`",
+            )
+            .replace(
                 "follow docs/runbooks/control-plane-lost.md",
                 "remove it from cluster.yaml and run `quorate node remove NODE`",
             )

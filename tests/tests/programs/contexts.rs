@@ -58,8 +58,9 @@ fn file_is_used_with_its_own_site_only() {
     let (site, _, _agent) = one_node();
     add_contexts(&site);
     assert!(site.path("home/.local/share/quorate/sites/staging/site.id").exists());
-    let reaches =
-        |folder, words| within(&site, folder, &format!("status --strict{words}")).status.code();
+    let reaches = |folder, words| {
+        within(&site, folder, &format!("certs status --strict{words}")).status.code()
+    };
     assert_eq!((reaches("", ""), reaches("", " -f staging.yaml")), (Some(0), Some(1)));
     assert_eq!(reaches("", " --context production -f staging.yaml"), Some(2));
     fs::copy(site.path("staging.yaml"), site.path("copy.yaml")).unwrap();

@@ -42,9 +42,9 @@ fn credentials_of_90_days_work_until_denied() {
     let (site, _, _agent) = one_node();
     site.exits(2, "operator issue ci --role viewer --ttl 91d --out ci.json");
     site.exits(0, "operator issue ci --role viewer --ttl 90d --out ci.json");
-    site.exits(0, "status --strict --credentials ci.json");
+    site.exits(0, "certs status --strict --credentials ci.json");
     site.exits(0, "trust deny operator ci");
-    site.exits(1, "status --strict --credentials ci.json");
+    site.exits(1, "certs status --strict --credentials ci.json");
     assert!(site.exits(0, "operator issue ci --role viewer --out ci.json").contains("was denied"));
 }
 

@@ -203,7 +203,10 @@ async fn json_routes_have_the_types_of_commands() {
     assert_eq!(client.get("/api/plan").await.json(), printed);
     let store = Store::open(&stage.path("state")).unwrap();
     let runs = Vec::from_iter(quorate::run::driver::past_runs(&store, None).unwrap().flatten());
-    assert_eq!(client.get("/api/runs").await.json(), parse(&json::runs(&runs, None, now_ms())));
+    assert_eq!(
+        client.get("/api/runs").await.json(),
+        parse(&json::runs(&runs, Some(&[]), now_ms()))
+    );
     let events = store.events(&runs[0].stored.id).unwrap();
     let lines = client.get(&format!("/api/runs/{}", runs[0].stored.id)).await.body;
     let stored = events.iter().map(|event| parse(&json::stored(event)));
