@@ -147,7 +147,7 @@ async fn prepare(host: &dyn Host, plan: &RestorePlan) -> Result<()> {
         RestoreSource::Backup(id) => {
             let (mut backup, highest) = read_backup(host, plan, id.as_deref(), is_new).await?;
             let saved = backup.etcd.map(|saved| saved.version);
-            let programs = Programs::of_backup(host).await?.as_old_as(host, saved).await?;
+            let programs = Programs::of_backup(host).await?.not_newer_than(host, saved).await?;
             suitability::check(host, plan, &backup, programs.version).await?;
             let snapshot = format!("{RESTORED}{SNAPSHOT}");
             temporary_etcd::serve(host, &programs, &snapshot).await?;

@@ -75,7 +75,11 @@ impl Programs {
 
     /// Returns them with the external etcd of the backup's older minor version, if the node has it.
     /// The rollback of an upgrade starts that one with the data.
-    pub(super) async fn as_old_as(self, host: &dyn Host, saved: Option<Version>) -> Result<Self> {
+    pub(super) async fn not_newer_than(
+        self,
+        host: &dyn Host,
+        saved: Option<Version>,
+    ) -> Result<Self> {
         let Some(version) = saved.filter(|saved| saved.minor < self.version.minor) else {
             return Ok(self);
         };

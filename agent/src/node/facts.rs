@@ -155,7 +155,9 @@ async fn in_force(host: &dyn Host, etcd_data: bool, kubelet: &Value) -> Result<I
         etcd_servers: owned(api_server.arg("etcd-servers")),
         etcd_prefix: owned(api_server.arg("etcd-prefix")),
         encryption: owned(api_server.arg("encryption-provider-config")),
-        audit_log: owned(api_server.arg("audit-policy-file").and(api_server.arg("audit-log-path"))),
+        audit_log: owned(
+            api_server.arg("audit-policy-file").and_then(|_| api_server.arg("audit-log-path")),
+        ),
         kubelet_ca: owned(api_server.arg(quorate_proto::goal::KUBELET_CA_FLAG)),
         etcd_version: external_etcd::used_version(host).await?.filter(|_| etcd_data),
         token_issuer: owned(api_server.arg("service-account-issuer")),

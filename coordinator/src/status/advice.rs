@@ -10,6 +10,14 @@ use crate::health::{Fault, Health, NodeFault, State, has_just_booted};
 use crate::plan::{Absence, Observed};
 use crate::spec::ClusterSpec;
 
+/// The faults that a node has while it is starting.
+const OF_A_BOOT: [NodeFault; 4] = [
+    NodeFault::NotReady,
+    NodeFault::OutOfService,
+    NodeFault::ApiServerDown,
+    NodeFault::MemberUnhealthy,
+];
+
 /// All that the rules read.
 pub(super) struct Advice<'a> {
     pub(super) spec: &'a ClusterSpec,
@@ -144,13 +152,10 @@ impl Advice<'_> {
             if !self.observed.facts(node).is_some_and(has_just_booted) {
                 return None;
             }
-            match fault {
-                NodeFault::NotReady
-                | NodeFault::OutOfService
-                | NodeFault::ApiServerDown
-                | NodeFault::MemberUnhealthy => nodes.push(node),
-                NodeFault::Tainted => {}
-                _ => return None,
+            if OF_A_BOOT.contains(fault) {
+                nodes.push(node);
+            } else if *fault != NodeFault::Tainted {
+                return None;
             }
         }
         nodes.sort();

@@ -164,9 +164,9 @@ impl Judgement {
 /// A command restarts components and reboots drained nodes, but no other machine should vanish.
 fn is_explained_by_change(health: &Health, is_first_apply: bool) -> bool {
     let nodes_with = |wanted: NodeFault| {
-        health.faults.iter().filter_map(move |found| match found {
-            Fault::Node { node, fault, .. } if *fault == wanted => Some(node),
-            _ => None,
+        health.faults.iter().filter_map(move |found| {
+            let Fault::Node { node, fault, .. } = found else { return None };
+            (*fault == wanted).then_some(node)
         })
     };
     let is_drained = |node| nodes_with(NodeFault::Drained).any(|drained| drained == node);

@@ -67,7 +67,9 @@ fn health(summary: &Summary) -> String {
             let rest = summary.not_examined.join(", ");
             format!("{}not examined: {rest}; see `quorate doctor`\n", health_line(summary))
         }
-        _ => health_line(summary),
+        State::Degraded | State::Down | State::Unknown | State::Changing | State::ShutDown => {
+            health_line(summary)
+        }
     }
 }
 

@@ -31,6 +31,7 @@ pub enum Input {
 
 /// What to do next.
 #[derive(Debug, Clone)]
+#[expect(clippy::large_enum_variant, reason = "most effects are records")]
 pub enum Effect {
     /// Request the facts of a node. After a claim the node rejects older terms.
     Describe { call: Call, node: NodeName, claim: Option<Term> },

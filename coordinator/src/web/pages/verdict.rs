@@ -107,7 +107,7 @@ impl Verdict {
 /// Returns doctor's worst finding, as far as the visitor may see it.
 fn found(examination: Option<&Examination>, visitor: &Visitor) -> String {
     let report = examination.and_then(|found| found.report.as_ref());
-    let worst = report.and_then(|report| report.worst().or(report.findings.first()));
+    let worst = report.and_then(|report| report.worst().or_else(|| report.findings.first()));
     match worst.filter(|_| visitor.role >= Right::Examine.least()) {
         Some(finding) => format!("Doctor: {}.", finding.text),
         None => "Doctor has found a problem.".to_owned(),
