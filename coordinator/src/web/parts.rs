@@ -8,6 +8,7 @@ use askama::filters::HtmlSafe;
 use quorate_proto::Redactor;
 use quorate_proto::redact::{HIDDEN, names_secret};
 
+use crate::manual::with_installed_paths;
 use crate::ui::hints::Hints;
 use crate::ui::lists::abridged;
 
@@ -80,7 +81,7 @@ impl HtmlSafe for Text {}
 
 impl Text {
     pub(super) fn of(text: &str) -> Self {
-        let text = clean(&abridged(text.trim()));
+        let text = clean(&with_installed_paths(&abridged(text.trim())));
         if text.matches('`').count() % 2 == 1 {
             return Self { parts: vec![text] };
         }
