@@ -20,13 +20,14 @@ pub fn text(state: &RunState, outcome: &Outcome, account: &Account) -> String {
     let (cluster, title) = (&state.cluster, &state.title);
     let command = &title.command;
     let result = match outcome {
-        // The command reports its steps and its duration once, at its end.
+        // The command reports its duration once, at its end.
         Outcome::Satisfied if title.among_several().is_some() => {
             if state.done == 0 && state.rounds == 1 {
                 return format!("nothing to do: {}\n", title.idle);
             }
             let next = title.next.as_ref().map(|next| format!("next: {next}\n"));
-            return format!("{}\n{}", title.done, next.unwrap_or_default());
+            let done = plural(state.done, "step");
+            return format!("{}: {done} done\n{}", title.done, next.unwrap_or_default());
         }
         // A run without a plan, whose changes are in its notes.
         Outcome::Satisfied if state.rounds == 0 => return format!("\n{} ({took})\n", title.done),

@@ -129,7 +129,10 @@ impl Reader {
 
     /// Waits until all views have this verdict and one next step, and returns the status.
     fn reads(&self, state: &str, action: &str) -> Value {
-        let is_reached = |report: &Value| verdict(report) == (state.to_owned(), action.to_owned());
+        let is_reached = |report: &Value| {
+            let has_all_victims = report["victims"]["coverage"] != "partial";
+            has_all_victims && verdict(report) == (state.to_owned(), action.to_owned())
+        };
         let reached = until(LIMIT, || is_reached(&self.report("status")).then_some(()));
         assert!(reached.is_some(), "{}", self.exits(0, "status"));
         let mut views = Vec::new();

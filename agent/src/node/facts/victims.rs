@@ -21,7 +21,6 @@ use quorate_proto::{NodeFacts, in_one_line};
 use crate::host::{Host, Result, within};
 use crate::kubernetes::{all, full_name, list, namespaced, nodes, pods, volumes};
 
-const READING: Duration = Duration::from_millis(1_500);
 /// The coordinator waits five seconds for the facts.
 const DESCRIBE: Duration = Duration::from_secs(4);
 const MOST_NODES: usize = 20;
@@ -50,7 +49,7 @@ pub(crate) async fn of(
         return None;
     }
     let used = Duration::from_millis(host.uptime_ms().saturating_sub(began_ms));
-    let limit = DESCRIBE.saturating_sub(used).min(READING);
+    let limit = DESCRIBE.saturating_sub(used);
     let mut victims = Vec::new();
     let read = within(host, limit, Box::pin(find(host, &lost, &mut victims))).await;
     if let Some(Err(error)) = &read {
