@@ -1,3 +1,5 @@
+//! The states and next steps of a judgement.
+
 use quorate_proto::{ClusterIdentity, EtcdData, LackingWorkload, Vitals};
 
 use super::*;
