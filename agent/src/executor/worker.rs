@@ -183,22 +183,20 @@ impl Worker {
             let under_way = state.running().map(|operation| operation.begun.facts());
             (state.ledger.content.term.clone(), under_way, state.audit.head().cloned())
         };
-        let (host, began_ms) = (&*self.host, self.host.uptime_ms());
+        let host = &*self.host;
+        let deadline = facts::Deadline::start(host);
         let mut kubernetes = facts::kubernetes(host).await?;
         let silent = kubernetes.out_of_service.clone();
         let of_nodes = Box::pin(async {
             let Some(nodes) = facts::nodes(host).await else { return Default::default() };
-            let (vitals, victims) = tokio::join!(
-                facts::vitals_of_nodes(host, &nodes, began_ms),
-                facts::victims(host, &nodes, &silent, began_ms)
-            );
+            let (vitals, victims) = facts::of_lost_nodes(host, &nodes, &silent, deadline).await;
             (Some(nodes), vitals, victims)
         });
         // A run reads the facts often, and has checks of its own.
         let vitals = async { if under_way.is_none() { facts::vitals(host).await } else { None } };
         // These may wait for unreachable machines.
         let (etcd, (nodes, Vitals { tainted, not_ready_s, .. }, victims), vitals, troubled) = tokio::join!(
-            Box::pin(facts::etcd_in_detail(host, &mut kubernetes, began_ms)),
+            Box::pin(facts::etcd_in_detail(host, &mut kubernetes, deadline)),
             of_nodes,
             vitals,
             facts::troubled_workloads(host)

@@ -5,10 +5,12 @@ mod certificates;
 pub(crate) mod mounts;
 mod victims;
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use quorate_proto::goal::{HookPoint, kubelet_managers};
+use quorate_proto::victims::VictimFacts;
 use quorate_proto::{
     EtcdFacts, EtcdPki, InForce, KubernetesFacts, NodeFacts, NodeName, PasswordTag, Version,
     Vitals, in_one_line,
@@ -34,12 +36,32 @@ use crate::{backup, etcd_data};
 
 pub(crate) use self::ca_rotation::{authority, of as ca_rotation};
 pub(crate) use self::certificates::{of as certificates, self_signed, served};
-pub(crate) use self::victims::of as victims;
 
 /// Describe must be fast, so an API server that sends no page for so long counts as unreachable.
 const API_WITHIN: Duration = Duration::from_secs(3);
 /// The coordinator waits five seconds for the facts.
-const ETCD_WITHIN: Duration = Duration::from_secs(4);
+const DESCRIBE_WITHIN: Duration = Duration::from_secs(4);
+/// A part that starts late still gets this time.
+const LEAST_LEFT: Duration = Duration::from_millis(300);
+
+/// The time by which the slow parts of a Describe have to end.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Deadline {
+    /// The uptime of the machine at the start of the Describe.
+    began_ms: u64,
+}
+
+impl Deadline {
+    /// Returns the deadline of a Describe that starts now.
+    pub(crate) fn start(host: &dyn Host) -> Self {
+        Self { began_ms: host.uptime_ms() }
+    }
+
+    fn left(self, host: &dyn Host) -> Duration {
+        let used = Duration::from_millis(host.uptime_ms().saturating_sub(self.began_ms));
+        DESCRIBE_WITHIN.saturating_sub(used).max(LEAST_LEFT)
+    }
+}
 
 /// Returns the parts of a cluster that are on the disk of the node.
 pub async fn kubernetes(host: &dyn Host) -> Result<KubernetesFacts> {
@@ -206,11 +228,10 @@ pub async fn etcd(host: &dyn Host) -> Option<EtcdFacts> {
 pub(crate) async fn etcd_in_detail(
     host: &dyn Host,
     facts: &mut KubernetesFacts,
-    began_ms: u64,
+    deadline: Deadline,
 ) -> Option<EtcdFacts> {
     let etcd = etcd(host).await;
-    let used = Duration::from_millis(host.uptime_ms().saturating_sub(began_ms));
-    let left = ETCD_WITHIN.saturating_sub(used).max(Duration::from_millis(300));
+    let left = deadline.left(host);
     let lacks_leader = facts.etcd_data && etcd.as_ref().is_none_or(|etcd| etcd.leader.is_none());
     let commit = async { if lacks_leader { etcd_data::wal::commit(host).await } else { None } };
     let diverged = Box::pin(etcd_data::diverged(host, etcd.as_ref()));
@@ -239,12 +260,17 @@ pub(crate) async fn vitals(host: &dyn Host) -> Option<Vitals> {
     of_api_server(host, Box::pin(vitals::of_cluster(host)), || false).await
 }
 
-/// Returns the vitals of these nodes, as far as the time of a Describe allows.
-pub(crate) async fn vitals_of_nodes(host: &dyn Host, nodes: &[NodeFacts], began_ms: u64) -> Vitals {
-    let used = Duration::from_millis(host.uptime_ms().saturating_sub(began_ms));
-    let left = ETCD_WITHIN.saturating_sub(used).max(Duration::from_millis(300));
-    let read = within(host, left, Box::pin(vitals::of_nodes(host, nodes))).await;
-    read.and_then(Result::ok).unwrap_or_default()
+/// Returns the vitals of the lost nodes and their victims, as far as the deadline allows. The
+/// failover has taken the `silent` nodes out of service.
+pub(crate) async fn of_lost_nodes(
+    host: &dyn Host,
+    nodes: &[NodeFacts],
+    silent: &BTreeSet<String>,
+    deadline: Deadline,
+) -> (Vitals, Option<VictimFacts>) {
+    let (objects, victims) = victims::of(host, nodes, silent, deadline.left(host)).await;
+    let now_s = host.clock_s().await;
+    (vitals::of_nodes(&objects, now_s), victims)
 }
 
 /// Returns the workloads of others that lack ready pods; `None` if they are unknown.

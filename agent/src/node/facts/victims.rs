@@ -21,8 +21,6 @@ use quorate_proto::{NodeFacts, in_one_line};
 use crate::host::{Host, Result, within};
 use crate::kubernetes::{all, full_name, list, namespaced, nodes, pods, volumes};
 
-/// The coordinator waits five seconds for the facts.
-const DESCRIBE: Duration = Duration::from_secs(4);
 const MOST_NODES: usize = 20;
 const MOST_PODS: usize = 10;
 const SIMULTANEOUS: usize = 8;
@@ -36,28 +34,32 @@ struct Application {
     pods: Vec<Pod>,
 }
 
-/// Returns the victims; `None`, without any request, if no node is lost. The failover has taken the
-/// `silent` nodes out of service, and Describe has started at the uptime `began_ms`.
-pub(crate) async fn of(
+/// Returns the objects of the first lost nodes, and the victims, as far as they are read within
+/// `limit`. If no node is lost, it sends no request, and the victims are `None`.
+pub(super) async fn of(
     host: &dyn Host,
     nodes: &[NodeFacts],
     silent: &BTreeSet<String>,
-    began_ms: u64,
-) -> Option<VictimFacts> {
+    limit: Duration,
+) -> (Vec<Node>, Option<VictimFacts>) {
     let lost = lost_names(nodes, silent);
     if lost.is_empty() {
-        return None;
+        return (Vec::new(), None);
     }
-    let used = Duration::from_millis(host.uptime_ms().saturating_sub(began_ms));
-    let limit = DESCRIBE.saturating_sub(used);
+    let mut objects: Vec<Node> = Vec::new();
     let mut victims = Vec::new();
-    let read = within(host, limit, Box::pin(find(host, &lost, &mut victims))).await;
+    let reading = Box::pin(async {
+        objects = read_nodes(host, &lost).await?;
+        Box::pin(find(host, &lost, &objects, &mut victims)).await
+    });
+    let read: Option<Result<()>> = within(host, limit, reading).await;
     if let Some(Err(error)) = &read {
         tracing::debug!("the victims of lost nodes are unknown: {}", in_one_line(error));
     }
     let is_bounded = lost.len() <= MOST_NODES && victims.len() <= VictimFacts::MOST;
     victims.truncate(VictimFacts::MOST);
-    Some(VictimFacts { victims, is_complete: is_bounded && matches!(read, Some(Ok(()))) })
+    let is_complete = is_bounded && matches!(read, Some(Ok(())));
+    (objects, Some(VictimFacts { victims, is_complete }))
 }
 
 /// Returns the names of the lost nodes, and whether each is down. The released ones come first,
@@ -69,22 +71,42 @@ fn lost_names(nodes: &[NodeFacts], silent: &BTreeSet<String>) -> Vec<(String, bo
     lost.into_iter().map(|node| (node.name.clone(), is_down(node))).collect()
 }
 
+/// Returns the objects of the first lost nodes, without the deleted ones.
+async fn read_nodes(host: &dyn Host, lost: &[(String, bool)]) -> Result<Vec<Node>> {
+    let api = all::<Node>(host).await?;
+    let mut readings = Vec::new();
+    for (name, _) in lost.iter().take(MOST_NODES) {
+        readings.push(api.get_opt(name));
+    }
+    let objects = try_join_all(readings).await?;
+    Ok(objects.into_iter().flatten().collect())
+}
+
 /// Adds each victim as soon as it is known, so that a timeout keeps it. `lost` has for each node
 /// whether it is down.
-async fn find(host: &dyn Host, lost: &[(String, bool)], victims: &mut Vec<Victim>) -> Result<()> {
-    let mut readings = Vec::new();
-    for (name, is_down) in lost.iter().take(MOST_NODES) {
-        readings.push(read_node(host, name, *is_down));
-    }
+async fn find(
+    host: &dyn Host,
+    lost: &[(String, bool)],
+    objects: &[Node],
+    victims: &mut Vec<Victim>,
+) -> Result<()> {
     let mut lost_nodes = Vec::new();
-    let mut lost_pods = Vec::new();
-    for (node, of_node) in try_join_all(readings).await?.into_iter().flatten() {
-        lost_nodes.push(node);
-        lost_pods.extend(of_node);
+    let mut listings = Vec::new();
+    for (name, is_down) in lost.iter().take(MOST_NODES) {
+        let Some(node) = objects.iter().find(|node| node.name_any() == *name) else { continue };
+        if *is_down {
+            listings.push(pods_on(host, name));
+        }
+        // A released node is in service again if a person has removed its taint.
+        if *is_down || nodes::is_out_of_service(node) {
+            lost_nodes.push(node.clone());
+        }
     }
     if lost_nodes.is_empty() {
         return Ok(());
     }
+    let listed = try_join_all(listings).await?;
+    let mut lost_pods = Vec::from_iter(listed.into_iter().flatten());
     let on_nodes = applications(lost_pods.clone());
     examine_all(host, &on_nodes, &lost_nodes, victims).await?;
     if victims.len() > VictimFacts::MOST {
@@ -120,15 +142,6 @@ async fn examine_all(
 fn replace_victims(victims: &mut Vec<Victim>, examined: &[Application], found: Vec<Vec<Victim>>) {
     victims.retain(|victim| examined.iter().all(|other| other.workload != victim.workload));
     victims.extend(found.into_iter().flatten());
-}
-
-/// Returns a Node with its lost pods; `None` if it is deleted, or in service again.
-async fn read_node(host: &dyn Host, name: &str, is_down: bool) -> Result<Option<(Node, Vec<Pod>)>> {
-    let Some(node) = all::<Node>(host).await?.get_opt(name).await? else { return Ok(None) };
-    if is_down {
-        return Ok(Some((node, pods_on(host, name).await?)));
-    }
-    Ok(nodes::is_out_of_service(&node).then(|| (node, Vec::new())))
 }
 
 /// Returns the pods of applications on a node or, for an empty name, those without a node.
@@ -535,8 +548,9 @@ mod tests {
     async fn silent_node_without_api_is_incomplete() {
         let host = FakeHost::bare();
         let nodes = [NodeFacts { name: "a".to_owned(), ready: true, ..NodeFacts::default() }];
-        assert_eq!(of(&host, &nodes, &BTreeSet::new(), 0).await, None);
+        let limit = Duration::from_secs(4);
+        assert_eq!(of(&host, &nodes, &BTreeSet::new(), limit).await.1, None);
         let silent = BTreeSet::from(["a".to_owned()]);
-        assert!(!of(&host, &nodes, &silent, 0).await.unwrap().is_complete);
+        assert!(!of(&host, &nodes, &silent, limit).await.1.unwrap().is_complete);
     }
 }

@@ -8,15 +8,13 @@ use k8s_openapi::api::core::v1::{ContainerStatus, Node, Pod};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::ResourceExt as _;
 use kube::api::ListParams;
-use quorate_proto::{LackingWorkload, NodeFacts, Vitals};
+use quorate_proto::{LackingWorkload, Vitals};
 
 use super::outcomes::leaders;
 use crate::host::{Host, Result};
 use crate::kubernetes::workloads::{self, Id, Kind};
-use crate::kubernetes::{SYSTEM, all, list, namespaced, nodes, pods};
+use crate::kubernetes::{SYSTEM, list, namespaced, nodes, pods};
 
-/// The most Nodes whose objects are read.
-const MOST_NODES: usize = 20;
 const CRASHES: i32 = 3;
 /// The kubelet forgets the crashes of a container that has run for this time.
 const STABLE_S: i64 = 600;
@@ -37,20 +35,13 @@ pub(crate) async fn of_cluster(host: &dyn Host) -> Result<Vitals> {
 }
 
 /// Returns the vitals of the Nodes about which their table does not say enough.
-pub(crate) async fn of_nodes(host: &dyn Host, nodes: &[NodeFacts]) -> Result<Vitals> {
-    let released = nodes.iter().filter(|node| node.released).take(MOST_NODES);
-    let not_ready = nodes.iter().filter(|node| !node.ready && !node.released).take(MOST_NODES);
-    let troubled = Vec::from_iter(released.chain(not_ready));
-    let api = all::<Node>(host).await?;
-    let objects = try_join_all(Vec::from_iter(troubled.iter().map(|node| api.get_opt(&node.name))));
-    let objects = Vec::from_iter(objects.await?.into_iter().flatten());
-    let now_s = host.clock_s().await;
+pub(crate) fn of_nodes(objects: &[Node], now_s: i64) -> Vitals {
     let tainted = objects.iter().filter(|node| nodes::is_out_of_service(node));
-    Ok(Vitals {
+    Vitals {
         tainted: tainted.map(Node::name_any).collect(),
         not_ready_s: objects.iter().filter_map(|node| not_ready_s(node, now_s)).collect(),
         ..Vitals::default()
-    })
+    }
 }
 
 /// Selects objects from the API server's cache, which spares etcd a scan of their kind.
