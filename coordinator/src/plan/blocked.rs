@@ -263,6 +263,18 @@ impl Blocked {
             )
     }
 
+    /// Returns whether its hint removes a member or restores etcd, which a machine that is only
+    /// rebooting could make unnecessary.
+    pub(crate) fn advises_removal_or_restore(&self) -> bool {
+        matches!(
+            self,
+            Self::UnknownMember { .. }
+                | Self::JoinedElsewhere { .. }
+                | Self::SplitEtcd { .. }
+                | Self::EtcdInUse { .. }
+        )
+    }
+
     /// Returns the reasons one by one, each with its hints.
     pub fn reasons(&self) -> Vec<String> {
         self.diagnostics().iter().map(ToString::to_string).collect()

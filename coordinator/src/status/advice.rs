@@ -1,6 +1,6 @@
 //! Chooses the next step. The first rule that applies wins.
 
-use quorate_proto::NodeName;
+use quorate_proto::{NodeName, RunId};
 
 use super::judgement::{Circumstances, Unsettled};
 use super::next::{Action, Next, if_lost, recovery};
@@ -18,6 +18,36 @@ const OF_A_BOOT: [NodeFault; 4] = [
     NodeFault::MemberUnhealthy,
 ];
 
+/// A command of any operator that is at work, by its evidence.
+pub(super) enum CommandAtWork {
+    /// It holds the lock of this state directory.
+    Here { run: RunId, pid: u32 },
+    /// It holds the cluster's Lease. With a sentence about it.
+    Holder(String),
+    /// Only its operations show it, so it may have been interrupted.
+    Inferred,
+}
+
+impl CommandAtWork {
+    pub(super) fn of(
+        status: &Status,
+        observed: &Observed,
+        circumstances: &Circumstances,
+    ) -> Option<Self> {
+        if let Some(RunningHere { run, pid, .. }) = &status.running {
+            return Some(Self::Here { run: run.clone(), pid: *pid });
+        }
+        if let Some(holder) = &circumstances.holder {
+            return Some(Self::Holder(holder.clone()));
+        }
+        // Without the API there is no Lease, and only its operations show another operator's run.
+        let mut operations = status.nodes.iter().filter_map(|node| node.under_way.as_ref());
+        let is_foreign =
+            operations.any(|running| running.started_by == StartedBy::OtherCoordinator);
+        (is_foreign && observed.node_list().is_err()).then_some(Self::Inferred)
+    }
+}
+
 /// All that the rules read.
 pub(super) struct Advice<'a> {
     pub(super) spec: &'a ClusterSpec,
@@ -26,6 +56,7 @@ pub(super) struct Advice<'a> {
     /// Its field `next` is not set yet.
     pub(super) status: &'a Status,
     pub(super) circumstances: &'a Circumstances,
+    pub(super) command: Option<CommandAtWork>,
     pub(super) now_ms: u64,
 }
 
@@ -53,23 +84,15 @@ impl Advice<'_> {
         })
     }
 
-    /// Returns the wait for a command of this or another operator.
-    pub(super) fn command_at_work(&self) -> Option<Next> {
-        if let Some(RunningHere { run, pid, .. }) = &self.status.running {
-            let text = format!("wait for run {run} (process {pid}) on this machine");
-            return Some(Action::Wait.with(text));
-        }
-        if let Some(holder) = &self.circumstances.holder {
-            return Some(Action::Wait.with(format!("wait: {holder}")));
-        }
-        // Without the API there is no Lease, and only its operations show another operator's run.
-        let mut operations = self.nodes().filter_map(|node| node.under_way.as_ref());
-        let is_foreign =
-            operations.any(|running| running.started_by == StartedBy::OtherCoordinator);
-        (is_foreign && self.observed.node_list().is_err()).then(|| {
-            Action::Wait.with(
+    fn command_at_work(&self) -> Option<Next> {
+        Some(match self.command.as_ref()? {
+            CommandAtWork::Here { run, pid } => {
+                Action::Wait.with(format!("wait for run {run} (process {pid}) on this machine"))
+            }
+            CommandAtWork::Holder(holder) => Action::Wait.with(format!("wait: {holder}")),
+            CommandAtWork::Inferred => Action::Wait.with(
                 "wait for the run of another operator; if that was interrupted, run `quorate apply`",
-            )
+            ),
         })
     }
 

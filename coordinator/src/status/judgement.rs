@@ -5,11 +5,11 @@ use quorate_proto::diagnosis::Severity;
 use quorate_proto::{Diagnostic, NodeName, Role};
 use serde::Serialize;
 
-use super::advice::Advice;
+use super::advice::{Advice, CommandAtWork};
 use super::next::{Action, Next};
 use super::{Copied, Runs, Stage, Status, blocked};
 use crate::health::{Fault, Health, NodeFault, State, may_be_lost, quorum_may_return, vitals};
-use crate::plan::Observed;
+use crate::plan::{Blocked, Clocks, Observed};
 use crate::run::driver::Survey;
 use crate::spec::ClusterSpec;
 
@@ -93,9 +93,8 @@ impl Judgement {
         let health = Health::of(spec, observed, now_ms)
             .with_begun_rotation(circumstances.unsettled == Some(Unsettled::Password));
         let mut status = Status::of_nodes(spec, survey, &health, circumstances, now_ms);
-        let advice =
-            |status| Advice { spec, observed, health: &health, status, circumstances, now_ms };
-        let is_changing = advice(&status).command_at_work().is_some();
+        let command = CommandAtWork::of(&status, observed, circumstances);
+        let is_changing = command.is_some();
         let state = if circumstances.is_shut_down {
             State::ShutDown
         } else if is_changing
@@ -105,15 +104,27 @@ impl Judgement {
         } else {
             health.state
         };
-        let blocked = if is_changing { Vec::new() } else { reasons(spec, survey, state) };
+        let blocked = match &command {
+            None => reasons(spec, survey, state),
+            // No run explains a wrong clock, and it would block the apply that continues this one.
+            Some(CommandAtWork::Inferred) => wrong_clocks(spec, observed),
+            Some(CommandAtWork::Here { .. } | CommandAtWork::Holder(_)) => Vec::new(),
+        };
         status.blocked = match &health.wrong_data {
             // Its remedy is the next step.
             Some(wrong) if survey.check_trusted(spec).is_ok() => wrong.lines(),
             Some(_) | None => blocked.iter().map(ToString::to_string).collect(),
         };
-        let next =
-            Advice { spec, observed, health: &health, status: &status, circumstances, now_ms }
-                .next();
+        let next = Advice {
+            spec,
+            observed,
+            health: &health,
+            status: &status,
+            circumstances,
+            command,
+            now_ms,
+        }
+        .next();
         status.next.clone_from(&next.text);
         let not_examined = if vitals(observed).is_some() { NOT_EXAMINED } else { NOT_REPORTED };
         Self { status, health, blocked, is_changing, state, next, not_examined }
@@ -192,18 +203,25 @@ fn reasons(spec: &ClusterSpec, survey: &Survey, state: State) -> Vec<Diagnostic>
     if matches!(state, State::ShutDown | State::Unknown) && survey.check_trusted(spec).is_ok() {
         return Vec::new();
     }
-    let mut reasons = blocked(spec, survey);
-    if state != State::Absent && is_too_early_to_give_up(&survey.observed) {
-        let gives_up = |command: &str| {
-            ["quorate node remove", "quorate restore"]
-                .iter()
-                .any(|start| command.starts_with(start))
-        };
+    let Some(blocked) = blocked(spec, survey) else { return Vec::new() };
+    let mut reasons = blocked.diagnostics();
+    if state != State::Absent
+        && blocked.advises_removal_or_restore()
+        && is_too_early_to_give_up(&survey.observed)
+    {
         for reason in &mut reasons {
-            reason.hints.retain(|hint| !hint.text.split('`').any(gives_up));
+            reason.hints.clear();
         }
     }
     reasons
+}
+
+fn wrong_clocks(spec: &ClusterSpec, observed: &Observed) -> Vec<Diagnostic> {
+    let wrong = match Clocks::of(spec, observed) {
+        Ok(clocks) => Vec::from_iter(clocks.wrong.into_iter().map(|(_, reason)| reason)),
+        Err(reason) => vec![reason],
+    };
+    wrong.iter().flat_map(Blocked::diagnostics).collect()
 }
 
 fn is_too_early_to_give_up(observed: &Observed) -> bool {

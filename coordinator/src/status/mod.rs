@@ -28,7 +28,7 @@ pub(crate) use judgement::{Circumstances, Explanation, Judgement, Summary, Unset
 pub use next::recovery;
 pub(crate) use next::{Action, Next, if_lost};
 pub use node::{NodeStatus, OperationStatus, Stage, StartedBy};
-use quorate_proto::{Diagnostic, NodeName, RunId, Version};
+use quorate_proto::{NodeName, RunId, Version};
 use serde::Serialize;
 pub use virtual_ip::VirtualIpStatus;
 
@@ -147,14 +147,14 @@ impl Status {
     }
 }
 
-/// Returns the reasons that would block `quorate apply`, or some of its steps.
-fn blocked(spec: &ClusterSpec, survey: &Survey) -> Vec<Diagnostic> {
+/// Returns the reason that would block `quorate apply`, or some of its steps.
+fn blocked(spec: &ClusterSpec, survey: &Survey) -> Option<Blocked> {
     let observed = &survey.observed;
     let checked = survey
         .check_trusted(spec)
         .and_then(|()| Procedure::outline_of_bring_up(spec, observed))
         .and_then(|it| it.require_all_nodes().and_then(|()| check_joins(&it, observed)));
-    checked.err().iter().flat_map(Blocked::diagnostics).collect()
+    checked.err()
 }
 
 fn versions(observed: &Observed) -> Vec<Version> {
