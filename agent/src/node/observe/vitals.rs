@@ -19,6 +19,8 @@ const CRASHES: i32 = 3;
 /// The kubelet forgets the crashes of a container that has run for this time.
 const STABLE_S: i64 = 600;
 const LEAST_RECOVERY_S: i64 = 120;
+/// After a boot, containerd reports the previous containers with this reason and the exit code 255.
+const ENDED_BY_BOOT: &str = "Unknown";
 
 /// Returns the vitals that do not depend on the list of nodes, which is slow in a large cluster.
 pub(crate) async fn of_cluster(host: &dyn Host) -> Result<Vitals> {
@@ -94,6 +96,7 @@ async fn crashing(host: &dyn Host, now_s: i64) -> Result<BTreeMap<String, Vec<St
 /// The number of restarts includes those of past years, so the last two runs decide.
 fn keeps_crashing(container: &ContainerStatus, now_s: i64) -> bool {
     let last = container.last_state.as_ref().and_then(|state| state.terminated.as_ref());
+    let last = last.filter(|last| last.reason.as_deref() != Some(ENDED_BY_BOOT));
     let lasted_s = last.filter(|last| last.exit_code != 0).and_then(|last| {
         Some(last.finished_at.as_ref()?.0.as_second() - last.started_at.as_ref()?.0.as_second())
     });
@@ -136,5 +139,22 @@ mod tests {
         assert!(!is_crashing(3, 0, 29, 32), "it was stopped");
         assert!(!is_crashing(3, 1, 0, 32), "one failure after a long run");
         assert!(!is_crashing(3, 1, 29, 33), "it has recovered");
+    }
+
+    #[test]
+    fn power_failure_is_no_crash() {
+        let is_crashing = |reason: &str| {
+            let last = json!({
+                "exitCode": 255, "reason": reason,
+                "startedAt": "1970-01-01T00:00:00Z", "finishedAt": "1970-01-01T00:05:00Z",
+            });
+            let status = json!({
+                "name": "etcd", "image": "", "imageID": "", "ready": true, "restartCount": 3,
+                "state": {"running": {"startedAt": "1970-01-01T00:05:00Z"}},
+                "lastState": {"terminated": last},
+            });
+            keeps_crashing(&serde_json::from_value(status).unwrap(), 600)
+        };
+        assert_eq!(["Error", "Unknown"].map(is_crashing), [true, false]);
     }
 }
