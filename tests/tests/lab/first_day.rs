@@ -114,6 +114,8 @@ fn each_context_has_a_service(cluster: &Cluster) {
             serde_json::from_str(&owner("quorate context status -o json")).unwrap();
         Some(report["contexts"].take())
             .filter(|all| all[0]["service"].is_object() && all[1]["ports"].is_object())
+            // A new daemon starts its first duties immediately.
+            .filter(|all| all[0]["cluster"]["health"]["state"] != "changing")
     });
     println!("{}", owner("quorate context status"));
     let contexts = contexts.unwrap();

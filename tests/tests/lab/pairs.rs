@@ -137,14 +137,17 @@ fn apply_until(cluster: &Cluster, kind: Kind) {
     assert!(is_reached, "{end:?}");
 }
 
-/// Kills machines, and removes them from cluster.yaml as `quorate status` says.
+/// Kills machines, and removes them from cluster.yaml as the runbook says. In the first minutes,
+/// `quorate status` names that page, and no restore.
 fn lose(cluster: &Cluster, nodes: &[&str]) {
     nodes.iter().for_each(|node| drop(cluster.lab.lab(&["kill", node])));
     await_no_leader(cluster);
     for node in nodes {
         let status = cluster.must(&["status"]);
         let next = status.lines().find(|line| line.starts_with("next: ")).unwrap();
-        assert!(next.contains("quorate restore --from-survivor"), "{status}");
+        assert!(next.starts_with(&format!("next: start the machines of {node}")), "{status}");
+        assert!(next.ends_with("/runbooks/quorum-lost.md"), "{status}");
+        assert!(!next.contains("quorate restore"), "{status}");
         let spec = fs::read_to_string(cluster.spec()).unwrap();
         fs::write(cluster.spec(), without_lines(&spec, &format!("{node},"))).unwrap();
     }
