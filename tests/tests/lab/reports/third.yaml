@@ -221,11 +221,12 @@
   provoke: |
     on_node 'pkill -STOP -x kube-proxy'
     kubectl create service clusterip late --tcp=80
-  # A node that knows a Service without endpoints has a rule that rejects its connections.
+  # A node that knows a Service without endpoints has a rule that rejects its connections. Only the
+  # image of kube-proxy has nft.
   proof: |
     address=$(kubectl get service late -o 'jsonpath={.spec.clusterIP}')
-    rules='{ nft list ruleset; iptables-save; } 2>/dev/null || true'
-    on cp-1 "$rules" | grep -wF "$address" && ! on_node "$rules" | grep -wF "$address"
+    rules='nsenter --target "$(pidof -s kube-proxy)" --mount nft list table ip kube-proxy'
+    on cp-1 "$rules" | grep -wF "$address" && stale=$(on_node "$rules") && ! grep -wF "$address" <<<"$stale"
   undo: |
     on_node 'pkill -CONT -x kube-proxy'
     kubectl delete service late --ignore-not-found
