@@ -41,6 +41,16 @@ pub enum Wanted {
     /// The same as `Changes`, and the cluster's created and changed objects for `kubectl apply`, in
     /// the versions that the backup's API server serves.
     Undone,
+    /// The same for the data that the node's last restore has replaced: the objects that were
+    /// written after this revision of etcd, and that differ from those of the restored cluster.
+    Discarded(u64),
+}
+
+impl Wanted {
+    /// Returns whether the answer has both differences and objects, as a rollback needs them.
+    pub fn is_of_rollback(self) -> bool {
+        matches!(self, Self::Undone | Self::Discarded(_))
+    }
 }
 
 /// A resource, or one of its objects.
@@ -63,7 +73,7 @@ impl Query {
     /// Returns the right that the operator needs. Objects can be Secrets.
     pub fn right(&self) -> Right {
         match self.wanted {
-            Wanted::Objects | Wanted::Undone => Right::Repository,
+            Wanted::Objects | Wanted::Undone | Wanted::Discarded(_) => Right::Repository,
             Wanted::Changes | Wanted::AllChanges => Right::Objects,
         }
     }
@@ -98,6 +108,7 @@ impl fmt::Display for Query {
             Wanted::AllChanges => "diff --all",
             Wanted::Objects => "get",
             Wanted::Undone => "diff (with the objects, for a rollback)",
+            Wanted::Discarded(_) => "diff (with the objects from before the restore of a rollback)",
         })?;
         if self.wanted == Wanted::Objects && !self.only_missing {
             f.write_str(" --include-existing")?;
@@ -124,6 +135,8 @@ pub enum Part {
     Progress(String),
     /// The backup that the node has selected.
     Selected(Box<Backup>),
+    /// The revision of etcd up to which the answer to [`Wanted::Discarded`] has the changes.
+    Revision(u64),
     /// An object as JSON, from [`Part::object`].
     Object(Secret),
     /// A difference. `fields` has the paths of changed fields, and never their values.

@@ -90,7 +90,8 @@ impl Programs {
         Ok(Self { version, etcd: format!("/usr/local/bin/{name}"), ..self })
     }
 
-    async fn of_image(host: &dyn Host, image: &str) -> Result<Self> {
+    /// Copies the programs in an image to the work folder.
+    pub(super) async fn of_image(host: &dyn Host, image: &str) -> Result<Self> {
         let version = version_of(image).map_err(|error| {
             HostError::Refused(format!("the image of etcd is {image:?}: {error}"))
         })?;

@@ -120,7 +120,11 @@ pub(super) async fn read(
                 answer.backup = Some(backup);
             }
             Part::Unread { resource, why } => answer.unread.push(Unread { resource, why }),
-            Part::Object(_) | Part::Changed { .. } | Part::Note { .. } | Part::Ended { .. } => {
+            Part::Object(_)
+            | Part::Revision(_)
+            | Part::Changed { .. }
+            | Part::Note { .. }
+            | Part::Ended { .. } => {
                 return consume(part);
             }
         }

@@ -47,10 +47,17 @@ impl RollbackOptions<'_> {
             plan.warnings.iter().for_each(|it| cluster.output.print_warning(&it.diagnostic()));
             announce_losses(&cluster.output, previous, &plan).await;
             if course.restored().is_some() {
+                let unsaved = if previous.loaded.spec.external_etcd.is_some() {
+                    " Stop the clients that write, because that file lacks the last minutes before \
+                     the API stops."
+                } else {
+                    ""
+                };
                 let warning = format!(
-                    "The rollback to Kubernetes {to} replaces the data of etcd. The API of cluster \
-                     {name} is unavailable meanwhile. Stop clients that write: changes from the last \
-                     minutes before the API stops are not among the saved objects."
+                    "The rollback to Kubernetes {to} drains each node with a newer kubelet, and \
+                     restores the backup from before the upgrade. The API of cluster {name} is \
+                     unavailable during the restore. Objects that were created or changed since the \
+                     backup are saved to a file, and return only when you apply it.{unsaved}"
                 );
                 self.consent.ask_for_name(&warning, name)?;
             } else {

@@ -55,12 +55,22 @@ fn minor_rollback_returns_new_objects() {
 
     let page = Runbook::of("upgrade-wrong");
     page.be_sure(&cluster);
+    let began = Instant::now();
+    let objects = Watcher::start(&cluster.lab, "objects");
     page.run(&cluster, "Roll back");
+    let acknowledged = objects.seen_between(began, Instant::now());
+    drop(objects);
     writes.expect(5, "after the rollback");
     cluster.typed("get configmap before");
     assert_eq!(cluster.typed("get configmap between --ignore-not-found"), "");
     let mut files = cluster.lab.site.join("rollbacks").read_dir().unwrap();
-    let page = page.with("FILE", files.next().unwrap().unwrap().path().to_str().unwrap());
+    let file = files.next().unwrap().unwrap().path();
+    assert!(files.next().is_none(), "the last writes are still pending");
+    let saved = std::fs::read_to_string(&file).unwrap();
+    let present = cluster.typed("get configmaps --output=name");
+    let is_lost = |name: &&String| !saved.contains(*name) && !present.contains(*name);
+    assert_eq!(acknowledged.iter().find(is_lost), None, "an acknowledged write is lost");
+    let page = page.with("FILE", file.to_str().unwrap());
     page.run(&cluster, "Apply the saved objects");
     cluster.typed("get configmap between");
     cluster.edit(&[(NEXT_MINOR, FIRST)]);

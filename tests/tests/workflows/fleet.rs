@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use quorate::fleet::FleetError;
 use quorate::plan::AbsenceCause;
 use quorate::run::driver::now_ms;
-use quorate_proto::backup_objects::{Part, Query};
+use quorate_proto::backup_objects::{Part, Query, Wanted};
 use quorate_proto::diagnosis::{Evidence, Objects, Probes};
 use quorate_proto::drill::{Measurement, STEADY, Sample};
 use quorate_proto::goal::{ClusterGoal, DrainPurpose, EtcdGoal, HostGoal, Kind, KubeadmGoal};
@@ -277,15 +277,24 @@ impl quorate::fleet::RestrictedFleet for SimFleet {
         })
     }
 
-    /// One object was created since each backup.
+    /// One object was created since each backup, and another one after cp-1 stopped for a restore.
     async fn read_backup(
         &self,
-        _: &NodeName,
-        _: Query,
+        node: &NodeName,
+        query: Query,
         parts: Sender<Vec<Part>>,
     ) -> Result<(), FleetError> {
-        let object = Part::object(&json!({"kind": "ConfigMap"}));
-        parts.send(vec![object, Part::Ended { failure: None }]).await.ok();
+        let object = |name: &str| Part::object(&json!({"metadata": {"name": name}}));
+        let mut answer = Vec::new();
+        if let Wanted::Discarded(after) = query.wanted {
+            if node.as_str() != "cp-1" && after < u64::MAX {
+                answer.extend([Part::Revision(u64::MAX), object("late")]);
+            }
+        } else {
+            answer.push(object("early"));
+        }
+        answer.push(Part::Ended { failure: None });
+        parts.send(answer).await.ok();
         Ok(())
     }
 

@@ -58,7 +58,10 @@ fn assert_rolled_back(bench: &Bench) {
     assert_eq!(bench.sent("etcd-restored").len(), 1);
     let applied = Applied::read(&bench.path("state"), "lab").unwrap().unwrap();
     assert_eq!((applied.load().unwrap().spec.version, applied.is_outdated), (previous, false));
-    assert!(bench.path(&format!("state/rollbacks/lab-{BEFORE_UPGRADE}.yaml")).exists());
+    let file = bench.path(&format!("state/rollbacks/lab-{BEFORE_UPGRADE}.yaml"));
+    let saved = std::fs::read_to_string(&file).unwrap();
+    assert_eq!(["early", "late"].map(|object| saved.matches(object).count()), [1, 1]);
+    assert!(!file.with_extension("pending").exists());
 }
 
 /// Kills the rollback at each start and end of its runs, and repeats it.

@@ -53,7 +53,7 @@ pub(super) async fn list(saved: &Api, live: &Api, query: &Query, sink: Sink<'_>)
     }
     let shows_all = query.wanted == Wanted::AllChanges;
     selected.retain(|one| shows_all || one.is_explicit || !noise::is_transient(one.resource));
-    if query.wanted == Wanted::Undone {
+    if query.wanted.is_of_rollback() {
         selected.sort_by_key(|one| export::rank(one.resource));
     }
     let mut missing = Vec::new();
@@ -96,7 +96,7 @@ struct Comparison<'a> {
 }
 
 impl Comparison<'_> {
-    /// Returns whether either server has a selected object. `servers` has the temporary server first.
+    /// Returns whether either server has a selected object. `servers` has the older state first.
     async fn of_resource(
         &mut self,
         selected: Selected<'_>,
@@ -104,9 +104,14 @@ impl Comparison<'_> {
     ) -> Result<bool> {
         let [(saved, before), (live, now)] = servers;
         // In a rollback, the two servers have different versions on purpose.
-        let may_lack = self.query.wanted == Wanted::Undone || selected.resource.is_custom;
-        let mut old = Side::open("the backup", saved, before, selected, may_lack).await?;
-        let mut new = Side::open("the cluster", live, now, selected, may_lack).await?;
+        let may_lack = self.query.wanted.is_of_rollback() || selected.resource.is_custom;
+        let [older, newer] = if matches!(self.query.wanted, Wanted::Discarded(_)) {
+            ["the cluster", "the data from before the restore"]
+        } else {
+            ["the backup", "the cluster"]
+        };
+        let mut old = Side::open(older, saved, before, selected, may_lack).await?;
+        let mut new = Side::open(newer, live, now, selected, may_lack).await?;
         let has_objects = old.head.is_some() || new.head.is_some();
         let mut has_other_version = false;
         loop {
@@ -148,6 +153,11 @@ impl Comparison<'_> {
         if self.compared.is_multiple_of(REPORTED_EVERY) {
             self.sink.progress(format!("compared {} objects", self.compared))?;
         }
+        if let Wanted::Discarded(after) = self.query.wanted
+            && now.is_none_or(|object| !is_written_after(object, after))
+        {
+            return Ok(());
+        }
         let (change, object, fields) = match (then, now) {
             (Some(then), None) => (Change::Deleted, then, Vec::new()),
             (None, Some(now)) => (Change::Created, now, Vec::new()),
@@ -162,7 +172,7 @@ impl Comparison<'_> {
         }
         let name = selected.resource.name_of(object);
         self.sink.send(&Part::Changed { change, object: name, fields })?;
-        if self.query.wanted == Wanted::Undone && change != Change::Deleted {
+        if self.query.wanted.is_of_rollback() && change != Change::Deleted {
             undone::send(selected.resource, object, self.before, self.sink)?;
         }
         Ok(())
@@ -206,6 +216,11 @@ impl Comparison<'_> {
 fn is_untouched(then: &Value, now: &Value) -> bool {
     let is_equal = |pointer| text(then, pointer) == text(now, pointer);
     is_equal("/metadata/uid") && is_equal("/metadata/resourceVersion")
+}
+
+/// Returns whether an object was written after a revision of etcd.
+fn is_written_after(object: &Value, revision: u64) -> bool {
+    text(object, "/metadata/resourceVersion").parse::<u64>().is_ok_and(|own| own > revision)
 }
 
 /// The position in the list of one server.

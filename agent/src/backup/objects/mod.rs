@@ -9,6 +9,7 @@ mod api;
 mod catalogue;
 mod changes;
 mod cleaning;
+mod discarded;
 mod export;
 mod noise;
 mod notes;
@@ -80,6 +81,13 @@ async fn answer(host: &dyn Host, query: &Query, sink: Sink<'_>) -> Result<()> {
             explained(&error)
         ))
     })?;
+    if let Wanted::Discarded(after) = query.wanted {
+        let Some(replaced) = Box::pin(discarded::serve(host, after, sink)).await? else {
+            return Ok(());
+        };
+        // The restored cluster has the older state, and the APIs in which the objects are applied.
+        return Box::pin(changes::list(&live.api, &replaced.api, query, sink)).await;
+    }
     let saved = servers::temporary(host, query, sink).await?;
     changes::list(&saved.api, &live.api, query, sink).await
 }

@@ -80,9 +80,13 @@ pub(super) async fn temporary(
     // A rollback has to know which APIs the backup's own version serves.
     let keeps_version = query.wanted == Wanted::Undone && images.contains(&saved.image);
     let own = manifest::read(host, "kube-apiserver").await?.filter(|_| !keeps_version);
-    let pod = api_server(saved, own, &images);
+    start(host, &api_server(saved, own, &images)).await
+}
+
+/// Starts an API server for the temporary etcd, and connects to it.
+pub(super) async fn start(host: &dyn Host, pod: &StaticPod) -> Result<Connection> {
     let since_s = host.clock_s().await;
-    drill::start_api_server(host, &pod, &ARGUMENTS).await?;
+    drill::start_api_server(host, pod, &ARGUMENTS).await?;
     match when_ready(host).await {
         Err(error) if !service::is_active(host, UNIT).await? => {
             Err(service::failure(host, UNIT, since_s, &error).await)

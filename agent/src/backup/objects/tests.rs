@@ -593,6 +593,19 @@ async fn rollback_prints_only_the_objects_of_users() {
     assert!(matches!(&sent[..], [Part::Object(json)] if json.expose().contains("\"new\"")));
 }
 
+#[tokio::test]
+async fn rollback_prints_the_writes_after_a_revision() {
+    // The revision of an object in these servers is its length.
+    let long = json!({"data": {"key": "x".repeat(200)}});
+    let restored = shop().with("secrets", "after-restore", long.clone());
+    let replaced = shop().with("secrets", "early", json!({})).with("secrets", "late", long);
+    let discarded = query(Wanted::Discarded(100), None, &[]);
+    assert_eq!(diff(&restored, &replaced, &discarded).await, ["created secret/late"]);
+    let mut sent = parts(&restored, Some(&replaced), &discarded).await.unwrap();
+    sent.retain(|part| matches!(part, Part::Object(_)));
+    assert_eq!(sent.len(), 1);
+}
+
 #[test]
 fn newer_api_server_reads_an_older_backup() {
     let pod = |version: &str| StaticPod {

@@ -17,9 +17,10 @@ use crate::workflow::{Applied, Flow, Notice, Observer, Problem, Session, Workflo
 
 /// How far the clock of a node may be behind that of the machine that began the upgrade.
 const CLOCK_SKEW_S: i64 = 600;
-const UNSAVED: &str = "warning: the saved objects lack the changes from the last minutes before \
-                       the API stopped, and those of Nodes and of kubeadm's objects, such as \
-                       CoreDNS's ConfigMap";
+const UNSAVED: &str = "warning: the saved objects lack your changes of Nodes, and of the objects \
+                       that kubeadm and quorate manage, such as CoreDNS's ConfigMap";
+const UNSAVED_LAST: &str = "warning: with an external etcd, the saved objects lack the changes from \
+                            the last minutes before the API stopped";
 const CONTINUE: &str = "correct the problem with the present version, and run `quorate upgrade`";
 
 /// A request to return to the versions from before the last upgrade.
@@ -185,6 +186,9 @@ impl RollbackCourse {
         }
         if self.restored().is_some() {
             flow.notify(Notice::Note(UNSAVED));
+            if self.session.loaded.spec.external_etcd.is_some() {
+                flow.notify(Notice::Note(UNSAVED_LAST));
+            }
         }
         let file = self.saved.as_ref().map(|backup| objects::file(backup, &self.session));
         if let Some(file) = file.filter(|file| file.exists()) {
@@ -307,6 +311,13 @@ impl Workflow for RollbackRequest {
         if outcome != Outcome::Satisfied {
             return Ok(outcome);
         }
+        // Also after an interruption that has left nothing to restore.
+        if let Some(backup) = &course.saved
+            && objects::is_incomplete(backup, session)
+            && Box::pin(save_last_writes(backup, session, flow)).await?.is_none()
+        {
+            return Ok(flow.interrupted());
+        }
         flow.complete()?;
         course.advise(flow);
         flow.probe_changed(session).await
@@ -334,4 +345,21 @@ impl RollbackRequest {
         }
         Ok(Some(()))
     }
+}
+
+/// Saves the writes between the first export and the restore; `None` after an interruption.
+async fn save_last_writes(
+    backup: &Backup,
+    session: &Session,
+    flow: &Flow<'_, ()>,
+) -> Result<Option<()>, WorkflowError> {
+    flow.doing("saving the objects that were written until the API stopped");
+    // The restore may have taken longer than credentials are valid.
+    let session = session.reopened()?;
+    let saving = Box::pin(objects::complete(backup, &session));
+    let Some(warnings) = flow.caller.unless_interrupted(saving).await else { return Ok(None) };
+    for warning in warnings? {
+        flow.notify(Notice::Warning(&warning));
+    }
+    Ok(Some(()))
 }
