@@ -42,7 +42,13 @@ pub(super) async fn list(saved: &Api, live: &Api, query: &Query, sink: Sink<'_>)
     if let Some((namespace, resource)) = query.namespace.as_deref().zip(before.get("namespaces")) {
         require_namespace([saved, live], resource, namespace).await?;
     }
-    let mut comparison = Comparison { query, before: &before, sink, compared: 0 };
+    let accounts = if query.wanted.is_of_rollback() {
+        // The comparison reports bindings that cannot be listed.
+        Box::pin(undone::controller_accounts(live, &now)).await.unwrap_or_default()
+    } else {
+        BTreeSet::new()
+    };
+    let mut comparison = Comparison { query, before: &before, accounts, sink, compared: 0 };
     if query.targets.is_empty() {
         let mut gaps = before.gaps.clone();
         gaps.extend(now.gaps.clone());
@@ -91,6 +97,8 @@ async fn require_namespace(servers: [&Api; 2], namespaces: &Resource, name: &str
 struct Comparison<'a> {
     query: &'a Query,
     before: &'a Catalogue,
+    /// The ServiceAccounts of controllers, which a rollback does not save.
+    accounts: BTreeSet<String>,
     sink: Sink<'a>,
     compared: u64,
 }
@@ -173,7 +181,7 @@ impl Comparison<'_> {
         let name = selected.resource.name_of(object);
         self.sink.send(&Part::Changed { change, object: name, fields })?;
         if self.query.wanted.is_of_rollback() && change != Change::Deleted {
-            undone::send(selected.resource, object, self.before, self.sink)?;
+            undone::send(selected.resource, object, self.before, &self.accounts, self.sink)?;
         }
         Ok(())
     }

@@ -16,8 +16,8 @@ use super::*;
 use crate::host::fake::FakeHost;
 use crate::kubeadm::manifest::StaticPod;
 
-/// The version, the kind, the plural and the short name; the last five have no namespaces.
-const RESOURCES: [[&str; 4]; 14] = [
+/// The version, the kind, the plural and the short name; the last six have no namespaces.
+const RESOURCES: [[&str; 4]; 15] = [
     ["apps/v1", "StatefulSet", "statefulsets", "sts"],
     ["batch/v1", "Job", "jobs", ""],
     ["v1", "Event", "events", "ev"],
@@ -32,6 +32,7 @@ const RESOURCES: [[&str; 4]; 14] = [
     ["v1", "Node", "nodes", "no"],
     ["apiextensions.k8s.io/v1", "CustomResourceDefinition", "customresourcedefinitions", "crd"],
     ["apiregistration.k8s.io/v1", "APIService", "apiservices", ""],
+    ["rbac.authorization.k8s.io/v1", "ClusterRoleBinding", "clusterrolebindings", ""],
 ];
 const NAMESPACED: usize = 9;
 
@@ -591,6 +592,21 @@ async fn rollback_prints_only_the_objects_of_users() {
     let mut sent = parts(&shop(), Some(&live), &undone).await.unwrap();
     sent.retain(|part| matches!(part, Part::Object(_)));
     assert!(matches!(&sent[..], [Part::Object(json)] if json.expose().contains("\"new\"")));
+}
+
+#[tokio::test]
+async fn rollback_omits_controllers_and_kube_router() {
+    let default = json!({"metadata": {"labels": {"kubernetes.io/bootstrapping": "rbac-defaults"}}});
+    let live = shop()
+        .with("clusterrolebindings", "system:controller:new-controller", default)
+        .with("clusterrolebindings", "quorate-kube-router", json!({}))
+        .with("serviceaccounts", "kube-flannel/kube-router", json!({}))
+        .with("serviceaccounts", "kube-system/new-controller", json!({}))
+        .with("serviceaccounts", "kube-system/own-controller", json!({}));
+    let undone = query(Wanted::Undone, None, &[]);
+    let printed = Printed(parts(&shop(), Some(&live), &undone).await.unwrap());
+    assert_eq!(printed.kinds(), ["ServiceAccount"]);
+    assert_eq!(printed.first("ServiceAccount")["metadata"]["name"], "own-controller");
 }
 
 #[tokio::test]

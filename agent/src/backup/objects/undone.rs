@@ -1,11 +1,13 @@
 //! Prints the objects that the rollback of an upgrade deletes or reverts, so that a person can apply
 //! them to the previous version.
 
+use std::collections::BTreeSet;
+
 use quorate_proto::backup_objects::Part;
 use serde_json::Value;
 
 use super::Sink;
-use super::api::text;
+use super::api::{Api, text};
 use super::catalogue::{Catalogue, Resource};
 use super::cleaning::{clean, remove};
 use super::export::reason_to_omit;
@@ -24,14 +26,44 @@ const OF_KUBEADM: [&str; 8] = [
     "kubelet-config",
 ];
 
-/// Sends a created or changed object of the cluster. `before` has the resources of the backup.
+/// The objects in kube-flannel of quorate's flannel and kube-router.
+const OF_NETWORK: [&str; 4] = ["flannel", "kube-flannel-cfg", "kube-flannel-ds", "kube-router"];
+const ROLES_OF_NETWORK: [&str; 2] = ["flannel", "quorate-kube-router"];
+const BINDINGS: &str = "clusterrolebindings.rbac.authorization.k8s.io";
+
+/// Returns the names of the ServiceAccounts in kube-system that the controller manager creates.
+///
+/// These have no label or owner, but the API server binds a role to each one under its name.
+pub(super) async fn controller_accounts(
+    api: &Api,
+    catalogue: &Catalogue,
+) -> Result<BTreeSet<String>> {
+    let mut accounts = BTreeSet::new();
+    let Some(resource) = catalogue.get(BINDINGS) else { return Ok(accounts) };
+    let mut bindings = api.list(resource.collection(), None, None);
+    while let Some(binding) = bindings.next().await? {
+        let account = text(&binding, "/metadata/name").strip_prefix("system:controller:");
+        accounts.extend(account.filter(|_| is_bootstrapped(&binding)).map(str::to_owned));
+    }
+    Ok(accounts)
+}
+
+/// Sends a created or changed object of the cluster. `before` has the resources of the backup, and
+/// `accounts` is the result of [`controller_accounts`].
 pub(super) fn send(
     resource: &Resource,
     object: &Value,
     before: &Catalogue,
+    accounts: &BTreeSet<String>,
     sink: Sink<'_>,
 ) -> Result<()> {
-    if is_of_release(resource, object) || reason_to_omit(resource, object).is_some() {
+    let is_of_controller = resource.name == "serviceaccounts"
+        && text(object, "/metadata/namespace") == "kube-system"
+        && accounts.contains(text(object, "/metadata/name"));
+    if is_of_controller
+        || is_of_release(resource, object)
+        || reason_to_omit(resource, object).is_some()
+    {
         return Ok(());
     }
     let api_version = text(object, "/apiVersion");
@@ -60,8 +92,15 @@ fn is_of_release(resource: &Resource, object: &Value) -> bool {
     let is_role = resource.group == "rbac.authorization.k8s.io"
         && (name.starts_with("kubeadm:")
             || name == "system:coredns"
-            || !text(object, "/metadata/labels/kubernetes.io~1bootstrapping").is_empty());
+            || (namespace.is_empty() && ROLES_OF_NETWORK.contains(&name))
+            || is_bootstrapped(object));
+    let is_of_network = namespace == "kube-flannel" && OF_NETWORK.contains(&name);
     let is_flow_control =
         text(object, "/metadata/annotations/apf.kubernetes.io~1autoupdate-spec") == "true";
-    is_of_system || is_role || is_flow_control || resource.name == "nodes"
+    is_of_system || is_role || is_of_network || is_flow_control || resource.name == "nodes"
+}
+
+/// Returns whether the API server creates a role or a binding at its start.
+fn is_bootstrapped(object: &Value) -> bool {
+    !text(object, "/metadata/labels/kubernetes.io~1bootstrapping").is_empty()
 }
