@@ -1,6 +1,8 @@
 //! Rollbacks across a minor version. The simulation has no patch versions.
 
-use quorate::procedure::{Outside, Procedure, Restoration, RestoreFrom};
+use quorate::procedure::{
+    Outside, Procedure, Restoration, RestoreFrom, Upgrade, UpgradePreparation,
+};
 use quorate::run::Outcome;
 use quorate::workflow::{self, Applied, Caller, ProblemKind, RollbackRequest, UpgradeRequest};
 use quorate_proto::goal::{Downgrade, DrainedPods, Evictions, Kind, KubeadmGoal};
@@ -103,6 +105,29 @@ async fn rollback_starts_servers_after_the_restore() {
             if on.cluster.custom.downgrade == Some(Downgrade::Minor))
     };
     assert_eq!(goals().take(first(Kind::EtcdStopped)).filter(drops_checkpoints).count(), 5);
+}
+
+#[tokio::test(start_paused = true)]
+async fn preparation_keeps_the_way_back() {
+    let bench = upgraded(|_| ()).await.edited(&[("v1.36.4", "v1.37.4")]);
+    let undo = || {
+        let stored = std::fs::read_to_string(bench.path("state/applied/lab.json")).unwrap();
+        let stored: serde_json::Value = serde_json::from_str(&stored).unwrap();
+        stored.pointer("/history/undo").cloned().unwrap()
+    };
+    let before = undo();
+    let session = bench.session();
+    let process = bench.process(0);
+    let preparation = UpgradePreparation::of(&Upgrade::of(&session.loaded.spec));
+    let procedure = Procedure::PrepareUpgrade(preparation);
+    let prepare = workflow::run_procedure(procedure, &session, Caller::new(&process));
+    assert_eq!(process.live(Box::pin(prepare)).await.unwrap().unwrap(), Outcome::Satisfied);
+    assert_eq!(undo()["settings"], before["settings"]);
+    assert_eq!(undo()["since_s"], before["since_s"]);
+
+    let bench = bench.edited(&[("v1.37.4", "v1.36.4")]);
+    assert_eq!(bench.run(&rollback()).await.unwrap(), Outcome::Satisfied);
+    assert_rolled_back(&bench);
 }
 
 #[tokio::test(start_paused = true)]

@@ -59,7 +59,7 @@ impl RollbackCourse {
     pub(crate) async fn of(present: &Session) -> Result<Self, WorkflowError> {
         let file = &present.loaded;
         let applied = Box::pin(present.shared(None)).await.applied;
-        let applied = applied.unwrap_or_else(|| Applied::of(file));
+        let applied = applied.unwrap_or_else(|| Applied::of(file)).for_rollback(file);
         if applied.has_moved()? {
             return Err(refused(
                 "the endpoint or a node has got another address since the upgrade",

@@ -33,9 +33,17 @@ pub(in crate::workflow) struct Undo {
     settings: Fields,
     /// Whether the endpoint or a node has got another address since.
     has_moved: bool,
+    /// Whether `upgrade --prepare` has run for the next upgrade, and that upgrade has not begun.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_next_prepared: bool,
 }
 
 impl Undo {
+    /// Returns that of an upgrade which begins now.
+    fn begun() -> Self {
+        Self { since_s: i64::try_from(now_ms() / 1_000).ok(), ..Self::default() }
+    }
+
     /// Returns it after a complete run has replaced one source by another.
     pub(super) fn after(undo: Option<Self>, before: &Source, after: &Source) -> Option<Self> {
         let (Ok(old), Ok(new)) = (before.load(), after.load()) else { return None };
@@ -46,24 +54,40 @@ impl Undo {
         }
         let is_upgrade = versions(old) < versions(new);
         let settings = if is_upgrade { patch(after, before, &KEPT) } else { Fields::new() };
-        Some(Self { since_s: undo.and_then(|undo| undo.since_s), settings, has_moved: false })
+        Some(Self { since_s: undo.and_then(|undo| undo.since_s), settings, ..Self::default() })
     }
 }
 
 impl Applied {
-    /// Replaces the way back if a run begins another upgrade.
+    /// Replaces the way back if a run begins another upgrade. A preparation begins none.
     pub(super) fn noting_upgrade(mut self, procedure: &Procedure, loaded: &Loaded) -> Self {
-        let upgrades =
-            matches!(procedure.plain(), Procedure::Upgrade(_) | Procedure::PrepareUpgrade(_))
-                && self
-                    .source
-                    .load()
-                    .is_ok_and(|own| versions(&own.spec) != versions(&loaded.spec));
+        let changes_versions =
+            self.source.load().is_ok_and(|own| versions(&own.spec) != versions(&loaded.spec));
         let has_begun = self.is_outdated
-            && self.undo().is_some_and(|undo| undo.settings.is_empty() && !undo.has_moved);
-        if upgrades && !has_begun {
-            let since_s = i64::try_from(now_ms() / 1_000).ok();
-            self.history.undo = Some(Undo { since_s, ..Undo::default() });
+            && self.undo().is_some_and(|undo| {
+                undo.settings.is_empty() && !undo.has_moved && !undo.is_next_prepared
+            });
+        if !changes_versions || has_begun {
+            return self;
+        }
+        if matches!(procedure.plain(), Procedure::Upgrade(_)) {
+            self.history.undo = Some(Undo::begun());
+        } else if matches!(procedure.plain(), Procedure::PrepareUpgrade(_))
+            && let Some(undo) = &mut self.history.undo
+        {
+            undo.is_next_prepared = true;
+        }
+        self
+    }
+
+    /// Returns it as a rollback reads it. While a file has the versions of a prepared upgrade, the
+    /// rollback undoes only that preparation, and not the upgrade before it.
+    pub(in crate::workflow) fn for_rollback(mut self, file: &Loaded) -> Self {
+        let is_prepared = self.is_outdated && self.undo().is_some_and(|undo| undo.is_next_prepared);
+        if is_prepared
+            && self.source.load().is_ok_and(|own| versions(&own.spec) < versions(&file.spec))
+        {
+            self.history.undo = Some(Undo::begun());
         }
         self
     }
