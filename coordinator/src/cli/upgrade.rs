@@ -53,9 +53,11 @@ pub(super) struct UpgradeArgs {
     prepare: bool,
     /// Return to the version from before the last upgrade, also an interrupted one
     ///
-    /// Within a minor version, the nodes return one after the other, and nothing is lost. Across a
-    /// minor version, the kubelets return, and the backup from before the upgrade is restored: the
-    /// command first lists the changes that this undoes, and saves the objects to a file.
+    /// Within a minor version, the nodes are downgraded one after the other, and nothing is lost.
+    ///
+    /// Across a minor version, the nodes are drained, and the API is down while the backup from
+    /// before the upgrade is restored. The command first lists the changes that this undoes. It saves
+    /// the created and changed objects to a file, which you apply afterwards.
     #[arg(long, conflicts_with_all = ["trial", "prepare", "canary", "pause_after", "via", "allow_removed_apis", "skip_after_timeout"])]
     rollback: bool,
     /// Check or rehearse this version instead of that in the specification
