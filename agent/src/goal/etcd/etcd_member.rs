@@ -175,18 +175,22 @@ async fn wanted_version(host: &dyn Host, node: &KubeNode) -> Result<String> {
     Ok(pod.unwrap_or_default().tag().to_owned())
 }
 
-/// Returns whether the control plane of a stacked member is to be upgraded, and still has the
-/// former kubeadm.
+/// Returns whether the control plane of a stacked member is to be upgraded, or rolled back within
+/// its minor version, and still has the former kubeadm.
 async fn awaits_kubeadm(host: &dyn Host, node: &KubeNode) -> Result<bool> {
     let wanted = node.cluster.version;
     let api_server = manifest::read(host, "kube-apiserver").await?;
     let version = api_server.and_then(|pod| pod.tag().parse::<Version>().ok());
-    if is_external(node) || version.is_none_or(|version| version >= wanted) {
+    let changes = |version: &Version| {
+        *version < wanted || (*version > wanted && version.minor == wanted.minor)
+    };
+    let Some(version) = version.filter(changes).filter(|_| !is_external(node)) else {
         return Ok(false);
-    }
+    };
     let command = Command::new("kubeadm", &["version", "--output", "short"]);
     let installed = host.run_remembered(&command).await?.success(&command)?;
-    Ok(installed.trim().parse::<Version>().is_ok_and(|installed| installed < wanted))
+    let is_former = |installed: Version| installed.cmp(&wanted) == version.cmp(&wanted);
+    Ok(installed.trim().parse::<Version>().is_ok_and(is_former))
 }
 
 /// Returns the reason why a member must not start with the wanted quota. It would raise an alarm
