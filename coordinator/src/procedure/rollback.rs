@@ -3,7 +3,7 @@
 //! Within a minor version that is one run. Across one, the kubelets return first, and a restore
 //! replaces the servers together with their data, which an older API server must not read.
 
-use quorate_proto::goal::{Downgrade, Evictions, HostGoal, Kind, KubeadmGoal};
+use quorate_proto::goal::{BalancerGoal, Downgrade, Evictions, HostGoal, Kind, KubeadmGoal};
 use quorate_proto::{
     Backup, Goal, NodeName, Occasion, RestoreSource, RestoreStage, Role, StepId, Version,
 };
@@ -133,7 +133,8 @@ impl Steps for Rollback {
             let has_newer = newer_kubelet(spec, observed).is_some()
                 || observed.node_list().is_ok_and(|nodes| nodes.iter().any(|node| node.drained));
             desired = without(desired, |step| {
-                !(is_fetching(step) || (has_newer && OF_KUBELETS.contains(&step.goal.kind())))
+                let is_of_kubelets = has_newer && OF_KUBELETS.contains(&step.goal.kind());
+                !(is_fetching(step) || is_of_kubelets || returns_backend(step, observed))
             });
         }
         let saved = desired.steps.iter().filter(|step| step.goal.kind() == Kind::BackupMade);
@@ -147,6 +148,13 @@ impl Steps for Rollback {
         }
         Ok(desired)
     }
+}
+
+/// Returns whether a step puts a serving API server back at a load balancer. A killed upgrade leaves
+/// its backend drained, and the restore may start with only that server.
+fn returns_backend(step: &Step, observed: &Observed) -> bool {
+    let Goal::Balancer(BalancerGoal::BackendUp(plane)) = &step.goal else { return false };
+    observed.facts(plane).is_some_and(|facts| facts.nodes.is_some())
 }
 
 fn permit_downgrade(step: &mut Step, spec: &ClusterSpec, observed: &Observed) {
