@@ -15,7 +15,7 @@ use super::recorded_kubelets::{self, RECORD};
 use crate::goal::Work;
 use crate::host::{Host, HostError, Result};
 use crate::kubeadm::pki;
-use crate::kubernetes::{Pages, all, signing_requests};
+use crate::kubernetes::{Pages, all, nodes, signing_requests};
 
 /// Each kubelet adds a request every quarter of an hour while none is approved, and Kubernetes
 /// deletes them after a day: a large cluster may have a hundred thousand.
@@ -25,6 +25,7 @@ const PAGE: u32 = 1_000;
 const VALID_S: i64 = 15 * 60;
 /// Most requests in an error.
 const MAX_IN_ERROR: usize = 3;
+const OTHER_ADDRESSES: &str = "has other names or addresses than in cluster.yaml";
 
 /// The request for which a kubelet waits.
 struct Pending<'a> {
@@ -110,12 +111,25 @@ async fn pending<'a>(
     let latest = latest(host, &users, pages).await?;
     // It has a condition once it is approved, denied or failed.
     let open = latest.iter().filter(|(_, it)| it.status.iter().all(|it| it.conditions.is_none()));
-    let pending = open.filter_map(|(user, request)| {
-        let kubelet = *users.get(user)?;
-        let name = request.name_any();
-        Some(Pending { kubelet, name, flaw: flaw(request, kubelet) })
-    });
-    Ok(pending.collect())
+    let mut pending = Vec::new();
+    for (user, request) in open {
+        let Some(kubelet) = users.get(user).copied() else { continue };
+        let flaw = flaw(request, kubelet);
+        if flaw != Some(OTHER_ADDRESSES) || !is_abandoned(host, request, kubelet).await? {
+            pending.push(Pending { kubelet, name: request.name_any(), flaw });
+        }
+    }
+    Ok(pending)
+}
+
+/// Returns whether a request has addresses that its Node no longer reports. The kubelet has stopped
+/// waiting for it, and sends no other one while its present certificate fits.
+async fn is_abandoned(host: &dyn Host, request: &Request, kubelet: &Kubelet) -> Result<bool> {
+    let status = nodes::get(host, &kubelet.node).await?.and_then(|node| node.status);
+    let reported = status.and_then(|status| status.addresses).unwrap_or_default();
+    let reported = BTreeSet::from_iter(reported.into_iter().map(|entry| entry.address));
+    let requested = pki::request(&String::from_utf8_lossy(&request.spec.request.0));
+    Ok(!reported.is_empty() && requested.is_some_and(|found| !found.sans.is_subset(&reported)))
 }
 
 /// Returns the latest request of each user that is still valid.
@@ -170,5 +184,5 @@ fn flaw(request: &Request, kubelet: &Kubelet) -> Option<&'static str> {
     let addresses = [Some(kubelet.address), kubelet.second_address].into_iter().flatten();
     let own = addresses.map(|address| address.to_string()).chain([kubelet.node.to_string()]);
     let is_own = found.sans.is_subset(&own.collect());
-    (!is_own).then_some("has other names or addresses than in cluster.yaml")
+    (!is_own).then_some(OTHER_ADDRESSES)
 }

@@ -104,6 +104,21 @@ async fn only_request_of_own_node_is_approved() {
 }
 
 #[tokio::test]
+async fn request_for_a_previous_address_is_ignored() {
+    for (reported, is_satisfied) in [("10.244.251.1", false), ("10.77.0.21", true)] {
+        let host = with_requests(&[request("csr-1", "worker-1", &["10.244.251.1"], NOW)]).await;
+        let status = json!({"addresses": [{"type": "InternalIP", "address": reported}]});
+        let node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "worker-1"}, "status": status});
+        let cluster = host.state().cluster.clone();
+        cluster.shared().objects.insert("/api/v1/nodes/worker-1".to_owned(), node);
+        let [_, requests] = goals();
+        assert_eq!(apply_alone(&requests, &host).await.is_ok(), is_satisfied, "{reported}");
+        assert_eq!(check(&requests, &host).await.is_satisfied(), is_satisfied, "{reported}");
+        assert_eq!(approved(&host), [""; 0]);
+    }
+}
+
+#[tokio::test]
 async fn only_latest_requests_are_approved() {
     let names = ["worker-1", "10.77.0.21"];
     let host = with_requests(&[
