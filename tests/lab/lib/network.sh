@@ -78,6 +78,24 @@ configure_uplink() {
     ip link set "$UPLINK" up
 }
 
+# Both subnets share the switch. Neither reaches the other, because this machine forwards nothing
+# from its cable. Only the gateway's first address, with the lab's servers, answers in both.
+second_subnet_up() {
+    ip address replace "$SECOND_GATEWAY/24" dev "$UPLINK"
+    in_switch ip address replace "$SECOND_SWITCH/24" dev "$BRIDGE"
+}
+
+# Empties the ARP caches, because an address may belong to another node from now on.
+forget_neighbours() {
+    local folder name
+    ip -4 neighbour flush dev "$UPLINK"
+    in_switch ip -4 neighbour flush dev "$BRIDGE"
+    for folder in "$QUORATE_LAB"/nodes/*/; do
+        name=$(basename "$folder")
+        if node_pid "$name" >/dev/null; then in_network "$name" ip -4 neighbour flush dev host0; fi
+    done
+}
+
 has_ipv6() { [[ -d /proc/sys/net/ipv6 ]]; }
 
 network_down() {
@@ -95,13 +113,17 @@ plug_tap() {
 # Sets the addresses of the node's interface from outside, so that the new node needs no network
 # service. cp-1 has 10.77.0.11 and fd77::11.
 plug_in() {
-    local name=$1 address
+    local name=$1 address router=$GATEWAY
     address=$(node_address "$name")
+    if [[ ${address%.*} == "${SECOND_GATEWAY%.*}" ]]; then
+        router=$SECOND_GATEWAY
+        second_subnet_up
+    fi
     in_network "$name" ip link set lo up
     in_network "$name" ip address replace "$address/24" dev host0
     in_network "$name" ip link set host0 up
     # kubeadm and flannel use the interface of the default route. Packets to it are not forwarded.
-    in_network "$name" ip route replace default via "$GATEWAY"
+    in_network "$name" ip route replace default via "$router"
     has_ipv6 || return 0
     in_network "$name" ip address replace "fd77::${address##*.}/64" dev host0 nodad
     # Connections to Services need a route before kube-proxy's rules change their target.

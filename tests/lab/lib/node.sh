@@ -144,6 +144,25 @@ node_boot() {
     agent_package "$1"
 }
 
+# node_move NAME ADDRESS: sets the address for the next boots of a node, until the node is removed.
+node_move() {
+    local name=$1 address=$2 folder number=${2##*.}
+    folder=$(node_folder "$name")
+    [[ -d $folder/root ]] || fail "node $name has not been booted yet: 'lab boot $name'"
+    if node_pid "$name" >/dev/null; then fail "node $name is running; 'lab kill $name' switches it off"; fi
+    if [[ ! $number =~ ^[1-9][0-9]{0,2}$ ]] || ((number < 3 || number > 254)); then
+        fail "'$address' is no address for a node: its last number has to be from 3 to 254"
+    fi
+    case ${address%.*} in
+    "${GATEWAY%.*}") ;;
+    "${SECOND_GATEWAY%.*}") refuse_with 'a node in the second subnet' obstacle_of_second_subnet ;;
+    *) fail "$address is neither in ${GATEWAY%.*}.0/24 nor in ${SECOND_GATEWAY%.*}.0/24" ;;
+    esac
+    echo "$address" >"$folder/address"
+    ssh_record_host_key "$name" "$folder/upper"
+    forget_neighbours
+}
+
 # Sends SIGKILL to PID 1, which ends all processes of the node, like a power failure. Its files
 # remain.
 node_kill() {

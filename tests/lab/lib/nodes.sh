@@ -5,7 +5,10 @@
 node_names() { awk '$3 != "spare" { print $1 }' <<<"$NODE_TABLE"; }
 names_of_role() { awk -v role="$1" '$3 == role { print $1 }' <<<"$NODE_TABLE"; }
 
+# Prints the address that `lab move` has given to a node, or that of the table.
 node_address() {
+    local moved=$QUORATE_LAB/nodes/$1/address
+    if [[ -s $moved ]]; then cat "$moved"; return; fi
     awk -v name="$1" '$1 == name { print $2; found = 1 } END { exit !found }' <<<"$NODE_TABLE" ||
         fail "there is no node $1; the nodes are: $(cut -d ' ' -f 1 <<<"$NODE_TABLE" | paste -sd ' ')"
 }

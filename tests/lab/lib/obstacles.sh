@@ -13,7 +13,7 @@ why_not() { refuse_with 'the lab' obstacles_of_lab; }
 obstacles_of_lab() {
     obstacles_of_platform | grep . && return
     obstacles_of_builds obstacle_of_c obstacle_of_go
-    obstacle_of_subnet
+    obstacle_of_subnet "$GATEWAY"
     obstacles_of_directories
     if ((EUID != 0)); then
         obstacle 'only root can start its containers' 'run this command as root; "make demo" calls sudo by itself'
@@ -46,7 +46,7 @@ obstacles_of_builds() {
 # A wider route is an obstacle only if it belongs to a connected network. With that of a VPN, such as
 # 10.0.0.0/8, only the lab's own addresses leave the VPN.
 obstacle_of_subnet() {
-    local subnet=${GATEWAY%.*}.0/24 route device remedy='use a virtual machine, which has another network'
+    local subnet=${1%.*}.0/24 route device remedy='use a virtual machine, which has another network'
     command -v ip >/dev/null || return 0
     route=$({ ip -4 route show table all root "$subnet"; ip -4 route show match "$subnet" proto kernel; } |
         sed -n "/ dev $UPLINK /!p" | sed -n 1p)
@@ -58,6 +58,8 @@ obstacle_of_subnet() {
     fi
     obstacle "the lab's subnet $subnet is in use: $route" "$remedy"
 }
+
+obstacle_of_second_subnet() { obstacle_of_subnet "$SECOND_GATEWAY"; }
 
 obstacles_of_directories() {
     local variable directory

@@ -54,6 +54,9 @@ BRIDGE_MAC=02:77:00:00:00:02
 UPLINK=qlab0
 GATEWAY=10.77.0.1
 SWITCH=10.77.0.2
+# The same two in a second subnet, which exists only after `lab move` has put a node there.
+SECOND_GATEWAY=10.79.0.1
+SECOND_SWITCH=10.79.0.2
 HTTP_PORT=8080
 ENDPOINT=10.77.0.10:6443
 POD_SUBNET=10.244.0.0/16
