@@ -110,6 +110,9 @@ pub struct KubernetesFacts {
     /// The raft index of the last entry that the member has committed. Only while it has no leader.
     #[serde(default)]
     pub etcd_commit: Option<u64>,
+    /// The raft term and index of the last entry in the member's log. Only while it has no leader.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub etcd_last_entry: Option<(u64, u64)>,
     /// The version of the installed kubelet.
     pub kubelet_version: Option<Version>,
     /// The settings with which the node runs, which may differ from the specification.
@@ -304,6 +307,9 @@ pub struct InForce {
     pub virtual_ip: Option<String>,
     /// `--node-ip` in /var/lib/kubelet/kubeadm-flags.env.
     pub node_ip: Option<String>,
+    /// The address that the API server advertises or, on a node of an external etcd, its member.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub server_address: Option<IpAddr>,
     /// The node name in the kubelet's client certificate.
     pub kubelet_node: Option<String>,
     /// See [`crate::goal::kubelet_managers`].

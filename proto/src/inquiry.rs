@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
 use crate::diagnosis::{PathReport, PathTests, PodPath, ProbePod, ProbeResult};
@@ -67,6 +68,8 @@ pub enum Inquiry {
     LocalVolumes(NodeName),
     /// The NetworkPolicies that nothing enforces.
     IgnoredPolicies,
+    /// The objects that mention an address of these networks.
+    Mentions(Vec<IpNet>),
 }
 
 /// Nodes whose pods are evicted.
@@ -173,6 +176,10 @@ pub enum Item {
     Bytes(u64),
     /// A NetworkPolicy as `NAMESPACE/NAME`.
     IgnoredPolicy(String),
+    /// An object as `KIND NAMESPACE/NAME`, with an address that it mentions.
+    Mention(String, IpAddr),
+    /// A resource whose objects could not be read.
+    Unread(String),
     /// A PersistentVolume, and its claim as `NAMESPACE/NAME`.
     LocalVolume {
         name: String,

@@ -23,6 +23,7 @@ mod hints;
 mod house;
 mod layers;
 mod maintain;
+mod moving;
 mod node_and_site;
 mod pairs;
 mod plan;

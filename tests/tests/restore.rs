@@ -283,6 +283,13 @@ fn newest_survivor_is_chosen_or_checked() {
     assert_eq!(blocked(&from(Some("cp-2"), false), &two), older);
     assert!(order(&from(Some("cp-2"), true), &two)[3].starts_with("cp-2/etcd-restored"));
 
+    // A member may have an acknowledged write without knowing of its commit.
+    let mut three = survivors(&[("cp-2", 700), ("cp-4", 703)]);
+    for (node, last_entry) in [("cp-2", (5, 704)), ("cp-4", (5, 703))] {
+        facts_mut(&mut three.1, node).kubernetes.etcd_last_entry = Some(last_entry);
+    }
+    assert!(order(&from(None, false), &three)[3].starts_with("cp-2/etcd-restored"));
+
     // After a restart no member says how many there were.
     let nodes = ["cp-2", "cp-4"].map(name).to_vec();
     nodes.iter().for_each(|node| facts_mut(&mut two.1, node.as_str()).etcd = None);

@@ -6,6 +6,7 @@ use std::time::Duration;
 use quorate_proto::{Restore, Version, VersionError};
 
 use super::{FOLDER, RESTORED, image, remove, servers, service};
+use crate::etcd_data::wal;
 use crate::host::{Command, Host, HostError, OWN_MEMBER, Result};
 use crate::kubeadm::external_etcd;
 use crate::kubeadm::manifest::StaticPod;
@@ -195,6 +196,7 @@ pub(super) async fn serve_member(host: &dyn Host, programs: &Programs, member: &
     host.output_of(&Command::new("mkdir", &["--parents", "--mode=0700", "--", DATA])).await?;
     let copy = Command::new("cp", &["--archive", "--", member, DATA]);
     host.output_of(&copy.within(DEADLINE)).await?;
+    wal::commit_all(host, &format!("{DATA}/member/wal")).await?;
     start(host, programs, &["--force-new-cluster"]).await
 }
 

@@ -14,7 +14,7 @@ use quorate_proto::generated::etcd::cluster_client::ClusterClient;
 use quorate_proto::generated::etcd::maintenance_client::MaintenanceClient;
 use quorate_proto::generated::etcd::{
     Member, MemberAddRequest, MemberListRequest, MemberPromoteRequest, MemberRemoveRequest,
-    MoveLeaderRequest, StatusRequest, StatusResponse,
+    MemberUpdateRequest, MoveLeaderRequest, StatusRequest, StatusResponse,
 };
 use quorate_proto::{Divergence, EtcdDatabase, EtcdFacts, EtcdMember};
 use rustls::ClientConfig;
@@ -137,6 +137,11 @@ impl Etcd for LinuxHost {
                 MemberChange::Remove { id } => {
                     client.member_remove(MemberRemoveRequest { id: *id }).await.map(drop)
                 }
+                MemberChange::Move { id, peer_url } => {
+                    let request =
+                        MemberUpdateRequest { id: *id, peer_ur_ls: vec![peer_url.clone()] };
+                    client.member_update(request).await.map(drop)
+                }
                 MemberChange::Lead { id } => {
                     let request = MoveLeaderRequest { target_id: *id };
                     MaintenanceClient::new(channel).move_leader(request).await.map(drop)
@@ -180,7 +185,7 @@ fn is_done(change: &MemberChange, status: &Status) -> bool {
         MemberChange::Add { .. } => status.message().ends_with("Peer URLs already exists"),
         MemberChange::Promote { .. } => status.message().ends_with("promote a learner member"),
         MemberChange::Remove { .. } => status.code() == Code::NotFound,
-        MemberChange::Lead { .. } => false,
+        MemberChange::Move { .. } | MemberChange::Lead { .. } => false,
     }
 }
 

@@ -107,7 +107,8 @@ pub(crate) async fn best_copy(host: &dyn Host, peers: &[String]) -> Result<Optio
     let facts = host.etcd_at(peers).await?;
     let urls = voters(&facts);
     let Some(known) = record::read(host).await? else {
-        let (cluster_id, own) = (wal::cluster_id(host).await, wal::commit(host).await);
+        let (cluster_id, own) =
+            (wal::cluster_id(host).await, wal::end(host).await.map(|end| end.commit));
         let Some(own) = own.filter(|_| cluster_id == Some(facts.cluster_id)) else {
             return Ok(None);
         };

@@ -15,6 +15,7 @@ mod inquiry;
 mod keys;
 mod kubeadm;
 mod merge;
+mod moves;
 mod objects;
 mod others_serve;
 mod own_file;

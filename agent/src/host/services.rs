@@ -152,6 +152,11 @@ pub enum MemberChange {
     Remove {
         id: u64,
     },
+    /// Gives a member another peer URL.
+    Move {
+        id: u64,
+        peer_url: String,
+    },
     /// Makes a voter the leader.
     Lead {
         id: u64,
@@ -164,6 +169,7 @@ impl fmt::Display for MemberChange {
             Self::Add { peer_url } => write!(f, "add the member {peer_url}"),
             Self::Promote { id } => write!(f, "promote the member {id:x}"),
             Self::Remove { id } => write!(f, "remove the member {id:x}"),
+            Self::Move { id, peer_url } => write!(f, "move the member {id:x} to {peer_url}"),
             Self::Lead { id } => write!(f, "make the member {id:x} the leader"),
         }
     }

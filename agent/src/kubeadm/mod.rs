@@ -1,6 +1,7 @@
 //! kubeadm: its configuration, its phases and its files. The goals determine the order of phases.
 
 pub(crate) mod additions;
+pub(crate) mod addresses;
 pub mod config;
 pub(crate) mod container_log;
 pub mod dialect;

@@ -188,6 +188,10 @@ async fn in_force(host: &dyn Host, etcd_data: bool, kubelet: &Value) -> Result<I
         balances: !balancers::in_use(host).await?.is_empty(),
         virtual_ip: owned(keepalived::virtual_ip(&failover)),
         node_ip: owned(flag("node-ip")),
+        server_address: match api_server.arg("advertise-address") {
+            Some(address) => address.parse().ok(),
+            None => external_etcd::address(host).await?.filter(|_| etcd_data),
+        },
         kubelet_managers: kubelet.as_object().map(|it| kubelet_managers(it, flag)),
         kubelet_node: pki::common_name(&pem)
             .and_then(|name| Some(name.strip_prefix("system:node:")?.to_owned())),
@@ -233,15 +237,17 @@ pub(crate) async fn etcd_in_detail(
     let etcd = etcd(host).await;
     let left = deadline.left(host);
     let lacks_leader = facts.etcd_data && etcd.as_ref().is_none_or(|etcd| etcd.leader.is_none());
-    let commit = async { if lacks_leader { etcd_data::wal::commit(host).await } else { None } };
+    let log = async { if lacks_leader { etcd_data::wal::end(host).await } else { None } };
     let diverged = Box::pin(etcd_data::diverged(host, etcd.as_ref()));
     let database = Box::pin(async {
         etcd.as_ref()?;
         super::etcd_space::own(host).await.ok().map(|(_, own)| own)
     });
-    let (commit, diverged, database) =
-        tokio::join!(commit, within(host, left, diverged), within(host, left, database));
-    (facts.etcd_commit, facts.etcd_database) = (commit, database.flatten());
+    let (log, diverged, database) =
+        tokio::join!(log, within(host, left, diverged), within(host, left, database));
+    (facts.etcd_commit, facts.etcd_last_entry) =
+        log.map(|end| (end.commit, end.last_entry)).unzip();
+    facts.etcd_database = database.flatten();
     if let Some(state) = &mut facts.etcd_state {
         state.diverged = diverged.unwrap_or_default();
     }

@@ -76,6 +76,14 @@ const EXAMPLES: &[(&str, &str, &[Example])] = &[
         ],
     ),
     (
+        "cluster move",
+        "docs/tasks/move.md",
+        &[
+            ("Show which addresses change, and the steps", "quorate cluster move --dry-run"),
+            ("Follow the machines, after you have edited cluster.yaml", "quorate cluster move"),
+        ],
+    ),
+    (
         "cluster resume",
         "docs/tasks/power.md",
         &[

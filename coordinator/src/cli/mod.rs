@@ -39,6 +39,7 @@ mod kubeconfig;
 mod logs;
 mod maintain;
 mod metrics;
+mod moving;
 mod node;
 mod nodes;
 mod operator;
@@ -156,7 +157,7 @@ enum Command {
     #[command(subcommand)]
     Agent(agent::AgentCommand),
     Logs(logs::LogsArgs),
-    /// Shut the whole cluster down for work on its power supply, and resume it
+    /// Shut the whole cluster down, resume it, or move it to other addresses
     #[command(subcommand)]
     Cluster(shutdown::ClusterCommand),
     Destroy(destroy::DestroyArgs),

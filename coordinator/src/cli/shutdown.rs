@@ -1,4 +1,4 @@
-//! `quorate cluster`: shuts the whole cluster down, and resumes it.
+//! `quorate cluster`: shuts the whole cluster down, and resumes it. `moving` has its third command.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -20,6 +20,7 @@ use crate::workflow::shutdown::{Course, ResumeRequest, ShutdownRequest};
 pub(super) enum ClusterCommand {
     Shutdown(ShutdownArgs),
     Resume(ResumeArgs),
+    Move(super::moving::MoveArgs),
 }
 
 /// Stop all applications and power off all machines, so that the cluster can resume later
@@ -86,6 +87,7 @@ impl ClusterCommand {
         match self {
             Self::Shutdown(args) => Box::pin(args.run()).await,
             Self::Resume(args) => Box::pin(args.run()).await,
+            Self::Move(args) => Box::pin(args.run()).await,
         }
     }
 }
@@ -138,6 +140,7 @@ impl ResumeArgs {
     async fn run(&self) -> Result<Exit, CliError> {
         let Self { cluster, .. } = self;
         let session = cluster.applied(&cluster.open_tolerantly()?, Source::NoSetting).await?;
+        session.require_unmoved()?;
         let request = ResumeRequest {
             without: self.without.iter().cloned().collect(),
             timeout_s: self.timeout.as_secs(),

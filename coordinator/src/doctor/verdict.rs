@@ -11,7 +11,7 @@ use tracing::debug;
 use super::{Case, Cluster, Confidence, Finding, Gathered, Report, gather_after};
 use crate::fleet::Fleet;
 use crate::health::{Fault, Health, NodeFault, exists, has_cluster};
-use crate::plan::{Clocks, ClusterState, Observed, votes};
+use crate::plan::{Clocks, ClusterState, Observed, moves, votes};
 use crate::procedure::unfinished_restore;
 use crate::run::driver::{Survey, now_ms, survey};
 use crate::spec::{ClusterSpec, NodeSpec, Role};
@@ -168,11 +168,13 @@ pub(super) fn with_advice_of_status(mut cases: Vec<Case>, cluster: Cluster<'_>) 
     // Wrong data have a remedy of their own, which keeps the best copy.
     let of_etcd =
         etcd_remedy(cluster.spec, cluster.observed).filter(|_| cluster.health.wrong_data.is_none());
+    let of_move = moves::remedy(cluster.spec, cluster.observed);
     for Case { finding, by_hand, .. } in &mut cases {
         let is_of_etcd = finding.severity == Severity::Critical
             && [Cause::QuorumLost, Cause::MachineDown, Cause::EtcdFull].contains(&finding.cause);
-        let advice = match &of_etcd {
-            Some(remedy) if is_of_etcd => remedy.clone(),
+        let advice = match (&of_move, &of_etcd) {
+            (Some(remedy), _) if finding.cause != Cause::MachineDown => remedy.clone(),
+            (_, Some(remedy)) if is_of_etcd => remedy.clone(),
             _ if finding.cause == Cause::MachineDown => {
                 finding.remedy.clone() + &if_lost(&finding.nodes, cluster.observed)
             }

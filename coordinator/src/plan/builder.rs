@@ -134,6 +134,11 @@ impl StepsBuilder {
             && used.is_some_and(|it| *it != self.cluster_of(node).kubelet_managers())
     }
 
+    /// Returns the number of steps so far.
+    pub(crate) fn count(&self) -> usize {
+        self.steps.len()
+    }
+
     /// Returns the steps so far that use join material.
     pub(crate) fn using_material(&self) -> Vec<StepId> {
         let is_for_joins = |step: &&Step| {

@@ -8,6 +8,7 @@ use quorate_proto::{Diagnose, Diagnostic, Facts, NodeName};
 
 use crate::plan::confined::ADDRESS;
 use crate::plan::machines::{runs_api_server, runs_external_etcd, uses_own_etcd};
+use crate::plan::moves::COMMAND as MOVE;
 use crate::plan::{Blocked, Observed};
 use crate::spec::class::{Class, Field, class_of};
 use crate::spec::{ClusterSpec, NodeSpec, Role};
@@ -19,6 +20,9 @@ const ETCD_VERSION: &str = "spec.etcd.external.version";
 pub(crate) const VERSIONS: [&str; 2] = [VERSION, ETCD_VERSION];
 /// The field that `quorate endpoint change` changes.
 pub(crate) const ENDPOINT: &str = "spec.endpoint";
+const VIRTUAL_IP: &str = "spec.loadBalancer.virtualIP.address";
+/// The fields that `quorate cluster move` changes.
+pub(crate) const ADDRESSES: [&str; 3] = [ADDRESS, ENDPOINT, VIRTUAL_IP];
 /// The argument that replaces the encryption of Secrets by quorate.
 const ENCRYPTION_FILE: &str = "spec.kubeadm.extraArgs.apiServer.encryption-provider-config";
 /// The reason of an edit that was made on workers, and not in cluster.yaml.
@@ -68,11 +72,16 @@ impl Diagnose for Edit {
             Class::Procedure => (
                 format!("`quorate apply` does not change it on a running cluster ({why})"),
                 match command(field) {
+                    Some(command) if *field == ENDPOINT => format!(
+                        "run `{command}` while the previous endpoint works, and `{MOVE}` if it is gone; if neither has changed a component, you can {back}"
+                    ),
                     Some(command) => {
                         format!("run `{command}` or, if it has changed no component, {back}")
                     }
-                    None => moved(field, nodes)
-                        .map_or_else(|| back.clone(), |it| format!("{it}, or {back}")),
+                    None if ADDRESSES.contains(field) && specified != "none" => {
+                        format!("if the machines have moved, run `{MOVE}`; otherwise {back}")
+                    }
+                    None => back,
                 },
             ),
             Class::Rolling | Class::Free => ((*why).to_owned(), back),
@@ -84,21 +93,11 @@ impl Diagnose for Edit {
     }
 }
 
-/// Returns how nodes get the address that cluster.yaml has for them.
-fn moved(field: &str, nodes: &[NodeName]) -> Option<String> {
-    let node = nodes.first().filter(|_| field == ADDRESS)?;
-    Some(format!(
-        "if the machine has moved, run `quorate node rejoin {node}`, which keeps the labels and \
-         taints that `quorate node remove {node}` deletes"
-    ))
-}
-
 /// Returns how workers get the value that the rest of the cluster has.
 fn by_hand(field: &str) -> Option<&'static str> {
     match field {
         ENDPOINT => Some(
-            "run `quorate endpoint change` if that was interrupted; otherwise correct `server` in \
-             /etc/kubernetes/kubelet.conf there, and restart the kubelet",
+            "run `quorate endpoint change` if that was interrupted, and otherwise `quorate cluster move`",
         ),
         "spec.containerd.systemdCgroup" => Some(
             "another driver stops all pods: drain the node, set it for both the kubelet and \
@@ -274,7 +273,7 @@ fn differences(
         ("spec.kubeadm.extraArgs.apiServer.service-account-issuer", lost_issuer, issuers.join(" ")),
         ("spec.encryption", found_key, "none".to_owned()),
         (ENCRYPTION_FILE, lost_file, given_file.unwrap_or_else(|| "not set".to_owned())),
-        ("spec.loadBalancer.virtualIP.address", found.virtual_ip, virtual_ip),
+        (VIRTUAL_IP, found.virtual_ip, virtual_ip),
         (
             "spec.containerd.systemdCgroup",
             driver.map(|driver| (driver == "systemd").to_string()),

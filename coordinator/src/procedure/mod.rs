@@ -26,6 +26,7 @@ mod join;
 mod key_rotation;
 mod later;
 mod maintain;
+mod moving;
 mod password_rotation;
 mod rehearse;
 mod remove;
@@ -62,6 +63,7 @@ pub use hand_over::HandOver;
 pub use join::Join;
 pub use key_rotation::KeyRotation;
 pub use maintain::Maintenance;
+pub use moving::Move;
 pub(crate) use password_rotation::BegunRotation;
 pub use password_rotation::PasswordRotation;
 use quorate_proto::goal::{ClusterGoal, Drain, Kind, Reset, Scheduling};
@@ -123,6 +125,8 @@ pub enum Procedure {
     Rollback(Rollback),
     /// Changes the endpoint of a running cluster.
     ChangeEndpoint,
+    /// Lets the cluster follow machines that have got other addresses.
+    Move(Move),
     /// Removes a node that is not in the specification.
     Remove(Removal),
     /// Joins a node in place of another one.
@@ -219,6 +223,7 @@ impl Procedure {
         match self {
             Self::BringUp => &BringUp::DEFAULT,
             Self::ChangeEndpoint => &EndpointChange,
+            Self::Move(run) => run,
             Self::Join(join) => join,
             Self::Upgrade(upgrade) => upgrade,
             Self::Rollback(rollback) => rollback,

@@ -13,7 +13,7 @@ use super::restore_recovery::without;
 use super::restore_source::{self, From, Outside};
 use super::restore_start::Start;
 use super::{NO_BACKUP, Steps, Title};
-use crate::plan::{Blocked, ClusterState, DesiredSteps, Observed, StepsBuilder, etcd_view};
+use crate::plan::{Blocked, ClusterState, DesiredSteps, Observed, StepsBuilder, etcd_view, moves};
 use crate::spec::{ClusterSpec, NodeSpec, Role};
 
 /// The part of the preparation that a joined node needs before it starts servers as specified.
@@ -75,6 +75,10 @@ impl Steps for Restoration {
         }
         let mut builder = StepsBuilder::new(spec, &state(spec, observed)?);
         let continued = self.continued(observed)?;
+        // The servers would resume with their previous addresses.
+        if let Some(record) = continued.filter(|record| is_of_move(&record.restore, observed)) {
+            return Err(incomplete(&record.restore, observed));
+        }
         let restore = self.restore(spec, observed)?;
         let start = Start::of(&restore, spec, observed)?;
         // To stop the members again would discard later changes.
@@ -89,23 +93,8 @@ impl Steps for Restoration {
         for node in start.needing_software() {
             first.extend(prepare(&mut builder, spec, observed, node).all);
         }
-        let add = |builder: &mut StepsBuilder, node: &NodeSpec, goal, after: &[StepId]| {
-            builder.add(&node.name, Goal::Etcd(goal), after)
-        };
-        let (node, prepared) = (start.node, prepared(&start));
-        // A backup that cannot be read stops nothing. A member has to stop before it is read.
-        let from_backup = matches!(restore.source, RestoreSource::Backup(_));
-        if from_backup {
-            first = vec![add(&mut builder, node, prepared.clone(), &first)];
-        }
-        let read = first.first().filter(|_| from_backup).cloned();
-        if self.backup && continued.is_none() && has_leader(observed) {
-            first.extend(back_up::before(Occasion::Restore, &mut builder, spec, observed, &first));
-        }
-        let stop = |it| add(&mut builder, it, EtcdGoal::EtcdStopped(restore.clone()), &first);
-        let mut needed: Vec<StepId> = members(spec).map(stop).collect();
-        needed.push(read.unwrap_or_else(|| add(&mut builder, node, prepared, &needed)));
-        let restored = add(&mut builder, node, EtcdGoal::EtcdRestored(restore.clone()), &needed);
+        let backs_up = self.backup && continued.is_none() && has_leader(observed);
+        let restored = replace_data(&mut builder, &start, first, backs_up);
         start.resume(&mut builder, &[restored]);
         // Without a quorum, a restart of containerd would block the plan.
         Ok(without(builder.finish(), |step| {
@@ -114,6 +103,33 @@ impl Steps for Restoration {
             observed.has_joined(&step.id.node) && !is_needed
         }))
     }
+}
+
+/// Adds the steps that stop all servers after `first`, and give one member the data. Returns the last one.
+pub(super) fn replace_data(
+    builder: &mut StepsBuilder,
+    start: &Start<'_>,
+    mut first: Vec<StepId>,
+    backs_up: bool,
+) -> StepId {
+    let Start { restore, node, spec, observed, .. } = *start;
+    let add = |builder: &mut StepsBuilder, node: &NodeSpec, goal, after: &[StepId]| {
+        builder.add(&node.name, Goal::Etcd(goal), after)
+    };
+    let prepared = prepared(start);
+    // A backup that cannot be read stops nothing. A member has to stop before it is read.
+    let from_backup = matches!(restore.source, RestoreSource::Backup(_));
+    if from_backup {
+        first = vec![add(builder, node, prepared.clone(), &first)];
+    }
+    let read = first.first().filter(|_| from_backup).cloned();
+    if backs_up {
+        first.extend(back_up::before(Occasion::Restore, builder, spec, observed, &first));
+    }
+    let stop = |it| add(builder, it, EtcdGoal::EtcdStopped(restore.clone()), &first);
+    let mut needed: Vec<StepId> = members(spec).map(stop).collect();
+    needed.push(read.unwrap_or_else(|| add(builder, node, prepared, &needed)));
+    add(builder, node, EtcdGoal::EtcdRestored(restore.clone()), &needed)
 }
 
 /// Returns the goal that reads the data, and compares them with the servers that will start.
@@ -202,7 +218,7 @@ impl Restoration {
         }
         // The restored data may not be what was expected.
         let is_replaced = self.replace && record.stage == RestoreStage::Restored;
-        if is_replaced { Ok(None) } else { Err(incomplete(restore)) }
+        if is_replaced { Ok(None) } else { Err(incomplete(restore, observed)) }
     }
 
     fn begin(&self, spec: &ClusterSpec, observed: &Observed) -> Result<Restore, Blocked> {
@@ -263,7 +279,9 @@ impl Steps for AbortRestore {
 /// Refuses other procedures while etcd has no data: they would initialise a new cluster.
 pub(super) fn check_complete(observed: &Observed) -> Result<(), Blocked> {
     match under_way(observed) {
-        Some(record) if record.stage < RestoreStage::Restored => Err(incomplete(&record.restore)),
+        Some(record) if record.stage < RestoreStage::Restored => {
+            Err(incomplete(&record.restore, observed))
+        }
         _ => Ok(()),
     }
 }
@@ -297,15 +315,21 @@ fn records(observed: &Observed) -> impl Iterator<Item = (&NodeName, &RestoreReco
 
 /// Returns the command that continues the restore that is under way.
 pub(crate) fn unfinished_restore(observed: &Observed) -> Option<String> {
-    under_way(observed).map(|record| command(&record.restore))
+    under_way(observed).map(|record| command(&record.restore, observed))
 }
 
-pub(super) fn incomplete(restore: &Restore) -> Blocked {
-    Blocked::RestoreIncomplete { command: command(restore) }
+pub(super) fn incomplete(restore: &Restore, observed: &Observed) -> Blocked {
+    Blocked::RestoreIncomplete { command: command(restore, observed) }
 }
 
-fn command(restore: &Restore) -> String {
+fn is_of_move(restore: &Restore, observed: &Observed) -> bool {
+    restore.source == RestoreSource::Survivor
+        && observed.all_facts().any(|facts| facts.kubernetes.ca_key && moves::has_note(facts))
+}
+
+fn command(restore: &Restore, observed: &Observed) -> String {
     match &restore.source {
+        _ if is_of_move(restore, observed) => moves::COMMAND.to_owned(),
         RestoreSource::Backup(Some(id)) => format!("quorate restore --snapshot {id}"),
         RestoreSource::Backup(None) => "quorate restore".to_owned(),
         RestoreSource::Survivor => format!("quorate restore --from-survivor {}", restore.node),

@@ -11,9 +11,10 @@ use super::restore::{self, under_way};
 use super::restore_start::Start;
 use super::steps::admission;
 use super::steps::{ClusterSteps, prepare};
-use super::{Steps, Title};
+use super::{Steps, Title, moving};
 use crate::plan::{
-    Blocked, ClusterState, DesiredSteps, Observed, PendingStep, Plan, Step, StepsBuilder,
+    ADDRESSES, Blocked, ClusterState, DesiredSteps, Observed, PendingStep, Plan, Step,
+    StepsBuilder, check_immutable,
 };
 use crate::spec::{ClusterSpec, Role, first_few, needs};
 
@@ -31,7 +32,7 @@ const RESTARTS: [Kind; 10] = [
     Kind::AddonRemoved,
 ];
 /// The goals that wait for pods, also for those on lost nodes.
-const OF_PODS: [Kind; 5] =
+pub(super) const OF_PODS: [Kind; 5] =
     [Kind::SystemPodsReady, Kind::PodNetwork, Kind::DnsSpread, Kind::ClusterDns, Kind::AddonReady];
 
 /// A run after etcd has got the data of a restore.
@@ -43,6 +44,8 @@ pub enum Recovery {
     ControlPlane,
     /// Registers the nodes that are newer than the data, and ends the restore.
     Nodes,
+    /// Gives the surviving workers the endpoint of the new control plane.
+    Endpoint,
     /// Pulls the images of add-ons, which the other runs leave out. The restore does not need it.
     Images,
 }
@@ -57,6 +60,9 @@ impl Recovery {
             Some(plan) if has_resumed && continues_change(plan, spec, observed) => &[Self::Nodes],
             Some(_) => &[Self::Specification],
             None if has_resumed => &[Self::Nodes],
+            None if has_only_new_addresses(spec, observed) => {
+                &[Self::ControlPlane, Self::Nodes, Self::Endpoint, Self::Specification]
+            }
             None => &[Self::ControlPlane, Self::Nodes],
         }
     }
@@ -99,6 +105,12 @@ impl Recovery {
     }
 }
 
+/// Returns whether all nodes answer, and nothing but addresses keeps cluster.yaml from being applied.
+fn has_only_new_addresses(spec: &ClusterSpec, observed: &Observed) -> bool {
+    let differs = |except: &[&str]| check_immutable(spec, observed, except).is_err();
+    observed.unreachable().next().is_none() && differs(&[]) && !differs(&ADDRESSES)
+}
+
 /// Returns whether a plan has steps of an edit or an upgrade, which the restore has not caused.
 fn continues_change(plan: &Plan, spec: &ClusterSpec, observed: &Observed) -> bool {
     let members = Vec::from_iter(spec.etcd_members().map(|it| EtcdMember::client_url(it.address)));
@@ -120,6 +132,7 @@ impl Steps for Recovery {
             Self::Specification => return whole,
             Self::ControlPlane => ("to start a control plane", "serves its API"),
             Self::Nodes => ("to end the restore", "is restored"),
+            Self::Endpoint => ("to change the endpoint", "has its new endpoint"),
             Self::Images => ("to pull the images of add-ons", "has the images of its add-ons"),
         };
         let done = format!("cluster {cluster} {done}");
@@ -127,7 +140,7 @@ impl Steps for Recovery {
     }
 
     fn least_role(&self) -> OperatorRole {
-        OperatorRole::Operator
+        if *self == Self::Endpoint { OperatorRole::Admin } else { OperatorRole::Operator }
     }
 
     fn steps(&self, spec: &ClusterSpec, observed: &Observed) -> Result<DesiredSteps, Blocked> {
@@ -136,6 +149,9 @@ impl Steps for Recovery {
                 !observed.node_list().is_ok_and(|nodes| nodes.unspecified().is_empty());
             let all = BringUp::DEFAULT.steps(spec, observed)?;
             return Ok(without(all, |step| may_be_lost && OF_PODS.contains(&step.goal.kind())));
+        }
+        if *self == Self::Endpoint {
+            return moving::follow(None, spec, observed);
         }
         if *self == Self::Images {
             let mut builder = StepsBuilder::new(spec, &ClusterState::of_existing(spec, observed)?);

@@ -146,23 +146,27 @@ pub(super) fn survivor(
     if BTreeSet::from_iter(clusters).len() > 1 {
         return Err(Blocked::SeveralSurvivors { nodes, newest: None });
     }
-    let commit = |node: &NodeName| observed.facts(node)?.kubernetes.etcd_commit;
-    let newest = nodes.iter().rev().max_by_key(|node| commit(node)).ok_or(Blocked::NoSurvivor)?;
+    // As in an election, the last entry decides: the others may not have learnt of its commit.
+    let end = |node: &NodeName| {
+        let held = &observed.facts(node)?.kubernetes;
+        held.etcd_last_entry.or_else(|| Some((0, held.etcd_commit?)))
+    };
+    let newest = nodes.iter().rev().max_by_key(|node| end(node)).ok_or(Blocked::NoSurvivor)?;
     let chosen = wanted.unwrap_or(newest).clone();
     if nodes.len() == 1 {
         return Ok(chosen);
     }
-    if let Some((own, highest)) = commit(&chosen).zip(commit(newest))
+    if let Some((own, highest)) = end(&chosen).zip(end(newest))
         && own < highest
     {
-        let (newest, behind) = (newest.clone(), highest - own);
+        let (newest, behind) = (newest.clone(), highest.1.saturating_sub(own.1).max(1));
         return Err(Blocked::OlderSurvivor { node: chosen, newest, behind });
     }
     let voters = observed.etcd().map(|(_, etcd)| etcd.voters().count());
     if !replace && voters.is_some_and(|voters| nodes.len() > voters / 2) {
         return Err(Blocked::QuorumCanReturn { nodes });
     }
-    let is_known = nodes.iter().all(|node| commit(node).is_some());
+    let is_known = nodes.iter().all(|node| end(node).is_some());
     if !is_known || (voters.is_none() && !replace) {
         let newest = is_known.then(|| newest.clone());
         return Err(Blocked::SeveralSurvivors { nodes, newest });

@@ -9,7 +9,7 @@ use quorate_proto::{
     Servers, StepId, Version,
 };
 
-use super::restore::members;
+use super::restore::{members, restored_member};
 use super::restore_source::{known, kubernetes_of};
 use crate::plan::{
     Blocked, ConcurrencyGroup, ENDPOINT, Observed, StepsBuilder, VERSION, VERSIONS, check_etcd,
@@ -168,9 +168,11 @@ impl<'a> Start<'a> {
     }
 
     /// Adds the steps that resume the restored member, then the others. A later run starts those
-    /// that cannot.
-    pub(super) fn resume(&self, builder: &mut StepsBuilder, restored: &[StepId]) {
-        let Some(first) = self.resumed.and_then(|_| self.servers(self.node)) else { return };
+    /// that cannot. Returns these steps.
+    pub(super) fn resume(&self, builder: &mut StepsBuilder, restored: &[StepId]) -> Vec<StepId> {
+        let Some(first) = self.resumed.and_then(|_| self.servers(self.node)) else {
+            return Vec::new();
+        };
         let mut add = |node: &NodeSpec, servers: &Servers, after: &[StepId]| {
             let has_member = servers.etcd.is_some();
             let quota = Some(self.specified_quota());
@@ -186,17 +188,25 @@ impl<'a> Start<'a> {
             builder.add_in_group(group, &node.name, Goal::Etcd(goal), after)
         };
         let mut after = vec![add(self.node, first, restored)];
+        let mut all = after.clone();
         // Alone, a member raises the version of its cluster, which an older one cannot join.
         let may_join = |it: &&Servers| {
             it.etcd.zip(first.etcd).is_none_or(|(own, first)| own.minor >= first.minor)
         };
         let mut others = Vec::from_iter(members(self.spec).filter(|it| it.name != self.node.name));
         others.sort_by_key(|node| self.spec.has_member(&node.name));
-        for node in others {
+        // The last run ends the restore on one node after the other.
+        let has_ended = |node: &NodeSpec| {
+            restored_member(self.observed).is_some()
+                && self.observed.facts(&node.name).is_some_and(|it| it.kubernetes.restore.is_none())
+        };
+        for node in others.into_iter().filter(|node| !has_ended(node)) {
             let Some(servers) = self.servers(node).filter(may_join) else { continue };
             let step = add(node, servers, &after);
             // In a fixed order, the learner of an interrupted run comes first again.
-            after.extend(servers.etcd.map(|_| step));
+            after.extend(servers.etcd.map(|_| step.clone()));
+            all.push(step);
         }
+        all
     }
 }

@@ -94,7 +94,7 @@ impl Rollback {
         let is_own = backup.is_some_and(|backup| is_restored(backup, observed))
             && !has_resumed_newer
             && newer_kubelet(spec, observed).is_none();
-        if is_own { Ok(true) } else { Err(incomplete(&record.restore)) }
+        if is_own { Ok(true) } else { Err(incomplete(&record.restore, observed)) }
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use quorate_proto::NodeName;
 
-use super::{Procedure, Recovery, RepairWork as Work};
+use super::{Move, Procedure, Recovery, RepairWork as Work};
 use crate::plan::Confinement;
 
 /// One row of the table.
@@ -162,6 +162,8 @@ impl Procedure {
             Self::Rollback(_)                            => (Given,        Whole(None),            C::Nodes,   Stops,         Gated, Changed,   Waits,  Waits,    Waits,    Any,     Shared,   Usual),
             Self::Rehearse(_)                            => (Given,        Kept,                   C::None,    Spreads,       Free,  Left,      Waits,  Waits,    Runs,     Managed, Shared,   Usual),
             Self::ChangeEndpoint                         => (Given,        Whole(None),            C::None,    Stops,         Gated, Left,      Waits,  Waits,    Waits,    Any,     Shared,   Usual),
+            Self::Move(Move::Nodes { .. })               => (Given,        Part,                   C::None,    Stops,         Free,  Left,      Runs,   Runs,     Runs,     Any,     Shared,   Usual),
+            Self::Move(Move::Objects)                    => (Given,        Whole(None),            C::None,    Stops,         Gated, Changed,   Waits,  Runs,     Waits,    Any,     Shared,   Usual),
             Self::Join(join)                             => (Given,        Joined(&join.workers),  C::None,    Spreads,       Free,  Left,      Waits,  Waits,    Runs,     Any,     Shared,   Usual),
             Self::Replace(join)                          => (Given,        Whole(Some(&join.old)), C::Steps,   Stops,         Gated, Left,      Waits,  Waits,    Waits,    Any,     Shared,   Usual),
             Self::Remove(removal)                        => (Given,        Removed(&removal.node), C::None,    Spreads,       Gated, Left,      Waits,  Runs,     Runs,     Any,     Shared,   Usual),
@@ -173,6 +175,7 @@ impl Procedure {
             Self::AbortRestore(_)                        => (Given,        Kept,                   C::None,    Safe,          Free,  Left,      Runs,   Runs,     Runs,     Any,     Shared,   Usual),
             Self::Recover(Recovery::Specification)       => (Given,        Whole(None),            C::None,    Stops,         Free,  Recovered, Waits,  Runs,     Runs,     Managed, Shared,   Usual),
             Self::Recover(Recovery::ControlPlane)        => (Given,        Part,                   C::None,    Spreads,       Free,  Recovered, Waits,  Runs,     Runs,     Managed, Shared,   Usual),
+            Self::Recover(Recovery::Endpoint)            => (Given,        Part,                   C::None,    Spreads,       Free,  Left,      Waits,  Runs,     Runs,     Managed, Shared,   Usual),
             Self::Recover(Recovery::Nodes)               => (Given,        Kept,                   C::None,    Spreads,       Free,  Recovered, Waits,  Runs,     Runs,     Managed, Shared,   Usual),
             Self::Recover(Recovery::Images)              => (Given,        Kept,                   C::None,    Spreads,       Free,  Left,      Waits,  Runs,     Runs,     Managed, Shared,   Usual),
             Self::Repair(repair) => match repair.work {

@@ -30,6 +30,7 @@ use self::action::Job;
 use self::duty::Action;
 use self::ledger::End;
 use crate::health::{Health, State};
+use crate::plan::moves;
 use crate::run::driver::{LockError, RunLock};
 use crate::site::{AgentTrust, Site, SiteError, history};
 use crate::spec::Loaded;
@@ -228,6 +229,9 @@ impl Service<'_> {
         let mut needs = due::needs(spec, &situation, &ledger);
         if is_shut_down {
             debug!(cluster = name, "no action: the cluster is shut down on purpose");
+            needs.clear();
+        } else if moves::is_under_way(spec, observed) {
+            debug!(cluster = name, "no action: the cluster is being moved");
             needs.clear();
         }
         let next = ledger.next(needs, now_s);

@@ -7,7 +7,7 @@ use super::next::{Action, Next, if_lost, recovery};
 use super::node::{NodeStatus, Stage, StartedBy};
 use super::{CertificatesStatus, RunningHere, Status, etcd, names};
 use crate::health::{Fault, Health, NodeFault, State, has_just_booted};
-use crate::plan::{Absence, Observed};
+use crate::plan::{Absence, Observed, moves};
 use crate::spec::ClusterSpec;
 
 /// The faults that a node has while it is starting.
@@ -64,6 +64,7 @@ impl Advice<'_> {
     pub(super) fn next(&self) -> Next {
         let rules = [
             Self::command_at_work,
+            Self::moved,
             Self::shutdown,
             Self::etcd,
             Self::blocked,
@@ -94,6 +95,10 @@ impl Advice<'_> {
                 "wait for the run of another operator; if that was interrupted, run `quorate apply`",
             ),
         })
+    }
+
+    fn moved(&self) -> Option<Next> {
+        moves::remedy(self.spec, self.observed).map(|text| Action::Move.with(text))
     }
 
     fn shutdown(&self) -> Option<Next> {

@@ -130,9 +130,9 @@ impl Judgement {
         Self { status, health, blocked, is_changing, state, next, not_examined }
     }
 
-    /// Returns whether a command or a shutdown explains what doctor would find.
+    /// Returns whether a command, a shutdown or a move explains what doctor would find.
     pub(crate) fn is_on_purpose(&self) -> bool {
-        self.is_changing || self.is_shut_down()
+        self.is_changing || self.is_shut_down() || self.next.action == Action::Move
     }
 
     pub(crate) fn is_shut_down(&self) -> bool {

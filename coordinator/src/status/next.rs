@@ -8,7 +8,7 @@ use crate::health::may_be_lost;
 use crate::plan::{Absence, AbsenceCause, Observed};
 
 /// The commands in advice whose least role is not that of an operator.
-const ROLES: [(&str, Role); 13] = [
+const ROLES: [(&str, Role); 14] = [
     ("backup list", Role::Viewer),
     ("plan", Role::Viewer),
     ("status", Role::Viewer),
@@ -16,6 +16,7 @@ const ROLES: [(&str, Role); 13] = [
     ("agent upgrade", Role::Admin),
     ("backup rotate-key", Role::Admin),
     ("certs rotate-", Role::Admin),
+    ("cluster move", Role::Admin),
     ("etcd accept", Role::Admin),
     ("node rejoin", Role::Admin),
     ("node remove", Role::Admin),
@@ -32,6 +33,8 @@ pub(crate) enum Action {
     /// A command is at work, or a machine is starting.
     Wait,
     Resume,
+    /// Machines have got other addresses.
+    Move,
     /// A machine or its agent does not answer.
     CheckMachines,
     RecoverEtcd,

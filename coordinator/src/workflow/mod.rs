@@ -22,6 +22,7 @@ pub use journal::{Journal, StoredRequest};
 pub(crate) use losses::drained_by;
 pub(crate) use maintain::FORMER as FORMER_BOOT;
 pub use maintain::{MaintainProgress, MaintainRequest};
+pub use moving::{MoveCourse, MoveRequest};
 pub use notice::{Notice, Observer};
 pub(crate) use other_copy::catch_up;
 pub(crate) use precedence::ServiceTurn;
@@ -44,8 +45,8 @@ pub use upgrade::UpgradeRequest;
 
 pub use self::commands::{agent_upgrade, destroy, install, up};
 use self::commands::{
-    auto_join, drill, hand_over, maintain, remove, replace, restore, rollback, rotate_roots,
-    update, upgrade,
+    auto_join, drill, hand_over, maintain, moving, remove, replace, restore, rollback,
+    rotate_roots, update, upgrade,
 };
 pub(crate) use self::commands::{bmc_test, key_risks, repair, rollout, shutdown, upgrade_check};
 pub(crate) use self::framework::judging;

@@ -32,6 +32,8 @@ pub enum ClusterGoal {
     SystemPodsReady,
     /// `/readyz` answers through the cluster's endpoint, with a certificate of this cluster.
     EndpointReady(KubeNode),
+    /// The kubeconfig of kube-proxy has the endpoint of the specification, instead of the previous one.
+    ProxyRedirected(KubeNode),
     /// The cluster's DNS resolves `kubernetes.default.svc`.
     ClusterDns(KubeNode),
     PodNetwork(PodNetwork),

@@ -84,6 +84,9 @@ pub enum HostGoal {
     NodeResumed(Box<KubeNode>),
     /// A control plane watches the machines of its cluster, or no longer does.
     Failover(Option<Failover>),
+    /// A control plane has, or no longer has, the note that its cluster is being moved.
+    MoveNoted(bool),
+    ServersMoved(Box<super::ServerMove>),
 }
 
 /// The settings with which a control plane takes silent machines out of service.

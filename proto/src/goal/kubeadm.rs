@@ -44,6 +44,8 @@ pub enum KubeadmGoal {
     TrustedAuthorities,
     /// A node that has joined has a Node object, and its pods have addresses from that subnet.
     NodeRegistered,
+    /// The kubelet and the pods of a node use its address and the endpoint of the specification.
+    KubeletMoved,
 }
 
 /// The data of a node for kubeadm.
@@ -64,6 +66,11 @@ pub struct KubeNode {
 }
 
 impl KubeNode {
+    /// Returns the address and the port of the API server on this control plane.
+    pub fn own_api_server(&self) -> String {
+        std::net::SocketAddr::new(self.address, self.cluster.api_port).to_string()
+    }
+
     /// Returns whether the node is a control plane.
     pub fn is_control_plane(&self) -> bool {
         matches!(self.entry, Entry::Init | Entry::ControlPlane)

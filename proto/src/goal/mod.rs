@@ -12,6 +12,7 @@ mod gates;
 mod host;
 mod keys;
 mod kubeadm;
+mod moves;
 mod repair;
 mod runtime;
 mod shutdown;
@@ -56,6 +57,7 @@ pub use kubeadm::{
     CaRotation, CaStage, Cluster, Endpoint, Entry, ExternalEtcd, ExtraArgs, KubeNode, KubeadmGoal,
     Peer, REGISTRY, SIGNING_CA, encryption_keys, encryption_path, kubelet_managers, node_ip,
 };
+pub use moves::ServerMove;
 pub use repair::{Action, Component, Mending, Vacated, Vacating};
 pub use runtime::{Archive, Containerd, ContainerdVersion, Images, Registry, Release, RuntimeGoal};
 pub use shutdown::ApplicationStop;
@@ -108,6 +110,7 @@ impl Goal {
                 | ClusterGoal::BootstrapToken(Offer { on: node, .. })
                 | ClusterGoal::BootstrapTokenDeleted(node)
                 | ClusterGoal::EndpointReady(node)
+                | ClusterGoal::ProxyRedirected(node)
                 | ClusterGoal::ClusterDns(node),
             ) => Some(node),
             Self::Host(HostGoal::Rebooted(goal)) => Some(&goal.on),
@@ -125,6 +128,7 @@ impl Goal {
             Self::Host(HostGoal::NextKeys(goal)) => Some(&goal.transfer.on),
             Self::Host(HostGoal::KeysChanged(goal)) => Some(&goal.on),
             Self::Etcd(EtcdGoal::Rehearsed(goal)) => Some(&goal.on),
+            Self::Host(HostGoal::ServersMoved(goal)) => Some(&goal.on),
             Self::Host(_)
             | Self::Runtime(_)
             | Self::Balancer(_)

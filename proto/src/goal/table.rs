@@ -365,6 +365,12 @@ table! {
             shown |is_noted| if *is_noted { "shutdown" } else { "end of the shutdown" }.to_owned(),
             => text("recording the {shutdown}", "the {shutdown} is recorded")
                 .by_hand("ls /var/lib/quorate-executor/additions").within_s(60);
+        MoveNoted "move-noted" named |is_noted| if *is_noted { "beginning" } else { "end" },
+            => text("recording the {stage} of the move", "the {stage} of the move is recorded")
+                .by_hand("ls /var/lib/quorate-executor/additions").within_s(60).by_admin();
+        ServersMoved "servers-moved"
+            => text("giving the servers their new addresses", "the servers have their new addresses")
+                .by_hand("ls /etc/kubernetes/manifests").within_s(300).by_admin();
         Failover "failover"
             => text("configuring the failover", "the failover is configured")
                 .by_hand("ls /var/lib/quorate-executor/additions").within_s(60);
@@ -458,6 +464,10 @@ table! {
             => text("registering the node again", "the node is registered")
                 .by_hand("kubectl --kubeconfig /etc/kubernetes/kubelet.conf get node NODE")
                 .within_s(360).interrupts(Interruption::Kubelet);
+        KubeletMoved "kubelet-moved"
+            => text("restarting the kubelet with the new addresses", "the kubelet has the new addresses")
+                .by_hand("kubectl --kubeconfig /etc/kubernetes/kubelet.conf get node NODE -o wide")
+                .within_s(300).by_admin();
         ControlPlaneMarked "control-plane-marked"
             => text("labelling the control plane node", "the control plane node is labelled")
                 .by_hand("kubectl describe node NODE");
@@ -625,6 +635,9 @@ table! {
         EndpointReady "endpoint-ready"
             => text("waiting for the endpoint", "the endpoint leads to the API server")
                 .by_hand("kubectl cluster-info").awaited();
+        ProxyRedirected "proxy-redirected"
+            => text("giving kube-proxy the new endpoint", "kube-proxy has the new endpoint")
+                .by_hand("kubectl -n kube-system get configmap kube-proxy -o yaml").by_admin();
         ClusterDns "cluster-dns"
             => text("waiting for cluster DNS", "cluster DNS is answering")
                 .by_hand("kubectl -n kube-system get endpointslices").within_s(300).awaited();

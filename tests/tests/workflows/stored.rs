@@ -7,9 +7,9 @@ use quorate::site::SiteError;
 use quorate::workflow::agent_upgrade::AgentUpgradeRequest;
 use quorate::workflow::destroy::DestroyRequest;
 use quorate::workflow::{
-    DrillRequest, HandOverRequest, Journal, MaintainRequest, RemoveRequest, ReplaceRequest,
-    RestoreRequest, RollbackRequest, RotateRootsRequest, Selection, UpgradeRequest, Workflow,
-    WorkflowError,
+    DrillRequest, HandOverRequest, Journal, MaintainRequest, MoveRequest, RemoveRequest,
+    ReplaceRequest, RestoreRequest, RollbackRequest, RotateRootsRequest, Selection, UpgradeRequest,
+    Workflow, WorkflowError,
 };
 use quorate_tests::lab::edit;
 
@@ -43,6 +43,7 @@ async fn requests_of_version_1_are_read() {
     assert!(read::<ReplaceRequest>(&bench).1.removing);
     assert_ne!(read::<RestoreRequest>(&bench).0, RestoreRequest::Abort);
     assert!(read::<RollbackRequest>(&bench).0.restores.is_some());
+    assert_eq!(read::<MoveRequest>(&bench).1.len(), 2);
     assert!(read::<RemoveRequest>(&bench).0.reset);
     assert_eq!(read::<UpgradeRequest>(&bench).0.via.len(), 1);
     assert_eq!(read::<MaintainRequest>(&bench).1.boots.len(), 5);

@@ -22,7 +22,7 @@ use std::time::Duration;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use quorate_proto::failover::Deed;
-use quorate_proto::goal::{Addition, ApplicationStop, Failover};
+use quorate_proto::goal::{Addition, ApplicationStop, Failover, ServerMove};
 use quorate_proto::in_one_line;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::sync::watch;
@@ -60,12 +60,13 @@ pub(super) async fn watch(worker: Arc<Worker>) {
     tokio::join!(follow_settings(host, &deeds).boxed(), publish_deeds(&worker, done).boxed());
 }
 
-/// Returns the settings of a watch; `None` if this node has none, or its machines are off on purpose.
+/// Returns the settings of a watch; `None` if this node has none, or its machines are off or being moved.
 async fn settings(host: &dyn Host) -> Result<Option<Failover>> {
     let settings: Option<Failover> = additions::read(host, Addition::Failover.as_str()).await?;
     let is_active = settings.is_some()
         && host.read(ADMIN_CONF).await?.is_some()
         && !additions::read::<bool>(host, ApplicationStop::NOTE).await?
+        && !additions::read::<bool>(host, ServerMove::NOTE).await?
         && restore::record(host).await?.is_none();
     Ok(settings.filter(|_| is_active))
 }

@@ -42,6 +42,7 @@ use quorate_proto::goal::ClusterGoal;
 use super::addon::{installed, ready, removed};
 use super::keys::retired_authorities;
 use super::modules;
+use super::moves::proxy_redirected;
 use super::shutdown::{applications_released, applications_stopped, storage_gates, storage_ready};
 
 modules!(ClusterGoal {
@@ -57,6 +58,7 @@ modules!(ClusterGoal {
     ClusterGoal::NodesReady(nodes) => nodes_ready(nodes),
     ClusterGoal::SystemPodsReady => system_pods(),
     ClusterGoal::EndpointReady(node) => endpoint(node),
+    ClusterGoal::ProxyRedirected(node) => proxy_redirected(node),
     ClusterGoal::ClusterDns(node) => dns(node),
     ClusterGoal::PodNetwork(goal) => pod_network(goal),
     ClusterGoal::DnsSpread => dns_spread(),

@@ -25,6 +25,7 @@ mod fence;
 mod guards;
 mod keys;
 mod kubelet;
+mod moves;
 mod older_config;
 mod parts;
 mod plugins;

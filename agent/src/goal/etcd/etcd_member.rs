@@ -553,9 +553,8 @@ fn moved(node: &KubeNode, facts: &EtcdFacts) -> Option<String> {
     let url = known.peer_urls.first()?;
     Some(format!(
         "is the etcd member at {url}, not at {}: correct its address in cluster.yaml or, if the \
-         machine has moved, run `quorate node rejoin {}`",
-        Member::peer_url(node.address),
-        node.node
+         machine has moved, run `quorate cluster move`",
+        Member::peer_url(node.address)
     ))
 }
 

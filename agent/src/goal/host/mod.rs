@@ -45,6 +45,7 @@ use self::agent::{confirmed as agent_confirmed, installed as agent_installed};
 use super::keys::{keys_changed, next_keys, next_keys_sealed, tokens_renewed};
 use super::kubeadm::transfer::{received, requested, sealed};
 use super::modules;
+use super::moves::{move_noted, servers_moved};
 use super::repair::{mended, vacated};
 use super::shutdown::{node_resumed, powered_off, shutdown_noted};
 
@@ -89,6 +90,8 @@ modules!(HostGoal {
     HostGoal::KeysChanged(goal) => keys_changed(goal),
     HostGoal::TokensRenewed(key) => tokens_renewed(key),
     HostGoal::ShutdownNoted(is_wanted) => shutdown_noted(*is_wanted),
+    HostGoal::MoveNoted(is_wanted) => move_noted(*is_wanted),
+    HostGoal::ServersMoved(goal) => servers_moved(goal),
     HostGoal::Failover(settings) => failover(settings.as_ref()),
     HostGoal::PoweredOff => powered_off(),
     HostGoal::NodeResumed(node) => node_resumed(node),

@@ -4,6 +4,7 @@ mod clients;
 mod empty_dirs;
 mod last_replicas;
 mod local_volumes;
+mod mentions;
 mod placement;
 mod policies;
 mod token_users;
@@ -47,6 +48,7 @@ pub(crate) async fn answer(host: &dyn Host, inquiry: &Inquiry) -> Result<Vec<Ite
             .into_iter()
             .map(Item::IgnoredPolicy)
             .collect()),
+        Inquiry::Mentions(networks) => Box::pin(mentions::find(host, networks)).await,
         Inquiry::Clients(version) => clients::of_removed_apis(host, *version).await,
         Inquiry::TokenUsers => Box::pin(token_users::find(host)).await,
         Inquiry::Machines => {

@@ -87,9 +87,9 @@ struct Flaw {
 }
 
 async fn flaws(host: &dyn Host, node: &KubeNode) -> Result<Vec<Flaw>> {
-    let KubeNode { address, cluster, entry, .. } = node;
+    let KubeNode { cluster, entry, .. } = node;
     let endpoint = format!("https://{}", cluster.endpoint);
-    let own = format!("https://{}", std::net::SocketAddr::new(*address, cluster.api_port));
+    let own = format!("https://{}", node.own_api_server());
     let mut wanted =
         vec![(ADMIN_CONF, &endpoint), (CONTROLLER_MANAGER_CONF, &own), (SCHEDULER_CONF, &own)];
     // The first kubelet starts with a kubeconfig of kubeadm. super-admin.conf is needed only

@@ -1,7 +1,6 @@
 //! Goal: the kubelet has its own certificate, which it renews itself, and no bootstrap token is
 //! left on the node.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use quorate_proto::goal::{Entry, KubeNode};
@@ -139,8 +138,7 @@ async fn use_own_api_server(host: &dyn Host, node: &KubeNode) -> Result<()> {
 
 /// Returns the URLs of the endpoint and of the node's own API server.
 fn servers(node: &KubeNode) -> [String; 2] {
-    let own = SocketAddr::new(node.address, node.cluster.api_port);
-    [format!("https://{}", node.cluster.endpoint), format!("https://{own}")]
+    [node.cluster.endpoint.to_string(), node.own_api_server()].map(|at| format!("https://{at}"))
 }
 
 /// Gives a kubelet whose certificate has expired the means to request another one. Without them it
@@ -240,7 +238,7 @@ async fn restart_kubelet(host: &dyn Host, work: &Work<'_>) -> Result<()> {
 
 /// Returns the difference if the kubelet uses a former endpoint. Up to v1.32, that of a control
 /// plane may use the endpoint, too.
-fn server_drift(node: &KubeNode, server: &str) -> Option<Drift> {
+pub(in crate::goal) fn server_drift(node: &KubeNode, server: &str) -> Option<Drift> {
     let [endpoint, own] = servers(node);
     let is_right = server == endpoint || (node.is_control_plane() && server == own);
     (!is_right).then(|| Drift::new(format!("server in {KUBELET_CONF}"), server, &endpoint))

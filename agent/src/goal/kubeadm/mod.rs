@@ -12,7 +12,7 @@ pub(in crate::goal) mod crashes;
 pub(in crate::goal) mod encryption_config;
 pub(in crate::goal) mod guard;
 mod kubeconfigs;
-mod kubelet_certificate;
+pub(in crate::goal) mod kubelet_certificate;
 mod kubelet_client_used;
 mod kubelet_credentials;
 mod kubelet_edits;
@@ -36,6 +36,7 @@ mod unmanaged_etcd;
 use quorate_proto::goal::{KubeNode, KubeadmGoal};
 
 use super::modules;
+use super::moves::kubelet_moved;
 
 modules!((KubeadmGoal, &KubeNode) {
     (KubeadmGoal::NextAuthority, node) => next_authority(node),
@@ -53,4 +54,5 @@ modules!((KubeadmGoal, &KubeNode) {
     (KubeadmGoal::KubeletClientUsed, node) => kubelet_client_used(node),
     (KubeadmGoal::TrustedAuthorities, node) => trusted_authorities(node),
     (KubeadmGoal::NodeRegistered, node) => node_registered(node),
+    (KubeadmGoal::KubeletMoved, node) => kubelet_moved(node),
 });

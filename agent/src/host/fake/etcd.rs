@@ -296,6 +296,17 @@ fn change(state: &mut State, change: &MemberChange) -> Result<(), HostError> {
                 cluster.shared().members.retain(|member| member.id != *id);
             }
         }
+        MemberChange::Move { id, peer_url } => {
+            if known.iter().any(|member| member.id != *id && member.peer_urls.contains(peer_url)) {
+                return Err(HostError::NotYet("etcdserver: Peer URLs already exists".to_owned()));
+            }
+            state.change(change.to_string())?;
+            if let Some(member) =
+                cluster.shared().members.iter_mut().find(|member| member.id == *id)
+            {
+                member.peer_urls = vec![peer_url.clone()];
+            }
+        }
         // The first healthy member leads.
         MemberChange::Lead { id } => {
             if let Some(at) = find(id) {

@@ -107,7 +107,7 @@ impl ClusterSteps<'_> {
 
     /// Adds the further static pods of a control plane. Returns the step if the node lacks one,
     /// which may provide the endpoint.
-    pub(super) fn start_further_pods(
+    pub(crate) fn start_further_pods(
         &mut self,
         node: &NodeSpec,
         serving: &StepId,

@@ -172,7 +172,7 @@ impl<'a> ClusterSteps<'a> {
     }
 
     /// Returns the steps that prepare a node.
-    fn preparation(&self, node: &NodeName) -> Vec<StepId> {
+    pub(crate) fn preparation(&self, node: &NodeName) -> Vec<StepId> {
         self.prepared.get(node).map(|steps| steps.all.clone()).unwrap_or_default()
     }
 

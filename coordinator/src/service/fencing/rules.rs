@@ -3,7 +3,7 @@
 use quorate_proto::inquiry::NodeMachine;
 use quorate_proto::{NodeFacts, NodeName};
 
-use crate::plan::Observed;
+use crate::plan::{Observed, moves};
 use crate::spec::{ClusterSpec, Role, first_few};
 
 /// Returns whether Kubernetes misses a node that should run. Each drain cordons its node, also that of
@@ -30,6 +30,9 @@ pub(super) fn objection(
 ) -> Option<String> {
     if observed.is_shut_down(spec) == Some(true) {
         return Some("the cluster is shut down on purpose".to_owned());
+    }
+    if moves::is_under_way(spec, observed) {
+        return Some("the cluster is being moved to other addresses".to_owned());
     }
     let Ok(nodes) = observed.node_list() else { return Some("no API server answers".to_owned()) };
     let is_maintained = |name: &NodeName| nodes.get(name).is_some_and(NodeFacts::in_maintenance);

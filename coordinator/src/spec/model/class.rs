@@ -77,11 +77,7 @@ pub const FIELDS: &[Field] = &[
     ),
     field("spec.loadBalancer.nodeLocal", Procedure, "kubelets reach the cluster by it"),
     field("spec.nodes", Free, "new nodes join; `quorate node remove` removes nodes"),
-    field(
-        "spec.nodes[].address",
-        Procedure,
-        "certificates, etcd and kubelets contain it; `quorate node rejoin` changes it",
-    ),
+    field("spec.nodes[].address", Procedure, "certificates, etcd and kubelets contain it"),
     field(
         "spec.nodes[].roles",
         Procedure,

@@ -11,6 +11,7 @@ pub mod install;
 pub(crate) mod key_risks;
 mod local_volumes;
 pub(super) mod maintain;
+pub(super) mod moving;
 pub(super) mod remove;
 pub(crate) mod repair;
 pub(super) mod replace;

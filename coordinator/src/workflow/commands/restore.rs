@@ -132,7 +132,7 @@ pub(super) async fn carry_out(
     if let Some(warning) = Box::pin(super::key_risks::after_restore(session, &observed)).await {
         flow.notify(Notice::Warning(&warning));
     }
-    if runs != [Recovery::Specification] {
+    if runs.last() != Some(&Recovery::Specification) {
         flow.notify(Notice::Note("probe: skipped, because cluster.yaml is not applied yet"));
         return outcome;
     }

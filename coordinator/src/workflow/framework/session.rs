@@ -26,7 +26,7 @@ use crate::status::{AGENT, Unsettled};
 use crate::store::{Store, seconds};
 use crate::workflow::applied::{Author, Departed};
 use crate::workflow::team::{self, Shared};
-use crate::workflow::{Notice, Observer, Problem, ProblemKind, WorkflowError, roles};
+use crate::workflow::{Applied, Notice, Observer, Problem, ProblemKind, WorkflowError, roles};
 
 /// An agent gets 90 days, and no more than its authority has left.
 pub(crate) const REISSUE_S: i64 = 120 * 86_400;
@@ -212,8 +212,14 @@ impl Session {
         if let Some(store) = self.store()? {
             let tokens = store.spent_tokens_of(node)?;
             let was_balancer = tokens.iter().any(|it| it.role == spec::Role::LoadBalancer);
-            let addresses = crate::workflow::remove::enrolled_at(&store, node)?;
+            let mut addresses = crate::workflow::remove::enrolled_at(&store, node)?;
             if !addresses.is_empty() || was_balancer {
+                // The machine may have moved since.
+                let applied = Applied::read(self.state(), &self.loaded.spec.name).ok().flatten();
+                let mut latest =
+                    applied.and_then(|it| it.departed(node)).unwrap_or_default().addresses;
+                latest.retain(|address| !addresses.contains(address));
+                addresses.splice(..0, latest);
                 return Ok(Departed { addresses, was_balancer });
             }
         }

@@ -1,0 +1,257 @@
+//! Lets a cluster follow its machines to other addresses, and lists the objects that do not follow.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use async_trait::async_trait;
+use ipnet::IpNet;
+use jiff::Timestamp;
+use quorate_proto::goal::Endpoint;
+use quorate_proto::inquiry::{Inquiry, Item};
+use quorate_proto::{Diagnostic, NodeName, Role as OperatorRole};
+use serde::{Deserialize, Serialize};
+
+use crate::plan::{Observed, moves};
+use crate::procedure::{Move, Procedure};
+use crate::run::Outcome;
+use crate::spec::{ClusterSpec, Role, first_few};
+use crate::workflow::{Flow, Notice, Observer, Problem, Session, Workflow, WorkflowError};
+
+/// A request of `quorate cluster move`. cluster.yaml has all its data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MoveRequest {}
+
+/// What a move does.
+pub struct MoveCourse {
+    pub(crate) first: Procedure,
+    /// `SUBJECT: PREVIOUS -> NEXT` for each address that has not followed yet.
+    pub(crate) changes: Vec<String>,
+    /// The node from whose member etcd is rebuilt.
+    pub(crate) rebuilds_from: Option<NodeName>,
+}
+
+/// An address of the cluster that differs from the one in cluster.yaml.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Change {
+    subject: String,
+    previous: String,
+    next: String,
+}
+
+#[async_trait]
+impl Workflow for MoveRequest {
+    const KIND: &str = "move";
+    const COMMAND: &str = moves::COMMAND;
+    /// The previous addresses, which the nodes forget.
+    type Progress = BTreeSet<IpAddr>;
+    type Course = MoveCourse;
+
+    fn least_role(&self) -> OperatorRole {
+        OperatorRole::Admin
+    }
+
+    fn continues(&self, _: &Self) -> bool {
+        true
+    }
+
+    async fn judge(
+        &self,
+        session: &Session,
+        previous: &mut BTreeSet<IpAddr>,
+        _: &dyn Observer,
+    ) -> Result<MoveCourse, WorkflowError> {
+        let spec = &session.loaded.spec;
+        let (shared, observed) = tokio::join!(Box::pin(session.shared(None)), session.observe());
+        let applied =
+            shared.applied.and_then(|applied| applied.load().ok()).map(|loaded| loaded.spec);
+        let mut changes = of_nodes(spec, &observed);
+        changes.extend(applied.iter().flat_map(|applied| between(applied, spec)));
+        let is_settled =
+            changes.is_empty() && previous.is_empty() && !moves::is_under_way(spec, &observed);
+        if is_settled && observed.unreachable().next().is_none() {
+            let message =
+                format!("cluster {} already has the addresses in cluster.yaml", spec.name);
+            let hint =
+                "give the machines their new addresses, and write these into cluster.yaml first";
+            return Err(Problem::blocked(message).unchanged().hint(hint).into());
+        }
+        let address = |text: &str| {
+            text.parse::<IpAddr>().ok().or_else(|| Endpoint::parse(text)?.host.parse().ok())
+        };
+        previous.extend(changes.iter().filter_map(|change| address(&change.previous)));
+
+        let id = Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string();
+        let run =
+            Move::Nodes { id, members: applied.map(|applied| applied.etcd_members().count()) };
+        let first = Procedure::Move(run.clone());
+        first.desired_steps(spec, &observed)?;
+        let rebuilds_from = run.rebuild(spec, &observed)?.map(|restore| restore.node);
+        let line = |Change { subject, previous, next }| format!("{subject}: {previous} -> {next}");
+        Ok(MoveCourse { first, changes: changes.into_iter().map(line).collect(), rebuilds_from })
+    }
+
+    async fn run(
+        &self,
+        course: MoveCourse,
+        flow: &mut Flow<'_, BTreeSet<IpAddr>>,
+    ) -> Result<Outcome, WorkflowError> {
+        let session = flow.session;
+        let spec = &session.loaded.spec;
+        flow.expect_runs(2);
+        let outcome = flow.run(course.first).await?;
+        if outcome != Outcome::Satisfied {
+            return Ok(outcome);
+        }
+        // No API could grant it before.
+        if !flow.holds_lease() && !flow.take_lease().await {
+            return Ok(flow.interrupted());
+        }
+        let outcome = flow.run(Procedure::Move(Move::Objects)).await;
+        // These objects may be the reason why the last run has failed.
+        if !flow.caller.has_interrupted() {
+            for warning in Box::pin(mentions(session, &flow.progress)).await {
+                flow.notify(Notice::Warning(&warning));
+            }
+        }
+        if matches!(outcome, Ok(Outcome::Satisfied))
+            && session.observe().await.is_shut_down(spec) == Some(true)
+        {
+            flow.notify(Notice::Result("next: run `quorate cluster resume`"));
+        }
+        outcome
+    }
+}
+
+/// Returns the addresses in the files of the nodes that differ from the specification.
+fn of_nodes(spec: &ClusterSpec, observed: &Observed) -> BTreeSet<Change> {
+    let mut changes = BTreeSet::new();
+    for node in &spec.nodes {
+        let Some(facts) = observed.facts(&node.name) else { continue };
+        for previous in moves::previous(node, facts) {
+            let next = node.addresses().find(|next| next.is_ipv4() == previous.is_ipv4());
+            changes.extend(change(node.name.as_str(), Some(previous), next));
+        }
+        let used = &facts.kubernetes.in_force;
+        changes.extend(change(ENDPOINT, used.endpoint.as_ref(), Some(&spec.endpoint)));
+        changes.extend(change(
+            VIRTUAL_IP,
+            used.virtual_ip.as_ref(),
+            spec.virtual_ip().map(|ip| ip.address),
+        ));
+    }
+    changes
+}
+
+const ENDPOINT: &str = "endpoint";
+const VIRTUAL_IP: &str = "virtual IP address";
+
+/// Returns the addresses that differ between two specifications. Only these show that a load
+/// balancer has moved.
+fn between(applied: &ClusterSpec, spec: &ClusterSpec) -> impl Iterator<Item = Change> {
+    let nodes = applied.nodes.iter().map(|node| {
+        change(
+            node.name.as_str(),
+            Some(node.address),
+            spec.node(&node.name).map(|node| node.address),
+        )
+    });
+    let [previous, next] = [applied, spec].map(|spec| spec.virtual_ip().map(|ip| ip.address));
+    nodes
+        .chain([
+            change(ENDPOINT, Some(&applied.endpoint), Some(&spec.endpoint)),
+            change(VIRTUAL_IP, previous, next),
+        ])
+        .flatten()
+}
+
+fn change(
+    subject: &str,
+    previous: Option<impl ToString>,
+    next: Option<impl ToString>,
+) -> Option<Change> {
+    let (previous, next) = (previous?.to_string(), next?.to_string());
+    (previous != next).then(|| Change { subject: subject.to_owned(), previous, next })
+}
+
+impl Session {
+    /// Rejects a command that works from the applied specification, if cluster.yaml has moved its nodes.
+    pub(crate) fn require_unmoved(&self) -> Result<(), WorkflowError> {
+        let (applied, file) = (&self.loaded.spec, &self.file().spec);
+        let has_moved =
+            |change: &Change| ![ENDPOINT, VIRTUAL_IP].contains(&change.subject.as_str());
+        let Some(Change { subject, previous, next }) = between(applied, file).find(has_moved)
+        else {
+            return Ok(());
+        };
+        let message = format!(
+            "{subject} has the address {next} in cluster.yaml, but {previous} in the cluster"
+        );
+        let hint = format!(
+            "run `{}` first or, if the machines have kept their addresses, set these back in cluster.yaml",
+            moves::COMMAND
+        );
+        Err(Problem::blocked(message).unchanged().hint(hint).into())
+    }
+}
+
+/// Returns the networks of these addresses that the nodes have left, and otherwise the addresses
+/// alone. The previous prefix length is unknown, so it is the usual one.
+fn left_networks(spec: &ClusterSpec, previous: &BTreeSet<IpAddr>) -> Vec<IpNet> {
+    let nodes = spec.nodes.iter().flat_map(crate::spec::NodeSpec::addresses);
+    let present = Vec::from_iter(nodes.chain(spec.virtual_ip().map(|ip| ip.address)));
+    let is_left = |network: &IpNet| !present.iter().any(|address| network.contains(address));
+    let left = previous.iter().filter_map(|address| {
+        let around = IpNet::new(*address, if address.is_ipv4() { 24 } else { 64 }).ok();
+        around
+            .map(|network| network.trunc())
+            .into_iter()
+            .chain([IpNet::from(*address)])
+            .find(is_left)
+    });
+    Vec::from_iter(BTreeSet::from_iter(left))
+}
+
+/// Returns the warnings about objects that still mention a previous address.
+async fn mentions(session: &Session, previous: &BTreeSet<IpAddr>) -> Vec<Diagnostic> {
+    let spec = &session.loaded.spec;
+    let networks = left_networks(spec, previous);
+    let Some(plane) = spec.with_role(Role::ControlPlane).next().filter(|_| !networks.is_empty())
+    else {
+        return Vec::new();
+    };
+    let (mut found, mut unread) = (Vec::new(), Vec::new());
+    match session.fleet.inquire(&plane.name, Inquiry::Mentions(networks)).await {
+        Err(error) => unread.push(format!("all objects ({})", error.why())),
+        Ok(items) => {
+            for item in items {
+                if let Item::Mention(object, address) = item {
+                    found.push(format!("{object} has {address}"));
+                } else if let Item::Unread(resource) = item {
+                    unread.push(resource);
+                }
+            }
+        }
+    }
+    let mut warnings = Vec::new();
+    if !found.is_empty() {
+        let warning = Diagnostic::new(
+            "previous-addresses",
+            "these objects mention an address of the previous network, and quorate does not change them",
+        );
+        let warning = found.into_iter().fold(warning, Diagnostic::because);
+        warnings.push(
+            warning.hint("edit those whose servers have moved too; Secrets were not searched"),
+        );
+    }
+    if !unread.is_empty() {
+        let message = format!(
+            "it is unknown whether these mention a previous address: {}",
+            first_few(&unread, 6)
+        );
+        warnings.push(
+            Diagnostic::new("objects-unread", message)
+                .hint("search them with `kubectl get --output yaml`"),
+        );
+    }
+    warnings
+}
