@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::Path;
-use std::process::{Child, ChildStdout, Stdio};
+use std::process::{Child, ChildStdout, Command, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 
@@ -39,7 +39,11 @@ pub struct RunEnd {
 impl Run {
     /// Starts `quorate apply`, or another command with the same events.
     pub fn start(lab: &Lab, spec: &Path, args: &[&str]) -> Self {
-        let mut command = lab.quorate(spec, args);
+        Self::spawn(lab, lab.quorate(spec, args))
+    }
+
+    /// Starts such a command with the environment that the caller has set.
+    pub fn spawn(lab: &Lab, mut command: Command) -> Self {
         command.args(["--output", "json"]).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().expect("quorate starts");
         let stdout = child.stdout.take().expect("its output is piped");

@@ -46,6 +46,7 @@ mod loss;
 mod maintain;
 mod missing_parts;
 mod monitoring;
+mod moving;
 mod nftables;
 mod node_local;
 mod objects;

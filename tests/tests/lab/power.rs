@@ -70,7 +70,7 @@ fn safeguards_arrive_without_evicting_pods() {
     assert!(until(Duration::from_mins(2), || is_named().then_some(())).is_some());
 }
 
-fn is_off(cluster: &Cluster, node: &str) -> bool {
+pub(crate) fn is_off(cluster: &Cluster, node: &str) -> bool {
     !cluster.lab.in_node(node, &["true"]).status.success()
 }
 
