@@ -16,6 +16,9 @@ pub struct EtcdData {
     pub cluster_id: Option<u64>,
     /// `None` until the node has seen all voters agree.
     pub identity: Option<ClusterIdentity>,
+    /// The number of voters at the node's last write, which is known while etcd is down.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub voters: Option<usize>,
     /// The members that serve data without the node's last acknowledged write.
     pub contradictions: Vec<Contradiction>,
     /// The members whose revisions differ from those of the others.

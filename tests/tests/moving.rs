@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use quorate::plan::{AbsenceCause, Blocked, Observed};
+use quorate::plan::{AbsenceCause, Observed};
 use quorate::procedure::{Move, Procedure};
 use quorate::spec::ClusterSpec;
 use quorate_proto::goal::{Kind, ServerMove};
-use quorate_proto::{Restore, RestoreRecord, RestoreSource, RestoreStage, Servers};
+use quorate_proto::{EtcdData, Restore, RestoreRecord, RestoreSource, RestoreStage, Servers};
 use quorate_tests::sim::name;
 
 use crate::plan::{facts_mut, running_cluster};
@@ -40,14 +40,14 @@ fn moved(nodes: &[&str]) -> (ClusterSpec, Observed) {
     (world.spec, observed)
 }
 
-fn first_run(members: usize) -> Procedure {
-    Procedure::Move(Move::Nodes { id: "today".to_owned(), members: Some(members) })
+fn first_run(from_survivor: bool) -> Procedure {
+    Procedure::Move(Move::Nodes { id: "today".to_owned(), from_survivor })
 }
 
 /// Returns the steps, each with all steps that come before it.
 fn steps((spec, observed): &(ClusterSpec, Observed)) -> Vec<(String, BTreeSet<String>)> {
     let mut steps: Vec<(String, BTreeSet<String>)> = Vec::new();
-    for step in first_run(3).desired_steps(spec, observed).unwrap().steps {
+    for step in first_run(false).desired_steps(spec, observed).unwrap().steps {
         let mut before = BTreeSet::new();
         for id in step.after.iter().map(ToString::to_string) {
             before.extend(needs(&steps, &id).iter().cloned());
@@ -67,7 +67,7 @@ fn has(steps: &[(String, BTreeSet<String>)], kind: Kind) -> bool {
 }
 
 fn refusal((spec, observed): &(ClusterSpec, Observed)) -> String {
-    first_run(3).desired_steps(spec, observed).unwrap_err().to_string()
+    first_run(false).desired_steps(spec, observed).unwrap_err().to_string()
 }
 
 #[test]
@@ -90,16 +90,26 @@ fn etcd_with_quorum_is_not_rebuilt() {
 
     // The other members may only be starting.
     PLANES.iter().for_each(|plane| facts_mut(&mut cluster.1, plane).etcd = None);
-    let blocked = first_run(3).desired_steps(&cluster.0, &cluster.1);
-    assert!(matches!(blocked, Err(Blocked::QuorumCanReturn { .. })), "{blocked:?}");
+    assert!(refusal(&cluster).contains("cp-1, cp-2 have not moved and are a quorum"));
 }
 
 #[test]
-fn minority_of_the_members_is_refused() {
-    let (spec, observed) = moved(&PLANES);
-    assert!(first_run(5).desired_steps(&spec, &observed).is_ok());
-    let blocked = first_run(6).desired_steps(&spec, &observed).unwrap_err().to_string();
-    assert!(blocked.contains("only 3 of the 6 members"), "{blocked}");
+fn minority_of_the_members_needs_consent() {
+    let mut cluster = moved(&PLANES);
+    for (voters, is_majority) in [(5, true), (6, false)] {
+        let recorded = EtcdData { voters: Some(voters), ..EtcdData::default() };
+        facts_mut(&mut cluster.1, "cp-1").kubernetes.etcd_state = Some(recorded);
+        assert_eq!(first_run(false).desired_steps(&cluster.0, &cluster.1).is_ok(), is_majority);
+    }
+    assert!(refusal(&cluster).contains("only 3 of the 6 members"));
+    assert!(first_run(true).desired_steps(&cluster.0, &cluster.1).is_ok());
+}
+
+#[test]
+fn servers_that_cannot_resume_are_not_stopped() {
+    let mut cluster = moved(&PLANES);
+    facts_mut(&mut cluster.1, "cp-3").kubernetes.servers = None;
+    assert!(refusal(&cluster).contains("cp-3 could not start its servers again"));
 }
 
 #[test]
@@ -130,15 +140,7 @@ fn interrupted_move_stops_no_member_twice() {
     }
     let continued = steps(&cluster);
     assert!(!has(&continued, Kind::EtcdStopped) && has(&continued, Kind::ServersResumed));
-
-    for node in &cluster.0.nodes {
-        let used = &mut facts_mut(&mut cluster.1, node.name.as_str()).kubernetes.in_force;
-        (used.node_ip, used.server_address) = (None, None);
-    }
-    let last = steps(&cluster);
-    for needed in ["cp-2/restore-ended", "worker-1/kubelet-moved"] {
-        assert!(needs(&last, "cp-1/move-noted:end").contains(needed));
-    }
+    assert!(needs(&continued, "cp-2/restore-ended").contains("cp-3/servers-resumed"));
 }
 
 #[test]

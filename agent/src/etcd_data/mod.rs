@@ -34,6 +34,7 @@ pub(crate) async fn facts(host: &dyn Host) -> Result<Option<EtcdData>> {
         (data.is_sealed, data.awaits_mount) = (Some(member.is_sealed), member.awaits_mount);
     }
     if let Some(record) = record {
+        data.voters = Some(record.members.len());
         (data.identity, data.contradictions) = (Some(record.identity), record.contradictions);
     }
     Ok(Some(data))

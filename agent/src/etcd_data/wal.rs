@@ -115,33 +115,33 @@ async fn end_of(host: &dyn Host, path: &str) -> Result<Option<End>> {
         }
         offset += at;
     }
-    let Some((HardState { term, commit }, first)) = state.zip(recent.front().copied()) else {
-        return Ok(None);
-    };
+    let Some(first) = recent.front().copied() else { return Ok(None) };
+    let bytes = host.read_part(path, wide(first), (offset - first).min(64 * PART)).await?;
+    let (mut at, mut crc, mut verified, mut entry) = (0, 0, None, None);
+    while let Some((record, length)) = bytes.get(at..).and_then(whole_frame) {
+        if at > 0 && record.crc != crc32c::crc32c_append(crc, &record.data) {
+            break;
+        }
+        match record.r#type {
+            ENTRY => entry = RaftEntry::decode(&*record.data).ok().or(entry),
+            STATE => verified = HardState::decode(&*record.data).ok().or(verified),
+            _ => {}
+        }
+        (at, crc) = (at + length, record.crc);
+    }
+    // etcd does not read a state that follows a damaged record.
+    let Some(HardState { term, commit }) = verified.or(state) else { return Ok(None) };
     // The name of a file has the index after the last entry of the previous one.
     let begins = path
         .trim_end_matches(".wal")
         .rsplit('-')
         .next()
         .and_then(|index| u64::from_str_radix(index, 16).ok());
-    let last_entry = (term, commit.max(begins.unwrap_or_default().saturating_sub(1)));
-    let mut end = End { commit, last_entry, term, length: wide(first), crc: 0 };
-    let size = (offset - first).min(64 * PART);
-    let bytes = host.read_part(path, end.length, size).await?;
-    let mut at = 0;
-    while let Some((record, length)) = bytes.get(at..).and_then(whole_frame) {
-        if at > 0 && record.crc != crc32c::crc32c_append(end.crc, &record.data) {
-            break;
-        }
-        let entry = RaftEntry::decode(&*record.data).ok().filter(|_| record.r#type == ENTRY);
-        if let Some(RaftEntry { term, index }) = entry {
-            // A snapshot of the leader may have followed it.
-            end.last_entry = (term, index.max(commit));
-        }
-        at += length;
-        (end.length, end.crc) = (wide(first + at), record.crc);
-    }
-    Ok(Some(end))
+    let entry = entry
+        .unwrap_or_else(|| RaftEntry { term, index: begins.unwrap_or_default().saturating_sub(1) });
+    // A snapshot of the leader may have followed the entry.
+    let last_entry = (entry.term, entry.index.max(commit));
+    Ok(Some(End { commit, last_entry, term, length: wide(first + at), crc }))
 }
 
 /// Returns the length of the record at the beginning, and that of its frame.
@@ -239,11 +239,12 @@ mod tests {
 
     #[tokio::test]
     async fn damaged_entry_is_not_the_last() {
-        let records = [state(7), entry(4, 8, 10), entry(4, 9, 2_000)];
+        let records = [state(7), entry(4, 8, 10), entry(4, 9, 2_000), state(8)];
         let mut damaged = log(&records);
         let length = damaged.len();
         damaged[length - 600..length - 88].fill(0);
         let end = end_with(damaged).await;
+        assert_eq!(end.commit, 7);
         assert_eq!((end.last_entry, end.length), ((4, 8), wide(log(&records[..2]).len())));
     }
 

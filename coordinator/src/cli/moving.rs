@@ -22,9 +22,12 @@ const MOST_LINES: usize = 30;
 #[derive(Debug, clap::Args)]
 #[command(arg = super::cluster::skip_gates_arg())]
 pub(super) struct MoveArgs {
-    /// Show the plan without changing anything
+    /// Show the steps before the final apply, without changing anything
     #[arg(long)]
     dry_run: bool,
+    /// Rebuild etcd although most of its members are lost, and may have had newer data
+    #[arg(long)]
+    from_survivor: bool,
     /// Leave your kubeconfig as it is
     #[arg(long)]
     no_kubeconfig: bool,
@@ -40,19 +43,33 @@ impl MoveArgs {
         let file = cluster.open()?;
         warn(&file.loaded);
         let session = Box::pin(file.without_new_defaults()).await?;
-        let course = judge(cluster, &session, &MoveRequest {}).await?;
+        let (name, request) =
+            (&session.loaded.spec.name, MoveRequest { from_survivor: self.from_survivor });
+        let edits = cluster.show_edits(&file, "the move applies them all");
+        let (course, ()) = tokio::join!(judge(cluster, &session, &request), edits);
+        let course = course?;
         cluster.output.print_text(&summary(&course));
-        if self.dry_run {
-            return show(cluster, &session, &course.first, &[], Detail::Grouped).await;
-        }
-        session.require_role(Role::Admin)?;
-        self.consent.confirm(
-            cluster,
-            &session.loaded.spec.name,
-            "move it to these addresses, and apply cluster.yaml",
-        )?;
-        let exit = run(cluster, &session, &MoveRequest {}, false).await?;
-        if exit == Exit::Success && !self.no_kubeconfig {
+        let exit = match &course.first {
+            None => {
+                cluster.output.print_text(&format!(
+                    "cluster {name} already has the addresses in cluster.yaml\n"
+                ));
+                Exit::Success
+            }
+            Some(first) if self.dry_run => {
+                show(cluster, &session, first, &[], Detail::Grouped).await?
+            }
+            Some(_) => {
+                session.require_role(Role::Admin)?;
+                self.consent.confirm(
+                    cluster,
+                    name,
+                    "move it to these addresses, and apply cluster.yaml",
+                )?;
+                run(cluster, &session, &request, false).await?
+            }
+        };
+        if exit == Exit::Success && !self.no_kubeconfig && !self.dry_run {
             kubeconfig::merge(&session, &cluster.output).await?;
         }
         Ok(exit)

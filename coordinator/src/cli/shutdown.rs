@@ -139,8 +139,9 @@ impl ShutdownArgs {
 impl ResumeArgs {
     async fn run(&self) -> Result<Exit, CliError> {
         let Self { cluster, .. } = self;
-        let session = cluster.applied(&cluster.open_tolerantly()?, Source::NoSetting).await?;
-        session.require_unmoved()?;
+        let file = cluster.open_tolerantly()?;
+        let applied = cluster.applied(&file, Source::NoSetting).await?;
+        let session = Box::pin(applied.after_move(&file)).await?;
         let request = ResumeRequest {
             without: self.without.iter().cloned().collect(),
             timeout_s: self.timeout.as_secs(),

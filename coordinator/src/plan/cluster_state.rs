@@ -6,7 +6,7 @@
 use std::net::IpAddr;
 
 use quorate_proto::goal::{CaRotation, Entry};
-use quorate_proto::{Facts, NodeName, RestoreStage, Sha256};
+use quorate_proto::{Facts, NodeName, RestoreSource, RestoreStage, Sha256};
 
 use super::ca_rotation::ca_rotation;
 use super::encryption::Encryption;
@@ -98,9 +98,10 @@ impl ClusterState {
             servers.is_some_and(|servers| !uses_own_etcd(servers))
         };
         // It has no API server yet.
-        let initialised = observed.all_facts().any(is_restored)
-            || seen.iter().any(|(_, facts)| belongs(facts) || was_external(facts))
-            || seen.iter().any(|(_, facts)| wrong_data::identity(facts).is_some());
+        let initialised =
+            observed.all_facts().any(|facts| is_restored(facts) || has_survivor(facts))
+                || seen.iter().any(|(_, facts)| belongs(facts) || was_external(facts))
+                || seen.iter().any(|(_, facts)| wrong_data::identity(facts).is_some());
         if !initialised {
             check_all_reachable(spec, observed)?;
             if !seen.iter().any(|(_, facts)| facts.kubernetes.ca_key) {
@@ -242,6 +243,15 @@ fn etcd_authority(spec: &ClusterSpec, observed: &Observed) -> Option<EtcdAuthori
 fn is_restored(facts: &Facts) -> bool {
     let record = facts.kubernetes.restore.as_ref();
     record.is_some_and(|record| record.stage == RestoreStage::Restored)
+}
+
+/// Returns whether etcd is being rebuilt from one of its members, whose data may be moved aside.
+fn has_survivor(facts: &Facts) -> bool {
+    facts
+        .kubernetes
+        .restore
+        .as_ref()
+        .is_some_and(|record| record.restore.source == RestoreSource::Survivor)
 }
 
 /// Returns whether this node starts the restored etcd, which the others join.

@@ -24,7 +24,7 @@ pub(crate) fn previous(node: &NodeSpec, facts: &Facts) -> Vec<IpAddr> {
     all
 }
 
-/// Returns whether a move has begun, and the servers or the kubelets have not all followed yet.
+/// Returns whether a move has begun, and is not complete.
 pub(crate) fn is_under_way(spec: &ClusterSpec, observed: &Observed) -> bool {
     let planes = spec.with_role(crate::spec::Role::ControlPlane);
     planes.filter_map(|node| observed.facts(&node.name)).any(has_note)

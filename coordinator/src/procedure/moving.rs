@@ -5,10 +5,11 @@
 //! run is `quorate apply`, which updates the objects of the cluster.
 
 use std::collections::HashSet;
+use std::net::IpAddr;
 
 use quorate_proto::goal::{ClusterGoal, Entry, HostGoal, Kind, KubeadmGoal, ServerMove};
 use quorate_proto::{
-    Diagnostic, Goal, NodeName, Restore, RestoreSource, RestoreStage, Role as OperatorRole, StepId,
+    Diagnostic, Goal, NodeName, Restore, RestoreSource, Role as OperatorRole, StepId,
 };
 
 use super::bring_up::BringUp;
@@ -17,10 +18,9 @@ use super::restore_start::Start;
 use super::steps::ClusterSteps;
 use super::{Steps, Title, restore, restore_source};
 use crate::plan::{
-    ADDRESSES, Blocked, ClusterState, ConcurrencyGroup, DesiredSteps, Observed, check_immutable,
-    moves,
+    ADDRESSES, Blocked, ClusterState, ConcurrencyGroup, DesiredSteps, Observed, Step, moves,
 };
-use crate::spec::{ClusterSpec, NodeSpec, Role};
+use crate::spec::{ClusterSpec, NodeSpec, Role, first_few};
 
 /// The part of a node's preparation that has addresses.
 const WITH_ADDRESSES: [Kind; 3] = [Kind::Hosts, Kind::Firewall, Kind::LoadBalancer];
@@ -32,8 +32,8 @@ pub enum Move {
     Nodes {
         /// The ID of the restore, if etcd has to be rebuilt.
         id: String,
-        /// How many members etcd had at the last apply, if that is known.
-        members: Option<usize>,
+        /// Whether etcd may be rebuilt from a minority of its members.
+        from_survivor: bool,
     },
     /// Applies the specification.
     Objects,
@@ -63,11 +63,19 @@ impl Steps for Move {
         if *self == Self::Objects {
             let lacks_pods = observed.is_shut_down(spec) == Some(true)
                 || observed.unspecified().next().is_some();
-            let all = BringUp::DEFAULT.steps(spec, observed)?;
+            let mut all = BringUp::DEFAULT.steps(spec, observed)?;
+            // It does not wait for pods, which may lack a volume that the operator has to move.
+            let ready = all.steps.iter().filter(|step| step.goal.kind() == Kind::NodesReady);
+            let after = Vec::from_iter(ready.map(|step| step.id.clone()));
+            let ended = spec.with_role(Role::ControlPlane).map(|node| Step {
+                after: after.clone(),
+                ..Step::new(&node.name, Goal::Host(HostGoal::MoveNoted(false)))
+            });
+            all.steps.extend(ended);
             return Ok(without(all, |step| lacks_pods && OF_PODS.contains(&step.goal.kind())));
         }
         check_machines(spec, observed)?;
-        follow(self.rebuild(spec, observed)?.as_ref(), spec, observed)
+        follow(self.rebuild(spec, observed)?.as_ref(), true, spec, observed)
     }
 }
 
@@ -78,7 +86,7 @@ impl Move {
         spec: &ClusterSpec,
         observed: &Observed,
     ) -> Result<Option<Restore>, Blocked> {
-        let Self::Nodes { id, members } = self else { return Ok(None) };
+        let Self::Nodes { id, from_survivor } = self else { return Ok(None) };
         if let Some(record) = restore::under_way(observed) {
             let is_own = record.restore.source == RestoreSource::Survivor;
             return if is_own {
@@ -95,26 +103,57 @@ impl Move {
         if !spec.manages_etcd() || moved.is_empty() || restore::has_leader(observed) {
             return Ok(None);
         }
+        let recorded =
+            observed.all_facts().filter_map(|facts| facts.kubernetes.etcd_state.as_ref()?.voters);
         let listed = observed.etcd().map(|(_, etcd)| etcd.voters().count());
-        let voters = listed.or(*members).unwrap_or_else(|| spec.etcd_members().count());
+        let voters =
+            listed.or_else(|| recorded.max()).unwrap_or_else(|| spec.etcd_members().count());
         if stayed.len() * 2 > voters {
-            return Err(Blocked::QuorumCanReturn {
-                nodes: stayed.into_iter().map(|node| node.name.clone()).collect(),
-            });
+            let names =
+                first_few(&Vec::from_iter(stayed.iter().map(|node| node.name.to_string())), 5);
+            let message = format!(
+                "etcd has no leader, although the members of {names} have not moved and are a quorum"
+            );
+            let hint = "wait until they run and reach each other at port 2380, then run the same command again";
+            return Err(refusal("quorum-can-return", message, hint));
         }
         let found = moved.len() + stayed.len();
-        if found * 2 <= voters {
+        if found * 2 <= voters && !from_survivor {
             let message = format!(
                 "only {found} of the {voters} members of etcd are in cluster.yaml with their data, so these may lack acknowledged writes"
             );
-            let hint = "add the other members to cluster.yaml; if they are lost, see docs/tasks/move.md#if-machines-are-missing";
-            return Err(Blocked::Withheld(vec![
-                Diagnostic::new("members-missing", message).hint(hint),
-            ]));
+            let hint = "add the other members to cluster.yaml or, if they are permanently lost, add --from-survivor";
+            return Err(refusal("members-missing", message, hint));
         }
         let node = restore_source::survivor(None, true, spec, observed)?;
-        Ok(Some(Restore { id: id.clone(), source: RestoreSource::Survivor, node }))
+        let restore = Restore { id: id.clone(), source: RestoreSource::Survivor, node };
+        let start = Start::of(&restore, spec, observed)?;
+        if let Some(node) = servers(spec, observed).find(|node| !start.resumes(node)) {
+            let message = format!(
+                "{} could not start its servers again: a manifest is missing, a certificate has expired, or an upgrade is not complete",
+                node.name
+            );
+            let hint = "remove it from cluster.yaml, or give the machines their previous addresses and run `quorate doctor`";
+            return Err(refusal("servers-incomplete", message, hint));
+        }
+        Ok(Some(restore))
     }
+}
+
+fn refusal(kind: &'static str, message: String, hint: &str) -> Blocked {
+    Blocked::Withheld(vec![Diagnostic::new(kind, message).hint(hint)])
+}
+
+/// Returns the nodes that have etcd or an API server.
+fn servers<'a>(
+    spec: &'a ClusterSpec,
+    observed: &'a Observed,
+) -> impl Iterator<Item = &'a NodeSpec> {
+    // A stopped member of an external etcd has no data, and so does not count as joined.
+    restore::members(spec).filter(|node| {
+        observed.has_joined(&node.name)
+            || observed.facts(&node.name).is_some_and(|facts| facts.kubernetes.servers.is_some())
+    })
 }
 
 fn has_moved_server(node: &NodeSpec, observed: &Observed) -> bool {
@@ -136,7 +175,7 @@ fn check_machines(spec: &ClusterSpec, observed: &Observed) -> Result<(), Blocked
             let hint = "correct its address in cluster.yaml or start its machine; to move without it, remove it from cluster.yaml";
             return problem(format!("{name} does not answer at {address}: {why}"), hint);
         };
-        let has = |address: &_| facts.machine.addresses.contains(address);
+        let has = |address: &IpAddr| facts.machine.addresses.contains(address);
         let previous = moves::previous(node, facts);
         if let Some(missing) =
             node.addresses().find(|address| !previous.is_empty() && !has(address))
@@ -147,7 +186,8 @@ fn check_machines(spec: &ClusterSpec, observed: &Observed) -> Result<(), Blocked
             );
         }
         // The address of an only control plane may become the virtual one.
-        let is_virtual = |address: &_| spec.virtual_ip().is_some_and(|ip| ip.address == *address);
+        let is_virtual =
+            |address: &IpAddr| spec.virtual_ip().is_some_and(|ip| ip.address == *address);
         let kept = previous.iter().find(|address| has(address) && !is_virtual(address))?;
         problem(
             format!("{name} still has its previous address {kept}"),
@@ -158,9 +198,10 @@ fn check_machines(spec: &ClusterSpec, observed: &Observed) -> Result<(), Blocked
     if problems.is_empty() { Ok(()) } else { Err(Blocked::Withheld(problems)) }
 }
 
-/// Lists the steps of the first run.
+/// Lists the steps of the first run. With `notes`, the second one has to follow.
 pub(super) fn follow(
     rebuild: Option<&Restore>,
+    notes: bool,
     spec: &ClusterSpec,
     observed: &Observed,
 ) -> Result<DesiredSteps, Blocked> {
@@ -168,14 +209,10 @@ pub(super) fn follow(
     let mut steps = ClusterSteps::checked(spec, observed, &ADDRESSES)?;
     let has_joined = |node: &&NodeSpec| observed.has_joined(&node.name);
     let planes = Vec::from_iter(spec.with_role(Role::ControlPlane).filter(has_joined));
-    let note = |steps: &mut ClusterSteps<'_>, is_noted, after: &[StepId]| {
-        let goal = Goal::Host(HostGoal::MoveNoted(is_noted));
-        Vec::from_iter(planes.iter().map(|node| steps.builder.add(&node.name, goal.clone(), after)))
+    let note = |node: &&NodeSpec| {
+        steps.builder.add(&node.name, Goal::Host(HostGoal::MoveNoted(true)), &[])
     };
-    let has_followed = check_immutable(spec, observed, &[]).is_ok()
-        && !spec.nodes.iter().any(|node| has_moved_server(node, observed))
-        && restore::under_way(observed).is_none_or(|record| record.stage == RestoreStage::Restored);
-    let noted = if has_followed { Vec::new() } else { note(&mut steps, true, &[]) };
+    let noted = Vec::from_iter(planes.iter().filter(|_| notes).map(note));
 
     let prepared = steps.builder.count();
     steps.prepare_machines(spec.nodes.iter().filter(|node| {
@@ -184,14 +221,8 @@ pub(super) fn follow(
     let prepared = prepared..steps.builder.count();
     let balancers = steps.configure_load_balancers();
     let serving = move_servers(&mut steps, rebuild, &noted)?;
-    let moved = move_kubelets(&mut steps, &planes, &balancers, &serving);
-    // The next round finds no previous address, and ends the move.
-    if has_followed {
-        restore::end(&mut steps.builder, observed, &serving);
-        let ended = observed.all_facts().filter(|facts| facts.kubernetes.restore.is_some());
-        let ended = ended.map(|facts| StepId::new(&facts.node, Kind::RestoreEnded));
-        note(&mut steps, false, &Vec::from_iter(moved.into_iter().chain(ended)));
-    }
+    move_kubelets(&mut steps, &planes, &balancers, &serving);
+    restore::end(&mut steps.builder, observed, &serving);
 
     let desired = steps.builder.finish();
     // A new load balancer needs its packages.
@@ -215,12 +246,7 @@ fn move_servers(
 ) -> Result<Vec<StepId>, Blocked> {
     let (spec, observed) = (steps.spec, steps.observed);
     let start = rebuild.map(|restore| Start::of(restore, spec, observed)).transpose()?;
-    // A stopped member of an external etcd has no data, and so does not count as joined.
-    let is_set_up = |node: &&NodeSpec| {
-        observed.has_joined(&node.name)
-            || observed.facts(&node.name).is_some_and(|facts| facts.kubernetes.servers.is_some())
-    };
-    let servers = Vec::from_iter(restore::members(spec).filter(is_set_up));
+    let servers = Vec::from_iter(servers(spec, observed));
     let mut ready = [noted, &steps.firewalls_of_members()].concat();
     // To stop the members again would discard later changes.
     let has_data = restore::restored_member(observed).is_some();
@@ -245,7 +271,8 @@ fn move_servers(
             steps.certify_for_external_etcd(node)
         };
         let mut after = Vec::from_iter(ready.iter().cloned().chain(certified));
-        after.extend(restored.as_ref().map(|_| StepId::new(&node.name, Kind::EtcdStopped)));
+        // Until then `quorate restore --abort` may put the manifests back, beside the previous data.
+        after.extend(restored.clone());
         let changes_members = rebuild.is_none() && spec.has_member(&node.name);
         let group = if changes_members {
             ConcurrencyGroup::Membership
@@ -281,7 +308,7 @@ fn move_kubelets(
     planes: &[&NodeSpec],
     balancers: &[StepId],
     serving: &[StepId],
-) -> Vec<StepId> {
+) {
     let (spec, observed) = (steps.spec, steps.observed);
     let of = |node: &NodeSpec| serving.iter().find(|step| step.node == node.name).cloned();
     let mut opened = Vec::from_iter(balancers.iter().cloned().chain(of(steps.primary)));
@@ -296,13 +323,11 @@ fn move_kubelets(
         ClusterGoal::ProxyRedirected(steps.kube(steps.primary)),
         std::slice::from_ref(&endpoint),
     );
-    let nodes = spec.kubernetes_nodes().filter(|node| observed.has_joined(&node.name));
-    let moved = nodes.map(|node| {
+    for node in spec.kubernetes_nodes().filter(|node| observed.has_joined(&node.name)) {
         let is_plane = node.roles.contains(&Role::ControlPlane);
         let on = if is_plane { steps.kube(node) } else { steps.builder.kube(node, Entry::Worker) };
         let own = steps.preparation(&node.name).into_iter().chain(of(node));
         let after = Vec::from_iter(own.chain([endpoint.clone(), redirected.clone()]));
-        steps.builder.add(&node.name, Goal::Kubeadm(KubeadmGoal::KubeletMoved, on), &after)
-    });
-    moved.collect()
+        steps.builder.add(&node.name, Goal::Kubeadm(KubeadmGoal::KubeletMoved, on), &after);
+    }
 }

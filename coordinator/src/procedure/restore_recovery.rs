@@ -151,7 +151,7 @@ impl Steps for Recovery {
             return Ok(without(all, |step| may_be_lost && OF_PODS.contains(&step.goal.kind())));
         }
         if *self == Self::Endpoint {
-            return moving::follow(None, spec, observed);
+            return moving::follow(None, false, spec, observed);
         }
         if *self == Self::Images {
             let mut builder = StepsBuilder::new(spec, &ClusterState::of_existing(spec, observed)?);

@@ -167,6 +167,17 @@ impl<'a> Start<'a> {
         EtcdDatabase::quota_of(self.spec.kubeadm.extra_args.etcd.get(EtcdDatabase::QUOTA))
     }
 
+    /// Returns whether a node starts its servers again as they ran.
+    pub(super) fn resumes(&self, node: &NodeSpec) -> bool {
+        let Some((own, first)) =
+            self.resumed.and_then(|_| self.servers(node).zip(self.servers(self.node)))
+        else {
+            return false;
+        };
+        // Alone, a member raises the version of its cluster, which an older one cannot join.
+        own.etcd.zip(first.etcd).is_none_or(|(own, first)| own.minor >= first.minor)
+    }
+
     /// Adds the steps that resume the restored member, then the others. A later run starts those
     /// that cannot. Returns these steps.
     pub(super) fn resume(&self, builder: &mut StepsBuilder, restored: &[StepId]) -> Vec<StepId> {
@@ -189,10 +200,6 @@ impl<'a> Start<'a> {
         };
         let mut after = vec![add(self.node, first, restored)];
         let mut all = after.clone();
-        // Alone, a member raises the version of its cluster, which an older one cannot join.
-        let may_join = |it: &&Servers| {
-            it.etcd.zip(first.etcd).is_none_or(|(own, first)| own.minor >= first.minor)
-        };
         let mut others = Vec::from_iter(members(self.spec).filter(|it| it.name != self.node.name));
         others.sort_by_key(|node| self.spec.has_member(&node.name));
         // The last run ends the restore on one node after the other.
@@ -201,7 +208,7 @@ impl<'a> Start<'a> {
                 && self.observed.facts(&node.name).is_some_and(|it| it.kubernetes.restore.is_none())
         };
         for node in others.into_iter().filter(|node| !has_ended(node)) {
-            let Some(servers) = self.servers(node).filter(may_join) else { continue };
+            let Some(servers) = self.servers(node).filter(|_| self.resumes(node)) else { continue };
             let step = add(node, servers, &after);
             // In a fixed order, the learner of an interrupted run comes first again.
             after.extend(servers.etcd.map(|_| step.clone()));

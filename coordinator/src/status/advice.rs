@@ -156,7 +156,7 @@ impl Advice<'_> {
         let (check, lost) = (recovery(self.unreachable()), if_lost(nodes(), self.observed));
         Some(if self.health.state == State::Unknown {
             // Only the control planes, and the state directory that has seen them, know of a shutdown.
-            let resume = "after a planned shutdown, switch on all machines, then run `quorate cluster resume`";
+            let resume = "after a planned shutdown, switch on all machines, then run `quorate cluster resume`; if their addresses have changed, see docs/tasks/move.md";
             Action::CheckMachines.with(format!("{check}; {resume}"))
         } else if self.is_rotating_password() || self.reachable_are_up() || self.is_complete() {
             Action::CheckMachines.with(check + &lost)

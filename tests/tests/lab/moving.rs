@@ -148,7 +148,7 @@ fn swapped_control_planes_rebuild_etcd(cluster: &Cluster) {
 
 fn etcd_with_quorum_is_not_rebuilt(cluster: &Cluster) {
     let previous_id = etcd_cluster_id(cluster);
-    let relocation = Relocation::of(cluster, &["cp-3", "worker-1"], in_same_subnet);
+    let relocation = Relocation::of(cluster, &["cp-2", "worker-1"], in_same_subnet);
     assert!(!relocation.complete(cluster, &NODES).contains(REBUILT));
     assert_eq!(etcd_cluster_id(cluster), previous_id);
 }
@@ -204,7 +204,10 @@ fn stage_of(event: &RunEvent) -> Option<&'static str> {
     }
     // Runs cannot be counted, because a continued command may have nothing left of the first one.
     let RunEvent::Planned { pending, .. } = event else { return None };
-    pending.iter().all(|planned| kind(&planned.step) != Some(KUBELET_MOVED)).then_some(SECOND_RUN)
+    pending
+        .iter()
+        .any(|planned| kind(&planned.step) == Some("cluster-config"))
+        .then_some(SECOND_RUN)
 }
 
 /// An address before and after a move. Both may be equal.

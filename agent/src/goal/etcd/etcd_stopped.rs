@@ -56,7 +56,14 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, restore: &Restore) -
         systemctl(host, "stop", KUBELET).await?;
     }
     let what = "etcd and the API server have ended";
-    wait::until(async || ended(host, &former).await, host, work, what, TIMEOUT).await?;
+    wait::until(
+        async || ended(host, &former, &manifest::COMPONENTS).await,
+        host,
+        work,
+        what,
+        TIMEOUT,
+    )
+    .await?;
     prefer_tested(host, &former).await?;
     keep(host, &etcd_folder::member(host).await?, &format!("{former}/member")).await?;
     let kubelet = ServiceState::of(host, KUBELET).await?;
@@ -98,10 +105,15 @@ async fn keep(host: &dyn Host, path: &str, former: &str) -> Result<()> {
     rename(host, path, former).await
 }
 
-/// Kills the components that still run. etcd has its writes on the disk before it confirms them.
-async fn ended(host: &dyn Host, former: &str) -> Result<Finding> {
+/// Kills the components that still run with the manifests in a folder. etcd has its writes on the
+/// disk before it confirms them.
+pub(in crate::goal) async fn ended(
+    host: &dyn Host,
+    former: &str,
+    components: &[&str],
+) -> Result<Finding> {
     let mut drifts = Vec::new();
-    for component in manifest::COMPONENTS {
+    for component in components.iter().copied() {
         let identity = identifying_argument(component);
         let manifest = host.read(&format!("{former}/{component}.yaml")).await?;
         let Some(pod) = manifest.and_then(|it| StaticPod::parse(&it)) else { continue };
@@ -148,7 +160,7 @@ mod tests {
             let [name, own_address] = running;
             let arguments = vec![name.to_owned(), format!("{PEER}=https://{own_address}:2380")];
             host.state().in_pods.push(("etcd".to_owned(), arguments));
-            let finding = ended(&host, "/previous").await.unwrap();
+            let finding = ended(&host, "/previous", &["etcd"]).await.unwrap();
             assert_eq!(!finding.is_satisfied(), is_killed, "{address}: {running:?}");
         }
     }

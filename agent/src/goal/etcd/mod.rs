@@ -18,7 +18,7 @@ mod etcd_member_removed;
 mod etcd_restored;
 mod etcd_sealed;
 pub(in crate::goal) mod etcd_snapshot;
-mod etcd_stopped;
+pub(in crate::goal) mod etcd_stopped;
 mod first_start;
 mod learner;
 mod log_snapshot;

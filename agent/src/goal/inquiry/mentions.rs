@@ -1,6 +1,7 @@
 //! Finds the objects that mention an address of a network which the cluster has left.
 
 use ipnet::IpNet;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::core::GroupVersion;
 use kube::{Api, Client, ResourceExt as _};
@@ -13,6 +14,8 @@ use crate::kubernetes::{SYSTEM, full_name, list};
 
 /// Events are history, Kubernetes keeps Nodes current, and the values of Secrets are nobody's business.
 const SKIPPED: [&str; 4] = ["Event", "Node", "Secret", "ComponentStatus"];
+/// Objects of these kinds follow their owner. Others may not: Rook's ConfigMap has Ceph's monitors.
+const DERIVED: [&str; 5] = ["Pod", "ReplicaSet", "Job", "ControllerRevision", "EndpointSlice"];
 /// The annotation of the Endpoints that Kubernetes keeps current.
 const OF_SELECTOR: &str = "endpoints.kubernetes.io/last-change-trigger-time";
 
@@ -66,9 +69,12 @@ async fn resources(client: &Client, api_version: &str) -> Option<Vec<ApiResource
 }
 
 fn mention(kind: &str, mut object: DynamicObject, networks: &[IpNet]) -> Option<Item> {
-    // What a controller has made follows its owner, which is listed.
-    let is_derived = object.owner_references().iter().any(|owner| owner.controller == Some(true))
-        || object.annotations().contains_key(OF_SELECTOR);
+    let follows_owner = |owner: &OwnerReference| {
+        ["Node", "Pod"].contains(&owner.kind.as_str()) || DERIVED.contains(&kind)
+    };
+    let is_derived = object.owner_references().iter().any(follows_owner)
+        || object.annotations().contains_key(OF_SELECTOR)
+        || (kind.starts_with("Endpoint") && full_name(&object) == "default/kubernetes");
     let is_record =
         object.namespace().as_deref() == Some(SYSTEM) && object.name_any().starts_with("quorate-");
     if is_derived || is_record {
@@ -118,9 +124,8 @@ mod tests {
         );
         assert_eq!(found("Pod", balanced), None);
         assert_eq!(found("ConfigMap", json!({"data": {"url": "http://10.1.1.5"}})), None);
-        assert_eq!(
-            found("Pod", json!({"metadata": {"ownerReferences": owner}, "spec": "10.1.0.5"})),
-            None
-        );
+        let owned = json!({"metadata": {"ownerReferences": owner}, "data": "a=10.1.0.5:6789"});
+        assert_eq!(found("Pod", owned.clone()), None);
+        assert!(found("ConfigMap", owned).is_some());
     }
 }

@@ -19,7 +19,7 @@ use crate::goal::kubeadm::kubelet_certificate::server_drift;
 use crate::goal::kubeadm::node_registered::{own_pods, restart};
 use crate::goal::repair::working;
 use crate::goal::{Work, wait};
-use crate::host::systemd::systemctl;
+use crate::host::systemd::{ServiceState, systemctl};
 use crate::host::{ApiServer, Host, Result};
 use crate::kubeadm::kubeconfig::Kubeconfig;
 use crate::kubeadm::{KUBELET_CONF, KUBELET_FLAGS, kubelet_flags};
@@ -39,7 +39,10 @@ pub(in crate::goal) async fn check(host: &dyn Host, node: &KubeNode) -> Result<F
     let server = previous_server(host, node).await?.and_then(|server| server_drift(node, &server));
     let hosts = has_outdated_hosts(host, node).await?;
     let hosts = hosts.then(|| Drift::new("/etc/hosts of kube-proxy", "a previous copy", "current"));
-    Ok(Finding::from_drifts([address, server, hosts].into_iter().flatten()))
+    // An attempt may have been interrupted after its last change.
+    let is_stopped = ServiceState::of(host, KUBELET).await?.is_stopped();
+    let stopped = is_stopped.then(|| Drift::new(KUBELET, "stopped", "running"));
+    Ok(Finding::from_drifts([address, server, hosts, stopped].into_iter().flatten()))
 }
 
 pub(in crate::goal) async fn apply(

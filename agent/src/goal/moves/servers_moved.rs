@@ -11,17 +11,19 @@ use quorate_proto::goal::{KubeNode, ServerMove};
 use quorate_proto::{ActivityKind, Drift, EtcdMember, Finding, RestoreStage, Secret};
 
 use crate::backup::{restore, servers};
+use crate::goal::etcd::etcd_stopped;
 use crate::goal::repair::working;
 use crate::goal::{Work, own_file, wait};
-use crate::host::systemd::systemctl;
+use crate::host::systemd::{ServiceState, systemctl};
 use crate::host::{Command, Host, HostError, MemberChange, Result};
 use crate::kubeadm::kubeconfig::Kubeconfig;
 use crate::kubeadm::manifest::{self, StaticPod};
 use crate::kubeadm::{
-    ADMIN_CONF, CONTROLLER_MANAGER_CONF, ETCD_CONFIG, SCHEDULER_CONF, SUPER_ADMIN_CONF, addresses,
-    external_etcd,
+    ADMIN_CONF, CONTROLLER_MANAGER_CONF, ETCD_CONFIG, MANIFESTS, SCHEDULER_CONF, SUPER_ADMIN_CONF,
+    addresses, external_etcd,
 };
 
+const KUBELET: &str = "kubelet";
 const API_SERVER: &str = "kube-apiserver";
 /// The API server comes last, because its manifest shows the previous address to the next attempt.
 const COMPONENTS: [&str; 4] = ["etcd", "kube-controller-manager", "kube-scheduler", API_SERVER];
@@ -45,6 +47,13 @@ pub(in crate::goal) async fn check(host: &dyn Host, goal: &ServerMove) -> Result
             Drift::new(format!("addresses in {path}"), "previous ones", "as specified")
         }),
     );
+    // An attempt may have been interrupted after it had changed the last manifest.
+    if goal.restore.is_none()
+        && node.is_control_plane()
+        && ServiceState::of(host, KUBELET).await?.is_stopped()
+    {
+        drifts.push(Drift::new(KUBELET, "stopped", "running"));
+    }
     Ok(Finding::from_drifts(drifts))
 }
 
@@ -71,6 +80,14 @@ pub(in crate::goal) async fn apply(
     for (path, found, wanted) in kubeconfigs(host, node).await? {
         replace_server(host, path, &found, &wanted).await?;
     }
+    let restarts = goal.restore.is_none() && node.is_control_plane();
+    if restarts && !changed.is_empty() {
+        // A kubelet that has never reached the API ends no pod, and starts no successor beside it.
+        systemctl(host, "stop", KUBELET).await?;
+        let components = Vec::from_iter(changed.iter().map(|(component, _)| *component));
+        let ended = || etcd_stopped::ended(host, MANIFESTS, &components);
+        wait::until(ended, host, work, "the previous servers have ended", TIMEOUT).await?;
+    }
     for (component, text) in changed {
         let path = match &goal.restore {
             Some(restore) => format!("{}/{component}.yaml", restore::former(host, restore).await?),
@@ -79,6 +96,9 @@ pub(in crate::goal) async fn apply(
         // A repair must not put the previous addresses back.
         working::forget(host, component).await?;
         host.write(&path, text.as_bytes(), 0o600).await?;
+    }
+    if restarts {
+        ServiceState::of(host, KUBELET).await?.enable_and_start(host).await?;
     }
     if let Some(previous) = of_member {
         move_external_member(host, node, previous, rejoins).await?;

@@ -47,6 +47,7 @@ fn running() -> Observed {
         cgroup_driver: owned("systemd"),
         virtual_ip: None,
         node_ip: owned("10.0.0.11"),
+        server_address: None,
         node_local: false,
         kubelet_node: owned("cp-1"),
     };

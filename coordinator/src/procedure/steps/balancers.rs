@@ -6,7 +6,7 @@ use quorate_proto::goal::{
 use quorate_proto::{Goal, NodeName, StepId};
 
 use super::{ClusterSteps, ControlPlanes};
-use crate::plan::{ConcurrencyGroup, StepsBuilder};
+use crate::plan::{ConcurrencyGroup, StepsBuilder, moves};
 use crate::spec::{ClusterSpec, NodeSpec, Role};
 
 impl ClusterSteps<'_> {
@@ -17,7 +17,13 @@ impl ClusterSteps<'_> {
         let Some(program) = load_balancer(self.spec) else { return Vec::new() };
         let is_new = |node: &NodeSpec| {
             let facts = self.observed.facts(&node.name);
-            facts.is_some_and(|facts| facts.kubernetes.in_force.virtual_ip.is_none())
+            // One that has moved gets no adverts either, and has stopped keepalived for that reason.
+            facts.is_some_and(|facts| {
+                let held = &facts.kubernetes;
+                held.in_force.virtual_ip.is_none()
+                    || held.stopped.iter().any(|unit| unit == "keepalived")
+                    || !moves::previous(node, facts).is_empty()
+            })
         };
         let mut nodes: Vec<_> = self.spec.with_role(Role::LoadBalancer).enumerate().collect();
         nodes.sort_by_key(|(_, node)| is_new(node));

@@ -12,18 +12,22 @@ use quorate_proto::{Diagnostic, NodeName, Role as OperatorRole};
 use serde::{Deserialize, Serialize};
 
 use crate::plan::{Observed, moves};
-use crate::procedure::{Move, Procedure};
+use crate::procedure::{Move, Procedure, unfinished_restore};
 use crate::run::Outcome;
 use crate::spec::{ClusterSpec, Role, first_few};
 use crate::workflow::{Flow, Notice, Observer, Problem, Session, Workflow, WorkflowError};
 
-/// A request of `quorate cluster move`. cluster.yaml has all its data.
+/// A request of `quorate cluster move`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MoveRequest {}
+pub struct MoveRequest {
+    /// Whether etcd may be rebuilt from a minority of its members.
+    pub from_survivor: bool,
+}
 
 /// What a move does.
 pub struct MoveCourse {
-    pub(crate) first: Procedure,
+    /// `None` if nothing has moved.
+    pub(crate) first: Option<Procedure>,
     /// `SUBJECT: PREVIOUS -> NEXT` for each address that has not followed yet.
     pub(crate) changes: Vec<String>,
     /// The node from whose member etcd is rebuilt.
@@ -69,11 +73,7 @@ impl Workflow for MoveRequest {
         let is_settled =
             changes.is_empty() && previous.is_empty() && !moves::is_under_way(spec, &observed);
         if is_settled && observed.unreachable().next().is_none() {
-            let message =
-                format!("cluster {} already has the addresses in cluster.yaml", spec.name);
-            let hint =
-                "give the machines their new addresses, and write these into cluster.yaml first";
-            return Err(Problem::blocked(message).unchanged().hint(hint).into());
+            return Ok(MoveCourse { first: None, changes: Vec::new(), rebuilds_from: None });
         }
         let address = |text: &str| {
             text.parse::<IpAddr>().ok().or_else(|| Endpoint::parse(text)?.host.parse().ok())
@@ -81,13 +81,16 @@ impl Workflow for MoveRequest {
         previous.extend(changes.iter().filter_map(|change| address(&change.previous)));
 
         let id = Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string();
-        let run =
-            Move::Nodes { id, members: applied.map(|applied| applied.etcd_members().count()) };
+        let run = Move::Nodes { id, from_survivor: self.from_survivor };
         let first = Procedure::Move(run.clone());
         first.desired_steps(spec, &observed)?;
         let rebuilds_from = run.rebuild(spec, &observed)?.map(|restore| restore.node);
         let line = |Change { subject, previous, next }| format!("{subject}: {previous} -> {next}");
-        Ok(MoveCourse { first, changes: changes.into_iter().map(line).collect(), rebuilds_from })
+        Ok(MoveCourse {
+            first: Some(first),
+            changes: changes.into_iter().map(line).collect(),
+            rebuilds_from,
+        })
     }
 
     async fn run(
@@ -97,8 +100,9 @@ impl Workflow for MoveRequest {
     ) -> Result<Outcome, WorkflowError> {
         let session = flow.session;
         let spec = &session.loaded.spec;
+        let Some(first) = course.first else { return Ok(Outcome::Satisfied) };
         flow.expect_runs(2);
-        let outcome = flow.run(course.first).await?;
+        let outcome = flow.run(first).await?;
         if outcome != Outcome::Satisfied {
             return Ok(outcome);
         }
@@ -174,15 +178,28 @@ fn change(
 }
 
 impl Session {
-    /// Rejects a command that works from the applied specification, if cluster.yaml has moved its nodes.
-    pub(crate) fn require_unmoved(&self) -> Result<(), WorkflowError> {
-        let (applied, file) = (&self.loaded.spec, &self.file().spec);
+    /// Returns the session with which a cluster resumes: this one, which has the applied
+    /// specification, or that of cluster.yaml if a move has only reached the nodes. The rest of that
+    /// move may need the applications, such as a webhook.
+    ///
+    /// # Errors
+    /// If cluster.yaml has addresses that the nodes have not followed.
+    pub(crate) async fn after_move(&self, file: &Self) -> Result<Self, WorkflowError> {
+        let spec = &file.loaded.spec;
         let has_moved =
             |change: &Change| ![ENDPOINT, VIRTUAL_IP].contains(&change.subject.as_str());
-        let Some(Change { subject, previous, next }) = between(applied, file).find(has_moved)
+        let Some(Change { subject, previous, next }) =
+            between(&self.loaded.spec, spec).find(has_moved)
         else {
-            return Ok(());
+            return Ok(self.reopened()?);
         };
+        let observed = file.observe().await;
+        if moves::is_under_way(spec, &observed)
+            && of_nodes(spec, &observed).is_empty()
+            && unfinished_restore(&observed).is_none()
+        {
+            return Box::pin(file.without_new_defaults()).await;
+        }
         let message = format!(
             "{subject} has the address {next} in cluster.yaml, but {previous} in the cluster"
         );
@@ -200,13 +217,12 @@ fn left_networks(spec: &ClusterSpec, previous: &BTreeSet<IpAddr>) -> Vec<IpNet> 
     let nodes = spec.nodes.iter().flat_map(crate::spec::NodeSpec::addresses);
     let present = Vec::from_iter(nodes.chain(spec.virtual_ip().map(|ip| ip.address)));
     let is_left = |network: &IpNet| !present.iter().any(|address| network.contains(address));
-    let left = previous.iter().filter_map(|address| {
+    let left = previous.iter().map(|address| {
         let around = IpNet::new(*address, if address.is_ipv4() { 24 } else { 64 }).ok();
         around
             .map(|network| network.trunc())
-            .into_iter()
-            .chain([IpNet::from(*address)])
-            .find(is_left)
+            .filter(is_left)
+            .unwrap_or_else(|| IpNet::from(*address))
     });
     Vec::from_iter(BTreeSet::from_iter(left))
 }
@@ -240,7 +256,7 @@ async fn mentions(session: &Session, previous: &BTreeSet<IpAddr>) -> Vec<Diagnos
         );
         let warning = found.into_iter().fold(warning, Diagnostic::because);
         warnings.push(
-            warning.hint("edit those whose servers have moved too; Secrets were not searched"),
+            warning.hint("correct those whose servers have moved too, and volumes as in docs/tasks/move.md; Secrets were not searched"),
         );
     }
     if !unread.is_empty() {
