@@ -23,6 +23,7 @@ fn moved(nodes: &[&str]) -> (ClusterSpec, Observed) {
         let facts = facts_mut(&mut observed, node.name.as_str());
         let held = &mut facts.kubernetes;
         held.in_force.node_ip = node.has_kubelet().then(|| node.address.to_string());
+        held.in_force.balances = !node.has_kubelet();
         if PLANES.contains(&node.name.as_str()) {
             held.in_force.server_address = Some(node.address);
             held.etcd_last_entry = Some((2, if node.name.as_str() == "cp-2" { 8 } else { 7 }));
@@ -63,7 +64,7 @@ fn needs<'a>(steps: &'a [(String, BTreeSet<String>)], id: &str) -> &'a BTreeSet<
 }
 
 fn has(steps: &[(String, BTreeSet<String>)], kind: Kind) -> bool {
-    steps.iter().any(|(id, _)| id.contains(kind.as_str()))
+    steps.iter().any(|(id, _)| id.ends_with(&format!("/{}", kind.as_str())))
 }
 
 fn refusal((spec, observed): &(ClusterSpec, Observed)) -> String {

@@ -66,7 +66,7 @@ pub(crate) async fn commit_all(host: &dyn Host, folder: &str) -> Result<()> {
     };
     let (term, commit) = end.last_entry;
     let state = HardState { term: term.max(end.term), commit }.encode_to_vec();
-    let record = format!("{folder}/../last-record");
+    let record = format!("{folder}.last-record");
     host.write(&record, &framed(STATE, state, end.crc).0, 0o600).await?;
     // dd also cuts off what follows.
     let args = [

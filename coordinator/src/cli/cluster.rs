@@ -98,10 +98,10 @@ impl<const CREDENTIALS: bool> Target<CREDENTIALS> {
     }
 
     /// Prints the pending edits, for a command that needs cluster.yaml. `hint` says what it does with
-    /// them. An unreadable record holds up no recovery.
-    pub(super) async fn show_edits(&self, file: &Session, hint: &str) {
+    /// them, and `own` has the fields that are its purpose. An unreadable record holds up no recovery.
+    pub(super) async fn show_edits(&self, file: &Session, own: &[&str], hint: &str) {
         let applied = Box::pin(file.as_applied(Source::NoSetting)).await;
-        if let Some(edits) = applied.ok().and_then(|session| session.pending_edits()) {
+        if let Some(edits) = applied.ok().and_then(|session| session.pending_edits_except(own)) {
             self.output.print_warning(&edits.hint(hint));
         }
     }

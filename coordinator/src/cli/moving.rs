@@ -45,7 +45,8 @@ impl MoveArgs {
         let session = Box::pin(file.without_new_defaults()).await?;
         let (name, request) =
             (&session.loaded.spec.name, MoveRequest { from_survivor: self.from_survivor });
-        let edits = cluster.show_edits(&file, "the move applies them all");
+        let edits =
+            cluster.show_edits(&file, &[".address", ".endpoint.host"], "the move applies them too");
         let (course, ()) = tokio::join!(judge(cluster, &session, &request), edits);
         let course = course?;
         cluster.output.print_text(&summary(&course));

@@ -57,7 +57,7 @@ impl RestoreArgs {
         let mut snapshot = self.snapshot.clone();
         let hint =
             "the restore may apply them; `quorate spec get` prints the specification without them";
-        self.cluster.show_edits(&session, hint).await;
+        self.cluster.show_edits(&session, &[], hint).await;
         if self.diff {
             let summary =
                 backup_diff::summarise(&self.cluster, &session, self.snapshot.clone()).await;

@@ -9,7 +9,7 @@ use super::advice::{Advice, CommandAtWork};
 use super::next::{Action, Next};
 use super::{Copied, Runs, Stage, Status, blocked};
 use crate::health::{Fault, Health, NodeFault, State, may_be_lost, quorum_may_return, vitals};
-use crate::plan::{Blocked, Clocks, Observed};
+use crate::plan::{Blocked, Clocks, Observed, moves};
 use crate::run::driver::Survey;
 use crate::spec::ClusterSpec;
 
@@ -204,6 +204,10 @@ fn reasons(spec: &ClusterSpec, survey: &Survey, state: State) -> Vec<Diagnostic>
         return Vec::new();
     }
     let Some(blocked) = blocked(spec, survey) else { return Vec::new() };
+    // It has a line for each node, and the next step says the same.
+    if matches!(blocked, Blocked::Edited(_)) && moves::remedy(spec, &survey.observed).is_some() {
+        return Vec::new();
+    }
     let mut reasons = blocked.diagnostics();
     if state != State::Absent
         && blocked.advises_removal_or_restore()

@@ -86,6 +86,7 @@ pub(in crate::goal) fn ordered() -> Vec<Goal> {
     goals.extend(upkeep::goals());
     goals.extend(remedies::goals());
     goals.extend(shutdown::goals());
+    goals.extend(moves::goals());
     goals.extend(transfer::goals());
     goals.extend(keys::goals());
     goals.push(Goal::Kubeadm(KubeadmGoal::NodeRegistered, sample::node(Entry::Init)));

@@ -69,18 +69,9 @@ async fn follow(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<()>
     // A repair must not put the previous addresses back.
     working::forget(host, KUBELET).await?;
     if let Some(previous) = previous_server(host, node).await? {
-        let at = if node.is_control_plane() {
-            node.own_api_server()
-        } else {
-            node.cluster.endpoint.to_string()
-        };
-        super::servers_moved::replace_server(
-            host,
-            KUBELET_CONF,
-            &previous,
-            &format!("https://{at}"),
-        )
-        .await?;
+        // That of a control plane has changed together with its servers.
+        let endpoint = format!("https://{}", node.cluster.endpoint);
+        super::servers_moved::replace_server(host, KUBELET_CONF, &previous, &endpoint).await?;
     }
     let answers = async || nodes::own(host, &node.node).await.map(|_| Finding::Satisfied);
     wait::until(answers, host, work, "the API server answers the kubelet", TIMEOUT).await?;

@@ -39,8 +39,11 @@ async fn redirected(host: &dyn Host, node: &KubeNode) -> Result<Option<String>> 
     let Some(found) = config_maps::value(host, NAME, KEY).await? else { return Ok(None) };
     let of_kubeadm = config_maps::get(host, "kubeadm-config").await?.unwrap_or_default();
     let settings = config_maps::embedded(&of_kubeadm, "ClusterConfiguration")?;
-    let line = |endpoint: &str| format!("server: https://{endpoint}\n");
-    let previous = line(text(&settings, "/controlPlaneEndpoint"));
-    let next = found.replace(&previous, &line(&node.cluster.endpoint.to_string()));
+    let previous = text(&settings, "/controlPlaneEndpoint");
+    if previous.is_empty() {
+        return Ok(None);
+    }
+    let next = found
+        .replace(&format!("https://{previous}"), &format!("https://{}", node.cluster.endpoint));
     Ok((next != found).then_some(next))
 }

@@ -19,8 +19,8 @@ use crate::host::{Command, Host, HostError, MemberChange, Result};
 use crate::kubeadm::kubeconfig::Kubeconfig;
 use crate::kubeadm::manifest::{self, StaticPod};
 use crate::kubeadm::{
-    ADMIN_CONF, CONTROLLER_MANAGER_CONF, ETCD_CONFIG, MANIFESTS, SCHEDULER_CONF, SUPER_ADMIN_CONF,
-    addresses, external_etcd,
+    ADMIN_CONF, CONTROLLER_MANAGER_CONF, ETCD_CONFIG, KUBELET_CONF, MANIFESTS, SCHEDULER_CONF,
+    SUPER_ADMIN_CONF, addresses, external_etcd,
 };
 
 const KUBELET: &str = "kubelet";
@@ -48,10 +48,7 @@ pub(in crate::goal) async fn check(host: &dyn Host, goal: &ServerMove) -> Result
         }),
     );
     // An attempt may have been interrupted after it had changed the last manifest.
-    if goal.restore.is_none()
-        && node.is_control_plane()
-        && ServiceState::of(host, KUBELET).await?.is_stopped()
-    {
+    if node.is_control_plane() && ServiceState::of(host, KUBELET).await?.is_stopped() {
         drifts.push(Drift::new(KUBELET, "stopped", "running"));
     }
     Ok(Finding::from_drifts(drifts))
@@ -77,13 +74,17 @@ pub(in crate::goal) async fn apply(
         wait::until(|| announce(host, node), host, work, "etcd has the new peer URL", TIMEOUT)
             .await?;
     }
-    for (path, found, wanted) in kubeconfigs(host, node).await? {
+    let outdated = kubeconfigs(host, node).await?;
+    let replaces_pods = goal.restore.is_none() && !changed.is_empty();
+    // A kubelet that has never reached the API ends no pod, and starts no successor beside it. While
+    // its requests time out, it also needs a minute to start a static pod.
+    if replaces_pods || outdated.iter().any(|(path, ..)| *path == KUBELET_CONF) {
+        systemctl(host, "stop", KUBELET).await?;
+    }
+    for (path, found, wanted) in outdated {
         replace_server(host, path, &found, &wanted).await?;
     }
-    let restarts = goal.restore.is_none() && node.is_control_plane();
-    if restarts && !changed.is_empty() {
-        // A kubelet that has never reached the API ends no pod, and starts no successor beside it.
-        systemctl(host, "stop", KUBELET).await?;
+    if replaces_pods {
         let components = Vec::from_iter(changed.iter().map(|(component, _)| *component));
         let ended = || etcd_stopped::ended(host, MANIFESTS, &components);
         wait::until(ended, host, work, "the previous servers have ended", TIMEOUT).await?;
@@ -97,7 +98,7 @@ pub(in crate::goal) async fn apply(
         working::forget(host, component).await?;
         host.write(&path, text.as_bytes(), 0o600).await?;
     }
-    if restarts {
+    if node.is_control_plane() {
         ServiceState::of(host, KUBELET).await?.enable_and_start(host).await?;
     }
     if let Some(previous) = of_member {
@@ -134,12 +135,15 @@ async fn kubeconfigs(
         (SUPER_ADMIN_CONF, &endpoint),
         (CONTROLLER_MANAGER_CONF, &own),
         (SCHEDULER_CONF, &own),
+        (KUBELET_CONF, &own),
     ];
     let mut outdated = Vec::new();
     for (path, wanted) in all.into_iter().filter(|_| node.is_control_plane()) {
         // `quorate apply` replaces one that is missing or damaged.
         let found = Kubeconfig::parse(&host.read(path).await?.unwrap_or_default()).ok();
-        let found = found.map(|config| config.server).filter(|server| server != wanted);
+        let is_right =
+            |server: &String| server == wanted || (path == KUBELET_CONF && *server == endpoint);
+        let found = found.map(|config| config.server).filter(|server| !is_right(server));
         outdated.extend(found.map(|found| (path, found, wanted.clone())));
     }
     Ok(outdated)
@@ -176,11 +180,12 @@ fn argument(manifest: &str, name: &str) -> Option<String> {
 }
 
 fn with_address(text: &str, previous: IpAddr, next: IpAddr) -> String {
-    let follow = |line: &str| {
-        let stays = OF_TOKENS.iter().any(|flag| line.contains(flag));
-        if stays { line.to_owned() } else { addresses::replaced(line, previous, next) }
+    let follow = |word: &str| {
+        let stays = OF_TOKENS.iter().any(|flag| word.contains(flag));
+        if stays { word.to_owned() } else { addresses::replaced(word, previous, next) }
     };
-    text.split_inclusive('\n').map(follow).collect()
+    // A manifest may be JSON on one line.
+    text.split_inclusive(['\n', '"']).map(follow).collect()
 }
 
 /// Returns the address of the node's external member, if that is outdated.

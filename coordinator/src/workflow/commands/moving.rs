@@ -15,7 +15,7 @@ use crate::plan::{Observed, moves};
 use crate::procedure::{Move, Procedure, unfinished_restore};
 use crate::run::Outcome;
 use crate::spec::{ClusterSpec, Role, first_few};
-use crate::workflow::{Flow, Notice, Observer, Problem, Session, Workflow, WorkflowError};
+use crate::workflow::{Applied, Flow, Notice, Observer, Problem, Session, Workflow, WorkflowError};
 
 /// A request of `quorate cluster move`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,9 +65,13 @@ impl Workflow for MoveRequest {
         _: &dyn Observer,
     ) -> Result<MoveCourse, WorkflowError> {
         let spec = &session.loaded.spec;
-        let (shared, observed) = tokio::join!(Box::pin(session.shared(None)), session.observe());
-        let applied =
-            shared.applied.and_then(|applied| applied.load().ok()).map(|loaded| loaded.spec);
+        let observed = session.observe().await;
+        // The cluster's own record may be unreachable, and every request for it would time out.
+        let applied = match Applied::read(session.state(), &spec.name).ok().flatten() {
+            None if observed.node_list().is_ok() => Box::pin(session.shared(None)).await.applied,
+            local => local,
+        };
+        let applied = applied.and_then(|applied| applied.load().ok()).map(|loaded| loaded.spec);
         let mut changes = of_nodes(spec, &observed);
         changes.extend(applied.iter().flat_map(|applied| between(applied, spec)));
         let is_settled =

@@ -113,8 +113,15 @@ impl Session {
 
     /// Returns the warning that names the pending edits, if it knows any.
     pub(crate) fn pending_edits(&self) -> Option<Diagnostic> {
+        self.pending_edits_except(&[])
+    }
+
+    /// Leaves out the fields whose paths end with one of these names.
+    pub(crate) fn pending_edits_except(&self, fields: &[&str]) -> Option<Diagnostic> {
         let Basis { standing, edits, .. } = self.basis.as_deref()?;
-        let edits = edits.as_ref().filter(|edits| !edits.is_empty())?;
+        let mut edits = edits.clone()?;
+        edits.retain(|path| !fields.iter().any(|field| path.ends_with(field)));
+        let edits = Some(&edits).filter(|edits| !edits.is_empty())?;
         let state =
             if *standing == Standing::Unfinished { "partly applied" } else { "not applied" };
         let message = format!("cluster.yaml has edits that are {state}: {}", first_few(edits, 6));

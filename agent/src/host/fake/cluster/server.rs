@@ -90,7 +90,7 @@ fn write(state: &mut State, method: &str, path: &str, mut body: Value) -> Result
     if path.split('/').any(|resource| cluster.shared().behind_dead_webhook.contains(resource)) {
         return Ok(status(500, "failed calling webhook \"policy.example.org\""));
     }
-    let mut key = path.trim_end_matches("/approval").to_owned();
+    let mut key = path.trim_end_matches("/approval").trim_end_matches("/status").to_owned();
     if method == "POST" {
         let name = body
             .pointer("/metadata/name")
