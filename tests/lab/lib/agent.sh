@@ -43,6 +43,8 @@ mkdir -p /etc/apt/keyrings
 curl -fsSo "$key" "$1/agent/Release.key"
 echo "deb [signed-by=$key] $1/agent/ /" >"$list"
 apt-get update -o Dir::Etc::SourceList="$list" -o Dir::Etc::SourceParts=- -o APT::Get::List-Cleanup=0
+# apt would take a cached build of the same version and size for this one.
+rm -f /var/cache/apt/archives/quorate-agent_*.deb
 # Replaces any installed version, also a newer one or another build of the same one.
 DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends --reinstall --allow-downgrades \
     -o DPkg::Lock::Timeout=300 "quorate-agent=$2"
