@@ -341,7 +341,7 @@ mod tests {
             assert_eq!(spec.version.to_string(), version);
             assert!(!spec.text.contains("NetworkPolicy"));
         }
-        assert_eq!(cluster("--control-planes 10.0.0.1").version.minor, 37);
+        assert_eq!(cluster("--control-planes 10.0.0.1").version.minor, *Version::MINORS.end());
     }
 
     #[test]

@@ -17,8 +17,8 @@ impl NetworkPlugin {
     /// Returns the newest known release of Kubernetes that the plugin supports.
     pub(crate) fn newest_kubernetes(self) -> Version {
         releases::default_release(match self {
-            // It names no versions of Kubernetes, and has run with each up to this one.
-            Self::Flannel => 37,
+            // It names no versions of Kubernetes, and has run with each.
+            Self::Flannel => *Version::MINORS.end(),
             Self::Cilium => CILIUM.newest_minor,
             Self::Calico => CALICO.newest_minor,
         })
