@@ -1,6 +1,7 @@
 //! `quorate cluster move`: lets the cluster follow machines that have got other addresses.
 
 use quorate_proto::Role;
+use serde_json::json;
 
 use super::confirm::Consent;
 use super::procedure::{judge, run, show};
@@ -52,9 +53,8 @@ impl MoveArgs {
         cluster.output.print_text(&summary(&course));
         let exit = match &course.first {
             None => {
-                cluster.output.print_text(&format!(
-                    "cluster {name} already has the addresses in cluster.yaml\n"
-                ));
+                let text = || format!("cluster {name} already has the addresses in cluster.yaml\n");
+                cluster.output.print_result(&json!({"cluster": name, "moved": false}), text);
                 Exit::Success
             }
             Some(first) if self.dry_run => {

@@ -91,7 +91,7 @@ const LINES: &[(&str, i32)] = &[
     ("trust rotate", 0),
     ("cluster shutdown --dry-run", 4),
     ("cluster resume --timeout 0s", 1),
-    ("cluster move --yes", 4),
+    ("cluster move --yes --no-kubeconfig", 4),
     ("node test-bmc cp-1 --yes", 2),
     ("runs list", 0),
     ("runs show", 0),

@@ -409,8 +409,11 @@ impl Commands for FakeHost {
         // A comment restarts no pod.
         let lines = manifest.split_inclusive('\n').filter(|line| !line.starts_with('#'));
         let manifest = String::from_iter(lines).into_bytes();
-        let now_ms = state.uptime_ms;
+        let (now_ms, has_kubelet) = (state.uptime_ms, state.systemd.active("kubelet"));
         let started = state.started.entry(program.to_owned()).or_default();
+        if started.1 == u64::MAX && has_kubelet {
+            started.1 = now_ms;
+        }
         if started.0 != manifest {
             let delay_ms = if started.0.is_empty() { 0 } else { SUCCESSOR_DELAY_MS };
             *started = (manifest.clone(), now_ms + delay_ms);
@@ -445,8 +448,9 @@ impl Commands for FakeHost {
         let mut state = self.state();
         state.change(format!("killing {program}"))?;
         state.former_api_server.clear();
-        // The kubelet starts the container again.
-        let restarted_ms = state.uptime_ms + 1;
+        // The kubelet starts the container again, as soon as it runs.
+        let is_stopped = state.systemd.services.get("kubelet").is_some_and(|it| !it.active);
+        let restarted_ms = if is_stopped { u64::MAX } else { state.uptime_ms + 1 };
         state.started.entry(program.to_owned()).and_modify(|started| started.1 = restarted_ms);
         Ok(())
     }

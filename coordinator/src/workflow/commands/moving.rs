@@ -74,9 +74,13 @@ impl Workflow for MoveRequest {
         let applied = applied.and_then(|applied| applied.load().ok()).map(|loaded| loaded.spec);
         let mut changes = of_nodes(spec, &observed);
         changes.extend(applied.iter().flat_map(|applied| between(applied, spec)));
+        let id = Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string();
+        let run = Move::Nodes { id, from_survivor: self.from_survivor };
+        let first = Procedure::Move(run.clone());
+        first.desired_steps(spec, &observed)?;
         let is_settled =
             changes.is_empty() && previous.is_empty() && !moves::is_under_way(spec, &observed);
-        if is_settled && observed.unreachable().next().is_none() {
+        if is_settled {
             return Ok(MoveCourse { first: None, changes: Vec::new(), rebuilds_from: None });
         }
         let address = |text: &str| {
@@ -84,10 +88,6 @@ impl Workflow for MoveRequest {
         };
         previous.extend(changes.iter().filter_map(|change| address(&change.previous)));
 
-        let id = Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string();
-        let run = Move::Nodes { id, from_survivor: self.from_survivor };
-        let first = Procedure::Move(run.clone());
-        first.desired_steps(spec, &observed)?;
         let rebuilds_from = run.rebuild(spec, &observed)?.map(|restore| restore.node);
         let line = |Change { subject, previous, next }| format!("{subject}: {previous} -> {next}");
         Ok(MoveCourse {
