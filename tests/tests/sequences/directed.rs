@@ -41,6 +41,20 @@ async fn paused_rotation_shows_and_keeps_a_draft() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn move_needs_the_previous_addresses() {
+    let mut scene = Scene::running().await;
+    let local = scene.fleet.path("state/applied/fleet.json");
+    fs::write(&local, "{").unwrap();
+    scene.exits(0, Command::Move).await;
+
+    fs::write(&local, "{").unwrap();
+    scene.fleet.cluster.shared().objects.remove(RECORD);
+    assert!(scene.exits(4, Command::Move).await.contains("applied/fleet.json"));
+    fs::remove_file(local).unwrap();
+    scene.exits(0, Command::Move).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn older_copy_brings_no_password_back() {
     let mut scene = Scene::running().await;
     scene.edit(Edit::Repository).await;

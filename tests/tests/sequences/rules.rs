@@ -75,6 +75,7 @@ impl Rules {
             | Command::PauseKeys
             | Command::Renew
             | Command::Reboot
+            | Command::Move
             | Command::Resume => false,
         };
         let now = settings(fleet);

@@ -29,6 +29,8 @@ pub(super) enum Command {
     Remove,
     ShutDown,
     Resume,
+    /// No machine changes its address, so this has to change nothing.
+    Move,
 }
 
 /// An edit of cluster.yaml, or of a file that it names.
@@ -171,6 +173,7 @@ impl Scene {
             Command::Reboot => "node maintain worker-1 --reboot-if-required",
             Command::ShutDown => "cluster shutdown",
             Command::Resume => "cluster resume",
+            Command::Move => "cluster move --no-kubeconfig",
             Command::Remove => &format!("node remove {}", self.lose_worker()),
         };
         format!("{words} --yes --state {}", self.state)

@@ -8,7 +8,7 @@ use ipnet::IpNet;
 use jiff::Timestamp;
 use quorate_proto::goal::Endpoint;
 use quorate_proto::inquiry::{Inquiry, Item};
-use quorate_proto::{Diagnostic, NodeName, Role as OperatorRole};
+use quorate_proto::{Diagnostic, NodeName, Role as OperatorRole, in_one_line};
 use serde::{Deserialize, Serialize};
 
 use crate::plan::{Observed, moves};
@@ -66,12 +66,7 @@ impl Workflow for MoveRequest {
     ) -> Result<MoveCourse, WorkflowError> {
         let spec = &session.loaded.spec;
         let observed = session.observe().await;
-        // The cluster's own record may be unreachable, and every request for it would time out.
-        let applied = match Applied::read(session.state(), &spec.name).ok().flatten() {
-            None if observed.node_list().is_ok() => Box::pin(session.shared(None)).await.applied,
-            local => local,
-        };
-        let applied = applied.and_then(|applied| applied.load().ok()).map(|loaded| loaded.spec);
+        let applied = applied_spec(session, &observed).await?;
         let mut changes = of_nodes(spec, &observed);
         changes.extend(applied.iter().flat_map(|applied| between(applied, spec)));
         let id = Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string();
@@ -128,6 +123,33 @@ impl Workflow for MoveRequest {
         }
         outcome
     }
+}
+
+/// Returns the specification of the last apply, if this machine or the cluster has recorded it.
+async fn applied_spec(
+    session: &Session,
+    observed: &Observed,
+) -> Result<Option<ClusterSpec>, WorkflowError> {
+    let cluster = &session.loaded.spec.name;
+    let local = Applied::read(session.state(), cluster);
+    // The cluster's own record may be unreachable, and every request for it would time out.
+    let is_asked = !matches!(local, Ok(Some(_))) && observed.node_list().is_ok();
+    let shared = if is_asked { Box::pin(session.shared(None)).await.applied } else { None };
+    let loaded = match shared.map_or(local, |shared| Ok(Some(shared))) {
+        Ok(None) => return Ok(None),
+        Ok(Some(applied)) => applied.load().map_err(|it| it.cause.unwrap_or(it.message)),
+        Err(error) => Err(in_one_line(&error)),
+    };
+    let unknown = |why| {
+        Problem::blocked("cannot read the previous addresses from the applied specification")
+            .unchanged()
+            .because(why)
+            .hint(format!(
+                "restore applied/{cluster}.json in the state directory from a copy, or delete it \
+                 to move only the addresses that the nodes report"
+            ))
+    };
+    Ok(Some(loaded.map_err(unknown)?.spec))
 }
 
 /// Returns the addresses in the files of the nodes that differ from the specification.
