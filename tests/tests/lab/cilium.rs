@@ -16,7 +16,7 @@ const LIMIT: Duration = Duration::from_mins(2);
 #[test]
 #[ignore = "needs the lab"]
 fn network_policy_blocks() {
-    let cluster = Cluster::continued(specified);
+    let cluster = Cluster::continued(|| specified(&NODES));
     cluster.must(&["apply"]);
     cluster.is_as_specified();
     cluster.lab.write_kubeconfig(&cluster.spec());
@@ -56,12 +56,13 @@ fn network_policy_blocks() {
     await_connection(&cluster, "denied", true);
 }
 
-fn specified() -> Cluster {
+/// Returns bare nodes with a cluster.yaml for Cilium. The first one is the load balancer.
+pub(crate) fn specified(nodes: &[&str]) -> Cluster {
     let lab = lab();
     lab.lab(&["prepare"]);
     let (helm, archives) = (lab.lab(&["helm"]), lab.lab(&["cilium"]));
-    let cluster = Cluster::bare(&NODES, &[]);
-    cluster.lab.lab(&["share-mounts", "cp-1", "worker-1"]);
+    let cluster = Cluster::bare(nodes, &[]);
+    cluster.lab.lab(&[&["share-mounts"], &nodes[1..]].concat());
     let list = cluster.lab.site.join("images.yaml");
     fs::write(&list, fs::read_to_string(&list).unwrap() + &archives).unwrap();
     let plugin = format!(

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
+use crate::cilium;
 use crate::cluster::{CONTROL_PLANES, Cluster, external_etcd, lab, until};
 use crate::outage::{Clients, DNS, VICTIM, WEB};
 
@@ -23,8 +24,11 @@ const AS_IN_THE_GUIDE: &str = "sed -i -e '/default-server/d; /http-check/d; /red
     -e 's/timeout connect.*/timeout connect 5s/; /timeout check/d' /etc/haproxy/haproxy.cfg \
     && systemctl reload haproxy";
 
-const VARIANTS: [(&str, Start); 2] =
-    [("virtual IP address", with_virtual_ip), ("external etcd, nginx", with_external_etcd)];
+const VARIANTS: [(&str, Start); 3] = [
+    ("Cilium", with_cilium),
+    ("external etcd, nginx", with_external_etcd),
+    ("virtual IP address", with_virtual_ip),
+];
 const NODES: [&str; 6] = ["lb-1", "cp-1", "cp-2", "cp-3", "worker-1", VICTIM];
 
 type Start = fn() -> Cluster;
@@ -80,6 +84,14 @@ fn with_virtual_ip() -> Cluster {
         ),
         ("loadBalancer: haproxy\n", "loadBalancer: {haproxy: {}, virtualIP: {}}\n"),
     ]);
+    applied(cluster)
+}
+
+fn with_cilium() -> Cluster {
+    applied(cilium::specified(&NODES))
+}
+
+fn applied(cluster: Cluster) -> Cluster {
     cluster.must(&["apply"]);
     cluster.lab.write_kubeconfig(&cluster.spec());
     cluster
