@@ -85,8 +85,8 @@ const TABLE: &[ChangedDefault] = &[
     },
     ChangedDefault {
         name: "failover",
-        why: "kube-proxy restarts; the control planes then take a machine out of service that is silent for 2 s, and its \
-              Deployments get new pods after about a minute instead of six",
+        why: "kube-proxy restarts, and load balancers reload; the control planes then take a machine out of service that is \
+              silent for 2 s, and its Deployments get new pods after about a minute instead of six",
         irreversible: None,
         previous: &[("spec.failover", "none")],
         unless: &[],

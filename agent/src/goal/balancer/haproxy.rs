@@ -99,8 +99,8 @@ async fn set_state(host: &dyn Host, node: &NodeName, state: &str) -> Result<()> 
 
 /// Returns the configuration without its description. Idle connections may stay open for ten
 /// minutes, and those of `kubectl exec` and of watches for hours. A machine that is off does not
-/// refuse connections: each waits for a second and is then sent to another server, until the checks
-/// mark this one as down.
+/// refuse connections: each waits for the timeout and is then sent to another server, until the
+/// checks mark this one as down.
 fn body(goal: &LoadBalancer, health_check: HealthCheck) -> String {
     let port = goal.port;
     let bind = match goal.backends.iter().any(|backend| backend.address.is_ipv6()) {
@@ -108,18 +108,7 @@ fn body(goal: &LoadBalancer, health_check: HealthCheck) -> String {
         true => format!("[::]:{port} v4v6"),
         false => format!("*:{port}"),
     };
-    let (check, check_option) = match health_check {
-        HealthCheck::Readyz => (
-            "option httpchk GET /readyz\n    http-check expect status 200",
-            " check-ssl verify none", // only the check: clients' TLS ends at the API server
-        ),
-        HealthCheck::Tcp => ("option tcp-check", ""),
-    };
-    let server = |backend: &Backend| {
-        let address = SocketAddr::new(backend.address, backend.port);
-        format!("    server {} {address} check{check_option}\n", backend.node)
-    };
-    let servers: String = goal.backends.iter().map(server).collect();
+    let backends = backends(goal, health_check);
     format!(
         "    log stdout format raw local0
     user haproxy
@@ -145,12 +134,50 @@ frontend kubernetes-frontend
     option tcplog
     default_backend {BACKEND}
 
-backend {BACKEND}
+{backends}"
+    )
+}
+
+/// `timeout connect` also limits the TLS handshake of a check, for which a busy API server needs
+/// the whole second. With a shorter timeout for clients, the checks therefore get their own backend.
+fn backends(goal: &LoadBalancer, health_check: HealthCheck) -> String {
+    const CHECKS: &str = "kubernetes-checks";
+    const PACE: &str = "inter 1s fastinter 250ms fall 3 rise 2";
+    const CLOSING: &str = "on-marked-down shutdown-sessions";
+    let (check, check_option) = match health_check {
+        HealthCheck::Readyz => (
+            "option httpchk GET /readyz\n    http-check expect status 200",
+            " check-ssl verify none", // only the check: clients' TLS ends at the API server
+        ),
+        HealthCheck::Tcp => ("option tcp-check", ""),
+    };
+    let server = |backend: &Backend| {
+        format!("    server {} {}", backend.node, SocketAddr::new(backend.address, backend.port))
+    };
+    let checked = |backend| format!("{} check{check_option}\n", server(backend));
+    let checked: String = goal.backends.iter().map(checked).collect();
+    let Some(timeout_ms) = goal.connect_timeout_ms else {
+        return format!(
+            "backend {BACKEND}
     mode tcp
     {check}
     balance roundrobin
-    default-server inter 1s fastinter 250ms fall 3 rise 2 on-marked-down shutdown-sessions
-{servers}"
+    default-server {PACE} {CLOSING}
+{checked}"
+        );
+    };
+    let tracking = |backend| format!("{} track {CHECKS}/{}\n", server(backend), backend.node);
+    let tracking: String = goal.backends.iter().map(tracking).collect();
+    format!(
+        "backend {BACKEND}
+    balance roundrobin
+    timeout connect {timeout_ms}ms
+    default-server {CLOSING}
+{tracking}
+backend {CHECKS}
+    {check}
+    default-server {PACE}
+{checked}"
     )
 }
 
@@ -161,6 +188,10 @@ mod tests {
     use super::*;
 
     fn config(health_check: HealthCheck, addresses: &[&str]) -> Config {
+        HaProxy(health_check).config(&goal(health_check, addresses))
+    }
+
+    fn goal(health_check: HealthCheck, addresses: &[&str]) -> LoadBalancer {
         let backend = |(index, address): (usize, &&str)| Backend {
             node: format!("cp-{}", index + 1).try_into().unwrap(),
             address: address.parse().unwrap(),
@@ -168,7 +199,26 @@ mod tests {
         };
         let backends = addresses.iter().enumerate().map(backend).collect();
         let program = BalancerProgram::Haproxy(health_check);
-        HaProxy(health_check).config(&LoadBalancer { port: 6443, local: false, program, backends })
+        LoadBalancer { port: 6443, local: false, program, backends, connect_timeout_ms: None }
+    }
+
+    #[test]
+    fn short_timeout_of_clients_leaves_the_checks_their_second() {
+        let goal = goal(HealthCheck::Readyz, &["10.0.0.1"]);
+        let goal = LoadBalancer { connect_timeout_ms: Some(500), ..goal };
+        insta::assert_snapshot!(backends(&goal, HealthCheck::Readyz), @r"
+        backend kubernetes-backend
+            balance roundrobin
+            timeout connect 500ms
+            default-server on-marked-down shutdown-sessions
+            server cp-1 10.0.0.1:6443 track kubernetes-checks/cp-1
+
+        backend kubernetes-checks
+            option httpchk GET /readyz
+            http-check expect status 200
+            default-server inter 1s fastinter 250ms fall 3 rise 2
+            server cp-1 10.0.0.1:6443 check check-ssl verify none
+        ");
     }
 
     #[test]

@@ -77,8 +77,8 @@ impl Balancer for Nginx {
     }
 }
 
-/// A machine that is off does not refuse connections: each waits for a second and is then sent to
-/// another server. Watches and `kubectl exec` may be silent for hours.
+/// A machine that is off does not refuse connections: each waits for the timeout and is then sent
+/// to another server. Watches and `kubectl exec` may be silent for hours.
 fn body(goal: &LoadBalancer, description: &str) -> String {
     let port = goal.port;
     let listen = match goal.backends.iter().any(|backend| backend.address.is_ipv6()) {
@@ -92,6 +92,7 @@ fn body(goal: &LoadBalancer, description: &str) -> String {
         format!("        server {address} max_fails=1 fail_timeout={AVOIDED}; # {node}\n")
     };
     let servers: String = goal.backends.iter().map(server).collect();
+    let connect = goal.connect_timeout_ms.map_or("1s".to_owned(), |ms| format!("{ms}ms"));
     format!(
         "include /etc/nginx/modules-enabled/*.conf;
 include /usr/share/nginx/modules/*.conf;
@@ -112,7 +113,7 @@ stream {{
     server {{
         listen {listen} so_keepalive=30s:10s:3;
         proxy_pass kubernetes;
-        proxy_connect_timeout 1s;
+        proxy_connect_timeout {connect};
         proxy_next_upstream_timeout 5s;
         proxy_timeout 4h;
         proxy_socket_keepalive on;

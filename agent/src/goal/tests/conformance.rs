@@ -467,7 +467,7 @@ pub(in crate::goal) fn balancer_of(program: BalancerProgram) -> LoadBalancer {
         port: 6443,
     };
     let backends = (1..=3).map(backend).collect();
-    LoadBalancer { port: 6443, local: false, program, backends }
+    LoadBalancer { port: 6443, local: false, program, backends, connect_timeout_ms: None }
 }
 
 /// The address 10.0.0.10 of the load balancers 10.0.0.9 and 10.0.0.8.

@@ -42,7 +42,8 @@ pub(super) fn answer(state: &mut State, path: &str, line: &str) -> Result<String
         let description = description.unwrap_or_default();
         return Ok(format!("Name: HAProxy\ndescription: {}\n\n", description.trim_matches('"')));
     }
-    let servers = config.lines().filter_map(|line| words(line, "server "));
+    let of_clients = config.lines().take_while(|line| *line != "backend kubernetes-checks");
+    let servers = of_clients.filter_map(|line| words(line, "server "));
     let mut servers = servers.filter_map(|line| line.split(' ').next().map(str::to_owned));
     if let Some(set) = words(line, "set server kubernetes-backend/") {
         let Some((name, wanted)) = set.split_once(" state ") else { return Ok("?".to_owned()) };

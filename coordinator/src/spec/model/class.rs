@@ -166,7 +166,7 @@ pub const FIELDS: &[Field] = &[
         "API servers restart; running pods and the labels of namespaces stay",
     ),
     field("spec.verifyKubelets", Rolling, "kubelets and API servers restart"),
-    field("spec.failover", Rolling, "kube-proxy restarts"),
+    field("spec.failover", Rolling, "kube-proxy restarts, and load balancers reload"),
     field("spec.backup", Free, "the timers of the nodes get the schedule"),
     field("spec.containerd", Rolling, "containerd restarts; containers keep running"),
     field("spec.containerd.package", Free, "applies to nodes without containerd"),
