@@ -1,7 +1,8 @@
 //! The control planes take a dead machine out of service, and no living one.
 
+use std::collections::BTreeSet;
 use std::thread::sleep;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorate_tests::lab::{FIRST, NEXT_PATCH, text};
 use serde_json::Value;
@@ -10,10 +11,11 @@ use crate::cluster::{CONTROL_PLANES, Cluster, until};
 use crate::outage::{DNS, VICTIM, WEB};
 use crate::parts::{Part, selected};
 
-const PARTS: [Part; 7] = [
+const PARTS: [Part; 8] = [
     ("quiet", living_machines_are_left_alone),
     ("cut", marks_end_with_the_cut),
     ("firewall", reporting_kubelet_ends_the_marks),
+    ("connections", dead_connections_are_replaced),
     ("leader", cut_leader_leaves_the_services),
     ("dead", pods_of_a_dead_worker_are_replaced),
     ("off", none_removes_the_failover),
@@ -144,6 +146,34 @@ fn reporting_kubelet_ends_the_marks(cluster: &Cluster) {
         1,
         "{since:?}"
     );
+}
+
+/// Drops the packets of the present connections, as behind a load balancer that does not close them.
+fn dead_connections_are_replaced(cluster: &Cluster) {
+    let ports = |program: &str| {
+        let sockets = cluster.in_node(VICTIM, "ss -Htnp state established dport = :6443");
+        let own = sockets.lines().filter(|line| line.contains(&format!("\"{program}\"")));
+        let port =
+            |line: &str| Some(line.split_whitespace().nth(2)?.rsplit_once(':')?.1.to_owned());
+        BTreeSet::from_iter(own.filter_map(port))
+    };
+    let dead = ["kube-proxy", "kubelet"].map(|program| (program, ports(program)));
+    let rules = |change: &str| {
+        let rule =
+            |port| format!("iptables -t raw {change} PREROUTING -p tcp --dport {port} -j DROP\n");
+        cluster.in_node(VICTIM, &String::from_iter(dead.iter().flat_map(|it| &it.1).map(rule)));
+    };
+    assert!(dead.iter().all(|(_, ports)| !ports.is_empty()), "{dead:?}");
+    rules("-I");
+    let lost = Instant::now();
+    // By client-go's defaults, each would wait for at least 35 s.
+    let replaced = dead.each_ref().map(|(program, dead)| {
+        let has_another = || (!ports(program).is_subset(dead)).then(|| lost.elapsed());
+        (program, until(EARLY, has_another))
+    });
+    rules("-D");
+    println!("new connections after: {replaced:.1?}");
+    assert!(replaced.iter().all(|(_, time)| time.is_some()));
 }
 
 fn cut_leader_leaves_the_services(cluster: &Cluster) {

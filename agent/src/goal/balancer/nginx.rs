@@ -86,12 +86,18 @@ fn body(goal: &LoadBalancer, description: &str) -> String {
         true => format!("[::]:{port} ipv6only=off"),
         false => port.to_string(),
     };
-    let server = |backend: &Backend| {
-        let address = SocketAddr::new(backend.address, backend.port);
-        let node = &backend.node;
-        format!("        server {address} max_fails=1 fail_timeout={AVOIDED}; # {node}\n")
+    let with = |options: &str| -> String {
+        let server = |backend: &Backend| {
+            let address = SocketAddr::new(backend.address, backend.port);
+            format!("        server {address} {options}; # {}\n", backend.node)
+        };
+        goal.backends.iter().map(server).collect()
     };
-    let servers: String = goal.backends.iter().map(server).collect();
+    let mut servers = with(&format!("max_fails=1 fail_timeout={AVOIDED}"));
+    if goal.connect_timeout_ms.is_some() {
+        // After a short pause of the network, nginx would avoid all servers and refuse every client.
+        servers.push_str(&with("backup max_fails=0"));
+    }
     let connect = goal.connect_timeout_ms.map_or("1s".to_owned(), |ms| format!("{ms}ms"));
     format!(
         "include /etc/nginx/modules-enabled/*.conf;
@@ -147,6 +153,14 @@ mod tests {
     use super::*;
     use crate::goal::tests::balancer_of;
     use quorate_proto::goal::BalancerProgram;
+
+    #[test]
+    fn short_timeout_never_excludes_all_servers() {
+        let goal = balancer_of(BalancerProgram::Nginx);
+        let text = Nginx.config(&LoadBalancer { connect_timeout_ms: Some(500), ..goal }).text;
+        assert!(text.contains("proxy_connect_timeout 500ms;"), "{text}");
+        assert_eq!(text.matches(":6443 backup max_fails=0;").count(), 3, "{text}");
+    }
 
     #[test]
     fn config_depends_on_addresses() {

@@ -58,7 +58,8 @@ done
 rm -rf /etc/systemd/system/quorate-backup.timer.d /var/lib/quorate-backup/work \
   /var/lib/quorate-executor/backup.json
 rm -rf /var/lib/quorate-executor/restore.json "${3:?}"/restored-* "$3/first-start"
-rm -f /var/lib/quorate-executor/etcd-identity.json /etc/systemd/system/kubelet.service.d/quorate-etcd.conf
+rm -f /var/lib/quorate-executor/etcd-identity.json /etc/systemd/system/kubelet.service.d/quorate-etcd.conf \
+  /etc/systemd/system/kubelet.service.d/00-quorate-pings.conf
 
 if [ "$1" = member ]; then
   if [ -e /etc/etcd/etcd.yaml ]; then stop etcd; fi

@@ -11,7 +11,7 @@ use super::crashes::Starts;
 use super::kubelet_handover::Handover;
 use super::kubelet_state::{self, CHECKPOINTS, SELF_SIGNED, outdates_checkpoints};
 use super::leadership::{CONTROLLER_MANAGER, await_leader};
-use super::{api_server, guard, kubelet_certificate, kubelet_edits, pods};
+use super::{api_server, guard, kubelet_certificate, kubelet_edits, kubelet_pings, pods};
 use crate::goal::etcd::hand_over_lead;
 use crate::goal::host::{hardened, packages};
 use crate::goal::replacement::Replacement;
@@ -147,6 +147,8 @@ async fn settings(
 /// rejected if the node is Ready. kubelet.conf does not prove that the certificate exists, because
 /// the kubelet writes it earlier.
 async fn start(host: &dyn Host, work: &Work<'_>, node: &KubeNode) -> Result<()> {
+    // Both ways reload systemd's units.
+    kubelet_pings::prepare(host).await?;
     if host.read(KUBELET_PEM).await?.is_some() {
         kubelet_certificate::replace_expired(host, work, node).await?;
         if host.read(KUBELET_CONF).await?.is_none() && host.read(BOOTSTRAP_CONF).await?.is_none() {

@@ -17,6 +17,7 @@ mod kubelet_client_used;
 mod kubelet_credentials;
 mod kubelet_edits;
 mod kubelet_handover;
+mod kubelet_pings;
 mod kubelet_started;
 mod kubelet_state;
 mod leadership;

@@ -109,7 +109,9 @@ impl Workflow for MoveRequest {
         if !flow.holds_lease() && !flow.take_lease().await {
             return Ok(flow.interrupted());
         }
-        let outcome = flow.run(Procedure::Move(Move::Objects)).await;
+        // Without a local record, it was unknown until now which defaults wait for an apply.
+        let recorded = Box::pin(session.without_new_defaults()).await?;
+        let outcome = flow.run_in(&recorded, Procedure::Move(Move::Objects)).await;
         // These objects may be the reason why the last run has failed.
         if !flow.caller.has_interrupted() {
             for warning in Box::pin(mentions(session, &flow.progress)).await {
@@ -137,7 +139,11 @@ async fn applied_spec(
     let shared = if is_asked { Box::pin(session.shared(None)).await.applied } else { None };
     let loaded = match shared.map_or(local, |shared| Ok(Some(shared))) {
         Ok(None) => return Ok(None),
-        Ok(Some(applied)) => applied.load().map_err(|it| it.cause.unwrap_or(it.message)),
+        Ok(Some(applied)) => match applied.load() {
+            Err(Problem { cause: Some(damage), .. }) => Err(damage),
+            // A record of a later release is intact.
+            other => Ok(other?),
+        },
         Err(error) => Err(in_one_line(&error)),
     };
     let unknown = |why| {
