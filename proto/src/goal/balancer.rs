@@ -43,8 +43,8 @@ pub struct LoadBalancer {
     pub local: bool,
     pub program: BalancerProgram,
     pub backends: Vec<Backend>,
-    /// How long a connection waits for an API server before it goes to another, if that is less
-    /// than a second.
+    /// How long a connection waits for an API server before it goes to another; `None` without the
+    /// failover, which means a second.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub connect_timeout_ms: Option<u64>,
 }

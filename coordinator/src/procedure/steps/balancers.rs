@@ -113,7 +113,7 @@ pub(crate) fn load_balancer(spec: &ClusterSpec) -> Option<Goal> {
         program: settings.program,
         backends: spec.with_role(Role::ControlPlane).map(backend).collect(),
         // A longer delay of the failover means a slower network.
-        connect_timeout_ms: spec.custom.failover_ms.map(|ms| ms / 4).filter(|ms| *ms < 1_000),
+        connect_timeout_ms: spec.custom.failover_ms.map(|ms| (ms / 4).min(1_000)),
     })))
 }
 

@@ -109,8 +109,7 @@ impl Workflow for MoveRequest {
         if !flow.holds_lease() && !flow.take_lease().await {
             return Ok(flow.interrupted());
         }
-        // Without a local record, it was unknown until now which defaults wait for an apply.
-        let recorded = Box::pin(session.without_new_defaults()).await?;
+        let recorded = Box::pin(session.with_shared_defaults()).await?;
         let outcome = flow.run_in(&recorded, Procedure::Move(Move::Objects)).await;
         // These objects may be the reason why the last run has failed.
         if !flow.caller.has_interrupted() {

@@ -49,6 +49,22 @@ impl Session {
         self.in_recorded_edition(Edition::CURRENT).await
     }
 
+    /// Opens the cluster with the defaults in its own record, after its API has returned. Until then,
+    /// only the local copy could tell them, which may be missing or outdated.
+    pub(in crate::workflow) async fn with_shared_defaults(&self) -> Result<Self, WorkflowError> {
+        let shared = Box::pin(self.shared(None)).await;
+        if shared.activity.is_none() {
+            let problem = Problem::failed("cannot read the cluster's record of its defaults")
+                .because("no API server has answered");
+            return Err(problem.hint("run the same command again").into());
+        }
+        let edition = shared.applied.map(|applied| applied.edition_for(&self.loaded));
+        let Some(edition) = edition.filter(|edition| *edition != self.loaded.origin.edition) else {
+            return Ok(self.reopened()?);
+        };
+        Ok(self.with(self.loaded.read_in(edition).map_err(|problems| invalid(&problems))?)?)
+    }
+
     /// Opens the cluster for a restore. Without a record, it is unknown which defaults the backup's
     /// cluster had until the backup is read, so it begins without the changed ones.
     pub(crate) async fn for_restore(&self) -> Result<Self, WorkflowError> {
@@ -64,7 +80,8 @@ impl Session {
         if edition <= self.loaded.origin.edition {
             return Ok(self.reopened()?);
         }
-        Ok(self.with(self.loaded.read_in(edition).map_err(|problems| invalid(&problems))?)?)
+        let loaded = self.loaded.read_in(edition);
+        Ok(self.with(loaded.map_err(|problems| invalid(&problems).unchanged())?)?)
     }
 
     async fn in_recorded_edition(&self, otherwise: Edition) -> Result<Self, WorkflowError> {
@@ -223,12 +240,11 @@ fn without_new_defaults(file: &Loaded, applied: Option<&Applied>) -> Result<Load
 }
 
 fn in_edition(file: &Loaded, edition: Edition) -> Result<Loaded, Problem> {
-    file.in_edition(edition).map_err(|problems| invalid(&problems))
+    file.in_edition(edition).map_err(|problems| invalid(&problems).unchanged())
 }
 
 fn invalid(problems: &Problems) -> Problem {
     Problem::failed("cluster.yaml is invalid with the defaults that the cluster has")
-        .unchanged()
         .because(problems.render(false))
         .hint("set the value in cluster.yaml, or run `quorate apply` first")
 }
