@@ -98,7 +98,7 @@ fn body(goal: &LoadBalancer, description: &str) -> String {
         // After a short pause of the network, nginx would avoid all servers and refuse every client.
         servers.push_str(&with("backup max_fails=0"));
     }
-    let connect = goal.connect_timeout_ms.map_or("1s".to_owned(), |ms| format!("{ms}ms"));
+    let connect = goal.connect_timeout_ms.map_or_else(|| "1s".to_owned(), |ms| format!("{ms}ms"));
     format!(
         "include /etc/nginx/modules-enabled/*.conf;
 include /usr/share/nginx/modules/*.conf;
