@@ -3,6 +3,7 @@
 mod pod_paths;
 
 use insta::assert_snapshot;
+use quorate_proto::EtcdDatabase;
 use quorate_proto::diagnosis::{
     Malfunction, Obstacle, PodObject, Resources, Stuck, YoungMalfunction,
 };
@@ -114,6 +115,21 @@ fn findings(diagnosis: &Diagnosis) -> Vec<String> {
 fn without_sandbox() -> Malfunction {
     let message = "shop/web-1: no IP addresses available".to_owned();
     Malfunction::new(Cause::PodsDoNotStart, "", message).on("worker-1")
+}
+
+#[test]
+fn alarm_is_named_without_the_evidence() {
+    for (alarm, cause) in [("NOSPACE", "etcd-full"), ("CORRUPT", "etcd-corrupt")] {
+        let mut cluster = Examined::healthy();
+        for plane in ["cp-1", "cp-2", "cp-3"] {
+            let facts = cluster.site.facts(plane);
+            let alarms = vec![alarm.to_owned()];
+            facts.kubernetes.etcd_database = Some(EtcdDatabase { alarms, ..Default::default() });
+            facts.etcd.iter_mut().flat_map(|it| &mut it.members).for_each(|it| it.healthy = false);
+        }
+        cluster.gathered.evidence.clear();
+        assert_eq!(cluster.findings(), [cause]);
+    }
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! etcd: its members, alarms, disks and backups.
 
-use quorate_proto::EtcdFacts;
 use quorate_proto::diagnosis::{Cause, EtcdEvidence};
+use quorate_proto::{EtcdDatabase, EtcdFacts, Facts};
 
 use crate::doctor::Cluster;
 use crate::doctor::symptom::Confidence::{High, Low, Medium};
@@ -26,15 +26,9 @@ pub(super) fn add(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
         let evidence = if view.is_some() { "no member reports one" } else { "no member answers" };
         found.push(Symptom::new(Cause::QuorumLost, Part::Etcd, Low, evidence));
     }
+    found.extend(cluster.reachable().filter_map(|(node, facts)| alarm(cluster, node, facts)));
     for (node, etcd) in cluster.examined().filter_map(|(node, it)| Some((node, it.etcd.as_ref()?)))
     {
-        if let Some(alarm) = &etcd.alarm {
-            let (size, quota) = (etcd.database_bytes >> 20, etcd.quota_bytes >> 20);
-            let cause = if alarm == "NOSPACE" { Cause::EtcdFull } else { Cause::EtcdCorrupt };
-            let name = &node.name;
-            let evidence = format!("{name}: alarm {alarm}, with {size} of {quota} MiB");
-            found.push(Symptom::new(cause, Part::Etcd, High, evidence));
-        }
         if let Some(ms) = etcd.fsync_now_ms.filter(|ms| *ms >= EtcdEvidence::SLOW_MS) {
             let evidence = format!("a write takes {ms} ms now, and should take less than 10");
             found.push(
@@ -48,6 +42,20 @@ pub(super) fn add(cluster: Cluster<'_>, found: &mut Vec<Symptom>) {
             |why| Symptom::new(Cause::BackupFails, Part::Backups, Medium, format!("it {why}"));
         found.extend(problem.map(|why| symptom(why).on(&node.name)));
     }
+}
+
+/// Both the evidence and the facts report an alarm, and a busy node may deliver only one of them in
+/// time. Without the alarm, the members would seem unhealthy for no reason.
+fn alarm(cluster: Cluster<'_>, node: &NodeSpec, facts: &Facts) -> Option<Symptom> {
+    let name = &node.name;
+    let examined = cluster.gathered.evidence.get(name).and_then(|it| it.etcd.as_ref());
+    let in_facts = facts.kubernetes.etcd_database.as_ref().and_then(|it| it.alarms.first());
+    let alarm = examined.and_then(|it| it.alarm.as_ref()).or(in_facts)?;
+    let sizes = examined
+        .map(|it| format!(", with {} of {} MiB", it.database_bytes >> 20, it.quota_bytes >> 20));
+    let evidence = format!("{name}: alarm {alarm}{}", sizes.unwrap_or_default());
+    let cause = if alarm == EtcdDatabase::NOSPACE { Cause::EtcdFull } else { Cause::EtcdCorrupt };
+    Some(Symptom::new(cause, Part::Etcd, High, evidence))
 }
 
 fn members(cluster: Cluster<'_>, etcd: &EtcdFacts, found: &mut Vec<Symptom>) {
