@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"time"
 )
 
@@ -21,6 +22,9 @@ const (
 	webService = "http://10.96.0.80:8080/health"
 	// A slower request counts as bad.
 	patience = time.Second
+	// The other requests read the API server's cache. Twenty writes a second saturate two slow cores,
+	// and then requests are late although no client calls the lost machine.
+	requestsPerWrite = 5
 )
 
 type dialer = func(context.Context, string, string) (net.Conn, error)
@@ -33,16 +37,20 @@ func (n nodes) watchOutage(site string) {
 		return n.dial(clientNode, network, address)
 	}
 	fresh := &http.Transport{TLSClientConfig: login, DialContext: fromNode, DisableKeepAlives: true}
-	write := func(server string) func() bool {
+	call := func(server string) func() bool {
 		url := server + "/api/v1/namespaces/outage/configmaps/writes"
+		var sent atomic.Int64
 		return func() bool {
+			if sent.Add(1)%requestsPerWrite != 0 {
+				return isAnswered(fresh, http.MethodGet, url+"?resourceVersion=0", "")
+			}
 			body := fmt.Sprintf(`{"data": {"at": "%d"}}`, time.Now().UnixNano())
 			return isAnswered(fresh, http.MethodPatch, url, body)
 		}
 	}
 	repeatLasting(login, fromNode, map[string]string{"lasting-endpoint": endpoint, "lasting-api-service": apiService})
-	go repeat("endpoint", 100*time.Millisecond, write(endpoint))
-	go repeat("api-service", 100*time.Millisecond, write(apiService))
+	go repeat("endpoint", 100*time.Millisecond, call(endpoint))
+	go repeat("api-service", 100*time.Millisecond, call(apiService))
 	go repeat("dns", 100*time.Millisecond, func() bool { return n.resolvesWithin(clientNode, patience) })
 	go repeat("web", 100*time.Millisecond, func() bool { return isAnswered(fresh, http.MethodGet, webService, "") })
 	select {}
