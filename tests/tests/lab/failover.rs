@@ -25,9 +25,9 @@ const AS_IN_THE_GUIDE: &str = "sed -i -e '/default-server/d; /http-check/d; /red
     && systemctl reload haproxy";
 
 const VARIANTS: [(&str, Start); 3] = [
-    ("Cilium", with_cilium),
-    ("external etcd, nginx", with_external_etcd),
     ("virtual IP address", with_virtual_ip),
+    ("external etcd, nginx", with_external_etcd),
+    ("Cilium", with_cilium),
 ];
 const NODES: [&str; 6] = ["lb-1", "cp-1", "cp-2", "cp-3", "worker-1", VICTIM];
 
@@ -42,14 +42,18 @@ fn outages_with_and_without_the_failover() {
     if is_selected("quorate") {
         let cluster = Cluster::ready();
         columns.push(("quorate", measure(&cluster, rounds(), rounds())));
-        cost = cost_with_nodes(&cluster, 100);
         if is_selected("documented set-up") {
             cluster.edit(&[WITHOUT_FAILOVER]);
             cluster.must(&["apply"]);
             cluster.in_node("lb-1", AS_IN_THE_GUIDE);
             // Kubernetes replaces the pod by fixed timers, after six minutes.
             columns.push(("documented set-up", measure(&cluster, rounds(), 1)));
+            cost = format!("Without the failover, it takes {:.1} %.", executor_share(&cluster));
+            cluster.edit(&[(WITHOUT_FAILOVER.1, WITHOUT_FAILOVER.0)]);
+            cluster.must(&["apply"]);
         }
+        // Last, because Kubernetes taints one Node in ten seconds, and deleted ones stay in its queue.
+        cost = format!("{} {cost}", cost_with_nodes(&cluster, 100));
     }
     for (name, start) in VARIANTS.into_iter().filter(|(name, _)| is_selected(name)) {
         lab().lab(&["down"]);
@@ -118,23 +122,28 @@ fn cost_with_nodes(cluster: &Cluster, count: usize) -> String {
     };
     let file = cluster.lab.site.join("../probed.json");
     fs::write(&file, String::from_iter((cluster.nodes().len() - 1..count).map(node))).unwrap();
-    cluster.kubectl(&["create", "--filename", file.to_str().unwrap()]);
-    let used_ms = || {
-        let ticks =
-            "awk '{print $14 + $15}' /proc/$(systemctl show -P MainPID quorate-executor)/stat";
-        10.0 * cluster.in_node("cp-2", ticks).trim().parse::<f64>().unwrap()
-    };
+    // All nodes react to each new Node. That can starve two cores until HAProxy's checks fail.
+    let server = format!("--server=https://{}:6443", cluster.lab.address("cp-1"));
+    cluster.kubectl(&["create", &server, "--filename", file.to_str().unwrap()]);
     // The watch lists the Nodes every ten seconds.
     sleep(Duration::from_secs(15));
-    let (before, began) = (used_ms(), Instant::now());
-    sleep(Duration::from_secs(30));
-    let percent = (used_ms() - before) / began.elapsed().as_secs_f64() / 10.0;
-    cluster.typed("delete nodes -l probed --wait=false");
-    until(LIMIT, || (!cluster.typed("get pods -A -o wide").contains("probed-")).then_some(()))
+    let percent = executor_share(cluster);
+    cluster.typed(&format!("delete nodes -l probed --wait=false {server}"));
+    until(LIMIT, || cluster.promptly("get pods -A -o wide").filter(|it| !it.contains("probed-")))
         .unwrap();
     let cost = format!("With {count} nodes, the whole executor takes {percent:.1} % of a core.");
     println!("{cost}");
     cost
+}
+
+/// Returns the percentage of a core that the executor of a control plane takes.
+fn executor_share(cluster: &Cluster) -> f64 {
+    let read = "awk '{print $14 + $15}' /proc/$(systemctl show -P MainPID quorate-executor)/stat";
+    // A tick is a hundredth of a second.
+    let ticks = || cluster.in_node("cp-2", read).trim().parse::<f64>().unwrap();
+    let (before, began) = (ticks(), Instant::now());
+    sleep(Duration::from_secs(30));
+    (ticks() - before) / began.elapsed().as_secs_f64()
 }
 
 fn rounds() -> u32 {
@@ -190,8 +199,8 @@ fn lose_leader(cluster: &Cluster) -> Vec<(&'static str, String)> {
         cluster.serving("-n outage -l app=late").is_some_and(|pods| !pods.is_empty())
     });
     let rows = [
-        ("the leading control plane | writes through the endpoint", "endpoint"),
-        ("the leading control plane | writes through the Service kubernetes", "api-service"),
+        ("the leading control plane | requests through the endpoint", "endpoint"),
+        ("the leading control plane | requests through the Service kubernetes", "api-service"),
         ("the leading control plane | DNS queries", "dns"),
         ("the leading control plane | lasting connections to the endpoint", "lasting-endpoint"),
         (
@@ -222,7 +231,7 @@ fn move_virtual_ip(cluster: &Cluster, to: &str) {
 fn time_until(lost: Instant, mut has_happened: impl FnMut() -> bool) -> String {
     while !has_happened() {
         assert!(lost.elapsed() < LIMIT, "the cluster has not recovered");
-        // More frequent calls of kubectl would make the writes of the clients slow on two cores.
+        // More frequent calls of kubectl would make the requests of the clients slow on two cores.
         sleep(Duration::from_secs(2));
     }
     format!("{:.1} s", lost.elapsed().as_secs_f64())
