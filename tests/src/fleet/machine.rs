@@ -28,7 +28,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tonic::service::Routes;
 
-use super::NEXT_MINOR;
+use super::{NEXT_MINOR, NEXT_PATCH};
 
 const EXECUTOR: &str = "/var/lib/quorate-executor";
 /// The agent writes this file when it has requested the power-off.
@@ -129,10 +129,12 @@ fn bare(name: &NodeName, address: IpAddr, cluster: &Cluster) -> FakeHost {
     for module in KernelModules::OF_POLICIES.into_iter().chain(["vxlan"]) {
         state.put(&format!("/sys/module/{module}/initstate"), "live\n");
     }
-    let next = format!("{}-1.1", NEXT_MINOR.trim_start_matches('v'));
-    let offers = ["kubeadm", "kubectl", "kubelet"].map(|package| (package, next.as_str()));
+    let next = [NEXT_PATCH, NEXT_MINOR].map(|it| format!("{}-1.1", it.trim_start_matches('v')));
+    let offers = next
+        .iter()
+        .flat_map(|it| ["kubeadm", "kubectl", "kubelet"].map(|package| (package, it.as_str())));
     let tools = ["conntrack", "ethtool", "iptables", "socat"].map(|package| (package, "1"));
-    for (package, version) in offers.into_iter().chain(tools) {
+    for (package, version) in offers.chain(tools) {
         state.apt.offered.entry(package.to_owned()).or_default().push(version.to_owned());
     }
     // They come with the package of the agent.

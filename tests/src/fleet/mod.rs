@@ -28,6 +28,7 @@ pub use self::machine::Machine;
 pub use self::meter::Cost;
 
 pub const FIRST: &str = "v1.35.4";
+pub const NEXT_PATCH: &str = "v1.35.5";
 pub const NEXT_MINOR: &str = "v1.36.3";
 const CONTROL_PLANES: u16 = 3;
 /// The fake cluster answers at this endpoint.

@@ -5,8 +5,9 @@
 //! seeds, and `directed` has those that once went wrong.
 //!
 //! These commands are left out, because the machines do not model them or they need SSH: `restore`,
-//! `upgrade --rollback`, `certs rotate-ca`, `node rejoin`, `node replace`, `endpoint change`, `etcd accept`,
-//! `cluster move`, `node test-bmc`, `agent upgrade`, `drill` and `destroy`. Each has a story in the lab. `repair` always exits with 1
+//! `certs rotate-ca`, `node rejoin`, `node replace`, `endpoint change`, `etcd accept`, `node test-bmc`,
+//! `agent upgrade`, `drill` and `destroy`. For the same reason, a rollback stays within a minor version, and
+//! a move finds all machines at their addresses. Each has a story in the lab. `repair` always exits with 1
 //! here, because the machines lack programs that it looks for, but it writes the applied settings.
 
 mod directed;

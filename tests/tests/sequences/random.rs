@@ -45,14 +45,21 @@ impl Sequence {
         // The numbers of a seed are those of the previous one without the first, so it is mixed.
         let random = Random::new(Random::new(seed).below(usize::MAX).try_into().unwrap());
         let mut sequence = Self { scene, random, interruptions, is_disturbed: false };
-        // Every fourth sequence has a shutdown, around one of its commands.
-        let paused = seed.is_multiple_of(4).then(|| sequence.random.below(commands));
+        // Of four sequences, one has a shutdown, one begins with a rollback, and one has a move.
+        let kind = seed % 4;
+        let at = if [0, 3].contains(&kind) { sequence.random.below(commands) } else { 0 };
         for number in 0..commands {
-            if paused == Some(number) {
-                Box::pin(sequence.pause()).await;
-            } else {
-                let command = sequence.prepare().await;
-                sequence.run(command).await;
+            match (kind, number == at) {
+                (0, true) => Box::pin(sequence.pause()).await,
+                (1, true) => Box::pin(sequence.roll_back()).await,
+                (3, true) => {
+                    sequence.draft().await;
+                    sequence.run(Command::Move).await;
+                }
+                _ => {
+                    let command = sequence.prepare().await;
+                    sequence.run(command).await;
+                }
             }
         }
         sequence.settle().await;
@@ -72,8 +79,20 @@ impl Sequence {
         assert!(!self.scene.cordoned().iter().any(is_new), "{}", self.scene.story.join("\n"));
     }
 
-    /// Draws a command, and makes the edits that come before it.
-    async fn prepare(&mut self) -> Command {
+    /// Upgrades to a patch version, and may edit and apply cluster.yaml before it rolls that back.
+    async fn roll_back(&mut self) {
+        self.scene.patch().await;
+        self.draft().await;
+        if self.random.percent(50) {
+            self.scene.exits(0, Command::Apply).await;
+            self.draft().await;
+        }
+        self.run(Command::RollBack).await;
+        self.scene.unpatch().await;
+    }
+
+    /// May edit cluster.yaml, and may change to the other copy of the state directory.
+    async fn draft(&mut self) {
         let Self { scene, random, .. } = self;
         if random.percent(50) {
             scene.edit(random.one_of(EDITS)).await;
@@ -81,6 +100,12 @@ impl Sequence {
         if random.percent(30) {
             scene.state = if scene.state == "state" { "older" } else { "state" };
         }
+    }
+
+    /// Draws a command, and makes the edits that come before it.
+    async fn prepare(&mut self) -> Command {
+        self.draft().await;
+        let Self { scene, random, .. } = self;
         let command = random.one_of(COMMANDS);
         if command == Command::RotatePassword {
             scene.edit(Edit::Repository).await;

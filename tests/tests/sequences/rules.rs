@@ -68,6 +68,8 @@ impl Rules {
         let of_backup = |setting: &str| is_announced && [REPOSITORY, "schedule"].contains(&setting);
         let may_change = |setting: &str| match command {
             Command::Apply | Command::Upgrade => true,
+            // The record does not have the content of a file, so a rollback uses the present one.
+            Command::RollBack => ["version", "notice"].contains(&setting),
             Command::RotatePassword => setting == REPOSITORY,
             Command::Remove => setting == "label" || of_backup(setting),
             Command::Repair | Command::BackUp | Command::ShutDown => of_backup(setting),

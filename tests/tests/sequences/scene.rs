@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use quorate_tests::fleet::{FIRST, Fleet, Machine, NEXT_MINOR};
+use quorate_tests::fleet::{FIRST, Fleet, Machine, NEXT_MINOR, NEXT_PATCH};
 
 use super::rules::{Rules, file};
 use crate::programs::site::program;
@@ -18,6 +18,7 @@ const WORKER: &str = "{name: worker-1, sysctls: {vm.swappiness: '0'}, labels: {d
 pub(super) enum Command {
     Apply,
     Upgrade,
+    RollBack,
     Repair,
     RotatePassword,
     RotateKeys,
@@ -134,6 +135,27 @@ impl Scene {
             .unwrap();
     }
 
+    /// Upgrades a cluster without edits to the next patch version.
+    pub(super) async fn patch(&mut self) {
+        self.fleet.edit(FIRST, NEXT_PATCH);
+        self.exits(0, Command::Upgrade).await;
+    }
+
+    /// Completes the rollback of that upgrade, and edits cluster.yaml as the command advises.
+    pub(super) async fn unpatch(&mut self) {
+        self.exits(0, Command::RollBack).await;
+        for Machine { name, host, .. } in &self.fleet.machines {
+            let kubelet = host.state().apt.installed("kubelet").unwrap_or_default();
+            assert!(
+                !kubelet.starts_with(NEXT_PATCH.trim_start_matches('v')),
+                "{name}: {}",
+                self.story.join("\n")
+            );
+        }
+        self.fleet.edit(NEXT_PATCH, FIRST);
+        self.is_upgraded = false;
+    }
+
     /// Returns the command that carries out all edits.
     pub(super) fn applying(&self) -> Command {
         if self.is_upgraded || file(&self.fleet).contains(FIRST) {
@@ -164,6 +186,7 @@ impl Scene {
         let words = match command {
             Command::Apply => "apply",
             Command::Upgrade => "upgrade",
+            Command::RollBack => "upgrade --rollback",
             Command::Repair => "repair",
             Command::RotatePassword => "backup rotate-key",
             Command::RotateKeys => "certs rotate-keys --again",
