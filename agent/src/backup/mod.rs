@@ -103,6 +103,7 @@ pub async fn run(host: &dyn Host) -> Result<()> {
         return Ok(());
     }
     let plan = plan(host).await?;
+    let previous_s = reported(host).await.and_then(|record| record.at_s);
     let mut listed = None;
     let work = async {
         membership::require(host, &plan.node).await?;
@@ -112,22 +113,31 @@ pub async fn run(host: &dyn Host) -> Result<()> {
         made.and(read)
     };
     let result = in_work_folder(host, work).await;
+    let due_s = next_time_s(host, &plan.backups.schedule).await;
+    // The node has ended its backups meanwhile, and a new record would undo that.
+    if host.read(SETTINGS).await?.is_none() {
+        return result;
+    }
     let mut record = record(host).await?.unwrap_or_default();
     if let Some(Listed { verified, unverified }) = listed {
         (record.backups, record.unverified) = (verified, unverified);
     }
+    // A restore or a rotation of keys has called `outdate` meanwhile, and still needs its backup.
+    let is_outdated = record.at_s != previous_s;
     match &result {
         Ok(()) => {
             record.repository.clone_from(&plan.backups.repository);
             record.schedule.clone_from(&plan.backups.schedule);
-            record.at_s = Some(host.clock_s().await);
-            record.due_s = next_time_s(host, &plan.backups.schedule).await;
+            record.at_s = (!is_outdated).then_some(host.clock_s().await);
+            record.due_s = due_s;
             record.failed = None;
         }
         Err(error) => record.failed = Some(Redactor::default().text(&reason(error))),
     }
     set_record(host, &record).await?;
-    host.remove(REQUESTED).await?;
+    if !is_outdated {
+        host.remove(REQUESTED).await?;
+    }
     result
 }
 
@@ -143,7 +153,7 @@ pub async fn check(host: &dyn Host, plan: &str) -> Result<()> {
 }
 
 /// Returns the plan that `quorate apply` has written.
-async fn plan(host: &dyn Host) -> Result<BackupPlan> {
+pub(crate) async fn plan(host: &dyn Host) -> Result<BackupPlan> {
     let missing = || HostError::Refused(format!("{SETTINGS} is missing: run `quorate apply`"));
     stored::read(host, SETTINGS).await?.ok_or_else(missing)
 }

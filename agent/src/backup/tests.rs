@@ -54,6 +54,30 @@ async fn backup_after_a_rotation_has_etcd_and_newer_keys() {
 }
 
 #[tokio::test]
+async fn backup_that_began_before_a_rotation_does_not_count_for_it() {
+    let host = control_plane("/var/backups/quorate");
+    run(&host).await.unwrap();
+    let rotated = control_plane("/var/backups/quorate");
+    run(&rotated).await.unwrap();
+    require_another(&rotated).await.unwrap();
+    let written = [RECORD, REQUESTED].map(|path| (path, Some(rotated.state().text(path))));
+    host.state().restic.changed_meanwhile = written.into();
+    for counts in [false, true] {
+        run(&host).await.unwrap();
+        assert_eq!(record(&host).await.unwrap().unwrap().at_s.is_some(), counts);
+        assert_eq!(host.state().files.contains_key(REQUESTED), !counts);
+    }
+}
+
+#[tokio::test]
+async fn backup_leaves_no_record_after_the_end_of_backups() {
+    let host = control_plane("/var/backups/quorate");
+    host.state().restic.changed_meanwhile = vec![(SETTINGS, None)];
+    run(&host).await.unwrap();
+    assert_eq!(record(&host).await.unwrap(), None);
+}
+
+#[tokio::test]
 async fn copy_with_fewer_keys_is_no_backup() {
     let host = control_plane("/var/backups/quorate");
     run(&host).await.unwrap();

@@ -10,6 +10,13 @@ const NEXT_RUN: &str = "
     timeout 90 journalctl --follow --since=now --unit=quorate-backup --output=cat |
         grep --max-count=1 --extended-regexp '^(Finished|Failed)'";
 
+/// Starts a backup that has read its plan, and is still running during the next `apply`.
+const SLOW_RUN: &str = "
+    systemctl stop quorate-backup.timer && systemctl start --no-block quorate-backup &&
+    timeout 60 sh -c 'until pgrep --exact restic; do sleep 0.1; done' &&
+    systemctl kill --signal=STOP quorate-backup &&
+    systemd-run --on-active=20 --timer-property=AccuracySec=1 systemctl kill --signal=CONT quorate-backup";
+
 #[test]
 #[ignore = "needs the lab"]
 fn nodes_back_up_without_the_coordinator() {
@@ -19,7 +26,9 @@ fn nodes_back_up_without_the_coordinator() {
     let ended = cluster.in_node("cp-3", NEXT_RUN);
     assert!(ended.starts_with("Finished"), "{ended}");
     cluster.edit(&[("  backup: {schedule: \"*:*:0/20\"}\n", "")]);
+    cluster.in_node("cp-3", SLOW_RUN);
     cluster.must(&["apply"]);
+    cluster.in_node("cp-3", "grep '\"schedule\":\"hourly\"' /var/lib/quorate-executor/backup.json");
     let list = cluster.must(&["backup", "list"]);
     assert!(list.lines().filter(|line| line.contains(" cp-3 ")).count() > 1, "{list}");
     let due = "grep --count '\"due_s\":[0-9]' /var/lib/quorate-executor/backup.json";

@@ -42,17 +42,22 @@ pub(super) async fn check(host: &dyn Host, plan: &BackupPlan) -> Result<Finding>
     } else if is_timer_disabled(host, TIMER).await? {
         drifts.push(Drift::new(TIMER, "disabled", "enabled"));
     }
-    let service = ServiceState::of(host, SERVICE).await?;
-    if !service.active_or_starting() {
-        let record = backup::record(host).await?.unwrap_or_default();
-        let found = shortcoming(&record, plan, service.failed(), host.clock_s().await);
-        drifts.extend(found.map(|found| Drift::new("backup", found, "a verified one")));
-    }
+    // A backup that is still running does not count: it may fail, or follow a previous plan.
+    let has_crashed = ServiceState::of(host, SERVICE).await?.failed();
+    let record = backup::record(host).await?.unwrap_or_default();
+    let found = shortcoming(&record, plan, has_crashed, host.clock_s().await);
+    drifts.extend(found.map(|found| Drift::new("backup", found, "a verified one")));
     Ok(Finding::from_drifts(drifts))
 }
 
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, plan: &BackupPlan) -> Result<()> {
+    // A repository that hangs is a reason to name another one.
+    if backup::plan(host).await.is_ok_and(|it| it.backups.repository != plan.backups.repository) {
+        systemctl_within(host, "stop", SERVICE, DEADLINE).await?;
+    }
     set_up(host, work, plan).await?;
+    // A start would join the timer's backup, which may have read the previous plan.
+    await_running(host, work).await?;
     if check(host, plan).await?.is_satisfied() {
         return Ok(());
     }
@@ -215,10 +220,12 @@ pub(super) async fn invalid_schedule(host: &dyn Host, schedule: &str) -> Result<
 
 #[cfg(test)]
 mod tests {
-    use quorate_proto::JoinMaterial;
+    use quorate_proto::goal::EtcdGoal;
+    use quorate_proto::{Goal, JoinMaterial};
     use serde_json::json;
 
     use super::*;
+    use crate::goal::tests::{apply, with_backup_units};
     use crate::host::fake::FakeHost;
     use crate::host::progress::Progress;
     use crate::kubeadm::sample;
@@ -231,6 +238,32 @@ mod tests {
         let work = Work { progress: &progress, material: Some(&material) };
         write_password(host, &work).await.unwrap();
         host.state().text(PASSWORD)
+    }
+
+    #[tokio::test]
+    async fn backup_of_the_timer_does_not_stand_for_a_new_plan() {
+        let goal = |plan: &BackupPlan| Goal::Etcd(EtcdGoal::BackedUp(plan.clone()));
+        let previous = sample::backup_plan("hourly", "/var/backups/quorate");
+        let cases = [("daily", "/var/backups/quorate", false), ("hourly", "/srv/new", true)];
+        for (schedule, repository, is_stopped) in cases {
+            let host = with_backup_units();
+            apply(&goal(&previous), &host).await.unwrap();
+            host.state().systemd.services.get_mut(SERVICE).unwrap().active = true;
+            apply(&goal(&sample::backup_plan(schedule, repository)), &host).await.unwrap();
+            let record = backup::record(&host).await.unwrap().unwrap();
+            assert_eq!((&*record.schedule, &*record.repository), (schedule, repository));
+            assert_eq!(host.history().contains(&format!("stopping {SERVICE}")), is_stopped);
+        }
+    }
+
+    #[tokio::test]
+    async fn first_backup_counts_only_when_it_has_ended() {
+        let (host, plan) = (with_backup_units(), sample::backup_plan("daily", "/srv/backups"));
+        apply(&Goal::Etcd(EtcdGoal::BackedUp(plan.clone())), &host).await.unwrap();
+        host.state().files.remove(backup::RECORD);
+        host.state().systemd.services.get_mut(SERVICE).unwrap().active = true;
+        let missing = Drift::new("backup", "none", "a verified one");
+        assert_eq!(check(&host, &plan).await.unwrap(), Finding::from_drifts([missing]));
     }
 
     #[tokio::test]

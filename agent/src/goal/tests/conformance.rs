@@ -308,7 +308,7 @@ fn backup_request() -> BackupRequest {
     BackupRequest { plan: backup_plan(), former: None, before: None }
 }
 
-pub(super) fn with_backup_units() -> FakeHost {
+pub(in crate::goal) fn with_backup_units() -> FakeHost {
     let host = FakeHost::bare();
     host.state().put("/etc/quorate/backup.key", "password");
     for unit in ["quorate-backup", "quorate-backup.timer"] {

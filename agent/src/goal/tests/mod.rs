@@ -11,5 +11,7 @@ mod packages;
 mod parts;
 mod refusals;
 
-pub(in crate::goal) use conformance::{apply, balanced, balancer_of, containerd, virtual_ip};
+pub(in crate::goal) use conformance::{
+    apply, balanced, balancer_of, containerd, virtual_ip, with_backup_units,
+};
 pub(super) use foreign::{copies, shown};

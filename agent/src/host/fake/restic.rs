@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use quorate_proto::goal::{BackupMove, BackupPlan, RestorePlan};
-use quorate_proto::{Backup, BackupRecord, Drill};
+use quorate_proto::{Backup, BackupRecord, Drill, Occasion};
 use serde_json::{Value, json};
 
 use super::etcd::Database;
 use super::{State, failed, printed};
 use crate::backup::relocation::NEXT_PASSWORD;
 use crate::backup::restore::prepared_in;
-use crate::backup::{PASSWORD, RECORD, SETTINGS, SNAPSHOT, settings};
+use crate::backup::{PASSWORD, RECORD, REQUESTED, SETTINGS, SNAPSHOT, settings};
 use crate::host::{Command, HostError, Output, Upkeep};
 use crate::kubeadm::CA_KEY;
 
@@ -23,6 +23,8 @@ const WRONG_PASSWORD: &str = "Fatal: wrong password or no key found\n";
 /// The repository.
 #[derive(Debug, Clone, Default)]
 pub struct Restic {
+    /// The files that another program writes, or removes, during the next backup.
+    pub changed_meanwhile: Vec<(&'static str, Option<String>)>,
     /// `None` until the repository is created.
     pub password: Option<String>,
     pub snapshots: Vec<Snapshot>,
@@ -89,11 +91,9 @@ fn move_backups(state: &mut State, order: &str) -> Output {
 }
 
 /// Models quorate-backup.service, which records a backup.
-pub(super) fn service_ran(state: &mut State) {
+pub(super) fn service_ran(state: &mut State, plan: &[u8]) {
     let at_s = i64::try_from(state.machine.clock_ms / 1000).unwrap_or_default();
-    let Ok(BackupPlan { node, backups, .. }) = serde_json::from_str(&state.text(SETTINGS)) else {
-        return;
-    };
+    let Ok(BackupPlan { node, backups, .. }) = serde_json::from_slice(plan) else { return };
     let previous = recorded(state);
     if !opens(state, &backups.repository, PASSWORD) {
         let failed = Some(WRONG_PASSWORD.trim().to_owned());
@@ -105,6 +105,7 @@ pub(super) fn service_ran(state: &mut State) {
     // A real backup takes more than a second, and a request waits for another time.
     let at_s = previous.at_s.map_or(at_s, |previous_s| at_s.max(previous_s + 1));
     let id = "1".to_owned();
+    let request = state.files.remove(REQUESTED).unwrap_or_default();
     let backup = Backup {
         edition: None,
         id,
@@ -114,7 +115,7 @@ pub(super) fn service_ran(state: &mut State) {
         etcd: None,
         bytes: 1,
         cluster: None,
-        before: None,
+        before: Occasion::ALL.into_iter().find(|it| it.to_string().into_bytes() == request),
     };
     let record = BackupRecord {
         repository: backups.repository,
@@ -196,6 +197,12 @@ pub(super) fn run(state: &mut State, args: &[&str]) -> Result<Output, HostError>
             let [host, tag] = ["--host", "--tag"].map(|option| after(option).unwrap_or_default());
             let id = (state.restic.snapshots.len() + 1).to_string();
             let tags = vec![tag.to_owned()];
+            for (path, text) in std::mem::take(&mut state.restic.changed_meanwhile) {
+                match text {
+                    Some(text) => state.put(path, &text),
+                    None => drop(state.files.remove(path)),
+                }
+            }
             state.restic.snapshots.push(Snapshot { id: id.clone(), host: host.to_owned(), tags });
             return Ok(printed(format!("{}\n", json!({"snapshot_id": id}))));
         }

@@ -3,8 +3,11 @@
 use std::collections::BTreeMap;
 
 use super::{State, cluster, etcd, failed, printed, restic, upgrade};
+use crate::backup;
 use crate::host::{HostError, Output};
 use crate::kubeadm::paths::ETCD_CONFIG;
+
+const BACKUP: &str = "quorate-backup";
 
 /// Services by name, without `.service`, and transient units.
 #[derive(Debug, Clone, Default)]
@@ -77,12 +80,6 @@ impl Systemd {
         self.services.get(name).map_or(0, |service| service.invocation)
     }
 
-    fn end(&mut self, name: &str) {
-        if let Some(service) = self.services.get_mut(name) {
-            service.active = false;
-        }
-    }
-
     fn start(&mut self, name: &str, files: &BTreeMap<String, Vec<u8>>, uptime_ms: u64) {
         self.invocations += 1;
         if let Some(service) = self.services.get_mut(name) {
@@ -104,6 +101,7 @@ pub(crate) fn config_of(service: &str) -> Option<&'static str> {
         "haproxy" => Some("/etc/haproxy/haproxy.cfg"),
         "keepalived" => Some("/etc/keepalived/keepalived.conf"),
         "nginx" => Some("/etc/nginx/nginx.conf"),
+        BACKUP => Some(backup::SETTINGS),
         _ => None,
     }
 }
@@ -146,6 +144,8 @@ pub(super) fn run(state: &mut State, args: &[&str]) -> Result<Output, HostError>
                 service.enabled = true;
             }
         }
+        // A start of a running oneshot service waits for its end.
+        ["start", ..] if name == BACKUP && state.systemd.active(&name) => end_backup(state),
         ["start", ..] if state.systemd.active(&name) => {}
         ["start" | "restart", ..] => {
             state.change(format!("starting {name}"))?;
@@ -159,9 +159,8 @@ pub(super) fn run(state: &mut State, args: &[&str]) -> Result<Output, HostError>
             if name == "etcd" {
                 etcd::started(state);
             }
-            if name == "quorate-backup" {
-                restic::service_ran(state);
-                state.systemd.end(&name);
+            if name == BACKUP {
+                end_backup(state);
             }
         }
         ["stop", ..] => {
@@ -188,6 +187,14 @@ pub(super) fn run(state: &mut State, args: &[&str]) -> Result<Output, HostError>
         _ => return Ok(failed(1, format!("systemctl: {args:?} is not modelled\n"))),
     }
     Ok(printed(""))
+}
+
+/// Ends the running backup, which follows the plan that it has read at its start.
+fn end_backup(state: &mut State) {
+    let Some(service) = state.systemd.services.get_mut(BACKUP) else { return };
+    service.active = false;
+    let plan = service.read.clone().unwrap_or_default();
+    restic::service_ran(state, &plan);
 }
 
 /// Replaces the workers of reloading services with new ones.
