@@ -30,6 +30,18 @@ enum Interruptions {
     Sometimes,
 }
 
+/// What a sequence has once, beside its random commands.
+#[derive(Clone, Copy)]
+enum Episode {
+    Shutdown,
+    Rollback,
+    Move,
+}
+
+/// The seeds take these in turn.
+const EPISODES: [Option<Episode>; 4] =
+    [Some(Episode::Shutdown), Some(Episode::Rollback), None, Some(Episode::Move)];
+
 struct Sequence {
     scene: Scene,
     random: Random,
@@ -45,18 +57,20 @@ impl Sequence {
         // The numbers of a seed are those of the previous one without the first, so it is mixed.
         let random = Random::new(Random::new(seed).below(usize::MAX).try_into().unwrap());
         let mut sequence = Self { scene, random, interruptions, is_disturbed: false };
-        // Of four sequences, one has a shutdown, one begins with a rollback, and one has a move.
-        let kind = seed % 4;
-        let at = if [0, 3].contains(&kind) { sequence.random.below(commands) } else { 0 };
+        let episode = EPISODES[usize::try_from(seed).unwrap() % EPISODES.len()];
+        let at = match episode {
+            Some(Episode::Shutdown | Episode::Move) => sequence.random.below(commands),
+            Some(Episode::Rollback) | None => 0,
+        };
         for number in 0..commands {
-            match (kind, number == at) {
-                (0, true) => Box::pin(sequence.pause()).await,
-                (1, true) => Box::pin(sequence.roll_back()).await,
-                (3, true) => {
+            match episode.filter(|_| number == at) {
+                Some(Episode::Shutdown) => Box::pin(sequence.pause()).await,
+                Some(Episode::Rollback) => Box::pin(sequence.roll_back()).await,
+                Some(Episode::Move) => {
                     sequence.draft().await;
                     sequence.run(Command::Move).await;
                 }
-                _ => {
+                None => {
                     let command = sequence.prepare().await;
                     sequence.run(command).await;
                 }
