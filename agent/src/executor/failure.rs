@@ -110,16 +110,13 @@ fn of_packages(output: &[String]) -> Option<String> {
 fn got_no_answer(output: &[String]) -> bool {
     const REQUESTS: [&str; 2] =
         ["unable to fetch the kubeadm-config ConfigMap", "error patching Node"];
-    const NO_ANSWER: [&str; 5] = [
-        "context deadline exceeded",
-        "TLS handshake timeout",
-        "connection refused",
-        "connection reset",
-        "EOF",
-    ];
+    // Go quotes the URL in each error of a connection, whatever its words. The others also end an
+    // answer that has begun.
+    const NO_ANSWER: [&str; 4] =
+        [" \"https://", "context deadline exceeded", "connection reset", "EOF"];
     let mut failed =
         output.iter().filter(|line| REQUESTS.iter().any(|request| line.contains(request)));
-    failed.any(|line| NO_ANSWER.iter().any(|why| line.contains(why)))
+    failed.any(|line| NO_ANSWER.iter().any(|why| line.contains(why)) && !line.contains("x509:"))
 }
 
 const FIX_AND_REPEAT: &str = "fix that, then run the same command again, which continues from here";
@@ -209,9 +206,17 @@ mod tests {
             };
             of(&FakeHost::bare(), Some(ActivityKind::Kubeadm), &error).await.transient
         };
-        assert!(
-            is_retried("Get \"https://10.77.0.100:6443/api\": context deadline exceeded").await
-        );
+        let get = |why: &str| format!("Get \"https://10.77.0.100:6443/api\": {why}");
+        for why in [
+            "context deadline exceeded",
+            "net/http: TLS handshake timeout",
+            "net/http: request canceled while waiting for connection (Client.Timeout exceeded)",
+            "dial tcp 10.77.0.100:6443: connect: connection refused",
+            "http2: client connection lost",
+        ] {
+            assert!(is_retried(&get(why)).await, "{why}");
+        }
+        assert!(!is_retried(&get("x509: certificate signed by unknown authority")).await);
         assert!(!is_retried("configmaps \"kubeadm-config\" is forbidden").await);
         let cut = "error execution phase mark-control-plane: error patching Node \"cp-2\": Patch \
                    \"https://10.77.0.10:6443/api/v1/nodes/cp-2?timeout=10s\": unexpected EOF";

@@ -14,8 +14,9 @@ use crate::host::{Command, Host, HostError, Profile, Result, Unit};
 /// two events.
 const DEADLINE: Duration = Duration::from_secs(15 * 60);
 
-/// Each API server watches for new tokens, and rejects a token that it does not know yet.
-const TOKEN_DELAY: Duration = Duration::from_secs(15);
+/// Each API server watches for new tokens and their rights, and rejects those that it does not know
+/// yet. One that is starting knows none, and a load balancer that only checks its port uses it.
+const TOKEN_DELAY: Duration = Duration::from_secs(60);
 /// A node that was reset counts as Ready until the controller manager misses its kubelet: 50 s, and
 /// 40 s up to 1.31. Until then kubeadm rejects its join.
 const READY_DELAY: Duration = Duration::from_secs(90);
@@ -78,12 +79,14 @@ pub async fn join(host: &dyn Host, work: &Work<'_>, node: &KubeNode, phase: &str
     // The command of some phases names only those that it skips.
     report(work, &format!("join phase {phase}"));
     patches::place(host, patches::OF_PHASES, &node.cluster.custom).await?;
-    let started_ms = host.uptime_ms();
+    let mut rejected_ms = None;
     loop {
         let outcome = run(host, work, &command, files.clone()).await;
         let Err(HostError::Failed { output, .. }) = &outcome else { return outcome };
         let Some(retry_time) = retry_time(output) else { return outcome };
-        if u128::from(host.uptime_ms().saturating_sub(started_ms)) >= retry_time.as_millis() {
+        // kubeadm has retries of its own, so the first attempt may take all of this time.
+        let since_ms = *rejected_ms.get_or_insert_with(|| host.uptime_ms());
+        if u128::from(host.uptime_ms().saturating_sub(since_ms)) >= retry_time.as_millis() {
             return outcome;
         }
         host.pause(Duration::from_millis(500)).await;
@@ -109,7 +112,7 @@ pub(crate) async fn node_kubeconfig(
 fn retry_time(output: &[String]) -> Option<Duration> {
     let has_error =
         |text: &str| output.iter().any(|line| line.starts_with("error") && line.contains(text));
-    if has_error("Unauthorized") {
+    if has_error("Unauthorized") || has_error("is forbidden: User \"system:bootstrap:") {
         return Some(TOKEN_DELAY);
     }
     has_error("already exists in the cluster").then_some(READY_DELAY)
@@ -154,5 +157,18 @@ mod tests {
         assert_eq!(failed(ready), Some(READY_DELAY));
         assert_eq!(failed("error: Unauthorized"), Some(TOKEN_DELAY));
         assert_eq!(failed("error: no route to host"), None);
+    }
+
+    #[test]
+    fn join_is_repeated_if_an_api_server_lacks_the_rights_of_the_token() {
+        let denied = |user: &str| {
+            retry_time(&[format!(
+                "error execution run condition for phase kubelet-wait-bootstrap: unable to fetch the \
+                 kubeadm-config ConfigMap: failed to get config map: configmaps \"kubeadm-config\" is \
+                 forbidden: User \"{user}\" cannot get resource \"configmaps\""
+            )])
+        };
+        assert_eq!(denied("system:bootstrap:abcdef"), Some(TOKEN_DELAY));
+        assert_eq!(denied("kubernetes-admin"), None);
     }
 }
