@@ -38,7 +38,7 @@ type Figures = BTreeMap<&'static str, Vec<String>>;
 #[test]
 #[ignore = "a benchmark"]
 fn outages_with_and_without_the_failover() {
-    let (mut columns, mut cost) = (Vec::new(), String::new());
+    let (mut columns, mut costs) = (Vec::new(), Vec::new());
     if is_selected("quorate") {
         let cluster = Cluster::ready();
         columns.push(("quorate", measure(&cluster, rounds(), rounds())));
@@ -48,12 +48,12 @@ fn outages_with_and_without_the_failover() {
             cluster.in_node("lb-1", AS_IN_THE_GUIDE);
             // Kubernetes replaces the pod by fixed timers, after six minutes.
             columns.push(("documented set-up", measure(&cluster, rounds(), 1)));
-            cost = format!("Without the failover, it takes {:.1} %.", executor_share(&cluster));
+            costs.push(("without the failover", executor_share(&cluster)));
             cluster.edit(&[(WITHOUT_FAILOVER.1, WITHOUT_FAILOVER.0)]);
             cluster.must(&["apply"]);
         }
-        // Last, because Kubernetes taints one Node in ten seconds, and deleted ones stay in its queue.
-        cost = format!("{} {cost}", cost_with_nodes(&cluster, 100));
+        // Last, so that the deleted Nodes cannot delay the taint of a lost one.
+        costs.push(("with 100 nodes", share_with_nodes(&cluster, 100)));
     }
     for (name, start) in VARIANTS.into_iter().filter(|(name, _)| is_selected(name)) {
         lab().lab(&["down"]);
@@ -72,7 +72,9 @@ fn outages_with_and_without_the_failover() {
             Vec::from_iter(cells.map(Option::unwrap_or_default)).join(" | ")
         );
     }
-    println!("\n{cost}");
+    for (case, percent) in costs {
+        println!("\nThe whole executor takes {percent:.1} % of a core {case}.");
+    }
 }
 
 /// As in the README, the control planes are the load balancers.
@@ -110,8 +112,8 @@ fn with_external_etcd() -> Cluster {
     Cluster::of(&nodes, &[], &edits)
 }
 
-/// Returns the processor time of an executor while further Nodes have the address of a worker.
-fn cost_with_nodes(cluster: &Cluster, count: usize) -> String {
+/// Returns [`executor_share`] while further Nodes have the address of a worker.
+fn share_with_nodes(cluster: &Cluster, count: usize) -> f64 {
     let address = json!({"type": "InternalIP", "address": cluster.lab.address(VICTIM)});
     let status =
         json!({"addresses": [address], "daemonEndpoints": {"kubeletEndpoint": {"Port": 10250}}});
@@ -122,18 +124,16 @@ fn cost_with_nodes(cluster: &Cluster, count: usize) -> String {
     };
     let file = cluster.lab.site.join("../probed.json");
     fs::write(&file, String::from_iter((cluster.nodes().len() - 1..count).map(node))).unwrap();
-    // All nodes react to each new Node. That can starve two cores until HAProxy's checks fail.
+    // All nodes react to each new Node, and HAProxy closes its connections if its checks are late.
     let server = format!("--server=https://{}:6443", cluster.lab.address("cp-1"));
     cluster.kubectl(&["create", &server, "--filename", file.to_str().unwrap()]);
     // The watch lists the Nodes every ten seconds.
     sleep(Duration::from_secs(15));
     let percent = executor_share(cluster);
     cluster.typed(&format!("delete nodes -l probed --wait=false {server}"));
-    until(LIMIT, || cluster.promptly("get pods -A -o wide").filter(|it| !it.contains("probed-")))
-        .unwrap();
-    let cost = format!("With {count} nodes, the whole executor takes {percent:.1} % of a core.");
-    println!("{cost}");
-    cost
+    let pods = format!("get pods -A -o wide {server}");
+    until(LIMIT, || (!cluster.typed(&pods).contains("probed-")).then_some(())).unwrap();
+    percent
 }
 
 /// Returns the percentage of a core that the executor of a control plane takes.
@@ -143,7 +143,9 @@ fn executor_share(cluster: &Cluster) -> f64 {
     let ticks = || cluster.in_node("cp-2", read).trim().parse::<f64>().unwrap();
     let (before, began) = (ticks(), Instant::now());
     sleep(Duration::from_secs(30));
-    (ticks() - before) / began.elapsed().as_secs_f64()
+    let percent = (ticks() - before) / began.elapsed().as_secs_f64();
+    println!("the executor: {percent:.1} % of a core");
+    percent
 }
 
 fn rounds() -> u32 {
