@@ -6,6 +6,7 @@ use quorate_proto::{ActivityKind, Diagnostic, Failure, Goal, causes};
 
 use crate::goal::addon_evidence;
 use crate::host::{Host, HostError};
+use crate::kubeadm::repeat::got_no_answer;
 use crate::kubeadm::{etcd_log, journal};
 
 /// Most lines of output in a failure, so that it fits on a screen.
@@ -102,21 +103,6 @@ fn of_packages(output: &[String]) -> Option<String> {
     let first = lines.next()?;
     let detail = lines.next().filter(|_| first.ends_with(':'));
     Some(detail.map_or_else(|| first.to_owned(), |detail| format!("{first} {detail}")))
-}
-
-/// Returns whether kubeadm got no answer to a request that can be repeated: when it read its
-/// configuration, or patched a Node. nginx also sends requests to an API server that is only
-/// starting, and HAProxy closes the connections to one that fails a check.
-fn got_no_answer(output: &[String]) -> bool {
-    const REQUESTS: [&str; 2] =
-        ["unable to fetch the kubeadm-config ConfigMap", "error patching Node"];
-    // Go quotes the URL in each error of a connection, whatever its words. The others also end an
-    // answer that has begun.
-    const NO_ANSWER: [&str; 4] =
-        [" \"https://", "context deadline exceeded", "connection reset", "EOF"];
-    let mut failed =
-        output.iter().filter(|line| REQUESTS.iter().any(|request| line.contains(request)));
-    failed.any(|line| NO_ANSWER.iter().any(|why| line.contains(why)) && !line.contains("x509:"))
 }
 
 const FIX_AND_REPEAT: &str = "fix that, then run the same command again, which continues from here";

@@ -20,6 +20,7 @@ pub mod paths;
 pub mod phase;
 pub mod pki;
 pub mod render;
+pub(crate) mod repeat;
 #[cfg(test)]
 pub(crate) mod sample;
 pub(crate) mod variables;

@@ -6,6 +6,7 @@ use quorate_proto::goal::KubeNode;
 use quorate_proto::{ActivityKind, JoinMaterial, Secret};
 
 use super::dialect::Dialect;
+use super::repeat::Rejections;
 use super::{config, patches};
 use crate::host::work::Work;
 use crate::host::{Command, Host, HostError, Profile, Result, Unit};
@@ -13,13 +14,6 @@ use crate::host::{Command, Host, HostError, Profile, Result, Unit};
 /// Twice the longest of kubeadm's own timeouts in [`config`], and more: a phase waits for at most
 /// two events.
 const DEADLINE: Duration = Duration::from_secs(15 * 60);
-
-/// Each API server watches for new tokens and their rights, and rejects those that it does not know
-/// yet. One that is starting knows none, and a load balancer that only checks its port uses it.
-const TOKEN_DELAY: Duration = Duration::from_secs(60);
-/// A node that was reset counts as Ready until the controller manager misses its kubelet: 50 s, and
-/// 40 s up to 1.31. Until then kubeadm rejects its join.
-const READY_DELAY: Duration = Duration::from_secs(90);
 
 /// Runs `kubeadm init phase PHASE`, with the join material if the operation has it.
 pub async fn init(host: &dyn Host, work: &Work<'_>, node: &KubeNode, phase: &str) -> Result<()> {
@@ -79,14 +73,11 @@ pub async fn join(host: &dyn Host, work: &Work<'_>, node: &KubeNode, phase: &str
     // The command of some phases names only those that it skips.
     report(work, &format!("join phase {phase}"));
     patches::place(host, patches::OF_PHASES, &node.cluster.custom).await?;
-    let mut rejected_ms = None;
+    let mut rejections = Rejections::default();
     loop {
         let outcome = run(host, work, &command, files.clone()).await;
         let Err(HostError::Failed { output, .. }) = &outcome else { return outcome };
-        let Some(retry_time) = retry_time(output) else { return outcome };
-        // kubeadm has retries of its own, so the first attempt may take all of this time.
-        let since_ms = *rejected_ms.get_or_insert_with(|| host.uptime_ms());
-        if u128::from(host.uptime_ms().saturating_sub(since_ms)) >= retry_time.as_millis() {
+        if !rejections.may_end(output, host.uptime_ms()) {
             return outcome;
         }
         host.pause(Duration::from_millis(500)).await;
@@ -106,16 +97,6 @@ pub(crate) async fn node_kubeconfig(
     let stdin = Some(Secret::new(config::init(node, None)));
     let command = Command { stdin, ..Command::new("kubeadm", &args) };
     host.output_of(&command).await.map(Secret::new)
-}
-
-/// Returns for how long a phase with this output is repeated; `None` if a repetition does not help.
-fn retry_time(output: &[String]) -> Option<Duration> {
-    let has_error =
-        |text: &str| output.iter().any(|line| line.starts_with("error") && line.contains(text));
-    if has_error("Unauthorized") || has_error("is forbidden: User \"system:bootstrap:") {
-        return Some(TOKEN_DELAY);
-    }
-    has_error("already exists in the cluster").then_some(READY_DELAY)
 }
 
 /// Returns the join material of the operation.
@@ -142,33 +123,4 @@ async fn run(
     let args: Vec<&str> = command.split(' ').chain(["--config", &config]).collect();
     let command = Command { deadline: DEADLINE, ..Command::new("kubeadm", &args) };
     host.run_unit(&Unit::new(Profile::Kubeadm, command).with_files(files), work.progress).await
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn join_of_ready_node_is_repeated() {
-        let failed =
-            |error: &str| retry_time(&["[preflight] Running".to_owned(), error.to_owned()]);
-        let ready = "error execution phase kubelet-start: a Node with name \"cp-3\" and status \"Ready\" already \
-                     exists in the cluster. You must delete the existing Node";
-        assert_eq!(failed(ready), Some(READY_DELAY));
-        assert_eq!(failed("error: Unauthorized"), Some(TOKEN_DELAY));
-        assert_eq!(failed("error: no route to host"), None);
-    }
-
-    #[test]
-    fn join_is_repeated_if_an_api_server_lacks_the_rights_of_the_token() {
-        let denied = |user: &str| {
-            retry_time(&[format!(
-                "error execution run condition for phase kubelet-wait-bootstrap: unable to fetch the \
-                 kubeadm-config ConfigMap: failed to get config map: configmaps \"kubeadm-config\" is \
-                 forbidden: User \"{user}\" cannot get resource \"configmaps\""
-            )])
-        };
-        assert_eq!(denied("system:bootstrap:abcdef"), Some(TOKEN_DELAY));
-        assert_eq!(denied("kubernetes-admin"), None);
-    }
 }
