@@ -140,8 +140,10 @@ pub enum Occasion {
 }
 
 impl Occasion {
-    /// All occasions.
-    pub const ALL: [Self; 3] = [Self::Upgrade, Self::Removal, Self::Restore];
+    /// Returns the occasion that is displayed as this name.
+    pub fn named(name: &str) -> Option<Self> {
+        [Self::Upgrade, Self::Removal, Self::Restore].into_iter().find(|it| it.to_string() == name)
+    }
 }
 
 impl fmt::Display for Occasion {

@@ -45,6 +45,8 @@ pub const SETTINGS: &str = "/etc/quorate/backup.json";
 pub const PASSWORD: &str = "/etc/quorate/backup.key";
 /// cluster.yaml of the last run that changed the cluster.
 pub const SPEC: &str = "/etc/quorate/applied-cluster.yaml";
+/// The unit of systemd that makes a backup.
+pub(crate) const SERVICE: &str = "quorate-backup";
 /// Exists if a person wants a backup although another node has just made one. It has the name of
 /// the change that waits for it, if any.
 pub(crate) const REQUESTED: &str = "/run/quorate/backup-requested";
@@ -227,7 +229,7 @@ async fn back_up(host: &dyn Host, plan: &BackupPlan, repository: &Repository<'_>
     let has_authority = external_etcd::used_version(host).await?.is_some()
         && host.read_secret(ETCD_CA_KEY).await?.is_some();
     let request = host.text(REQUESTED).await?;
-    let before = Occasion::ALL.into_iter().find(|it| Some(it.to_string()) == request);
+    let before = request.as_deref().and_then(Occasion::named);
     let is_wanted = has_authority || request.is_some();
     let cluster = etcd_origin::read(host).await?;
     if plan.backups.is_shared() && !is_wanted {

@@ -480,7 +480,7 @@ fn described(snapshot: &Value, at: &str) -> Option<Backup> {
         cluster: tag("etcd-ca").and_then(|digest| digest.to_owned().try_into().ok()),
         bytes: tag("bytes").and_then(|bytes| bytes.parse().ok()).unwrap_or_default(),
         edition: tag("edition").and_then(|edition| edition.parse().ok()),
-        before: Occasion::ALL.into_iter().find(|it| tag("before") == Some(&it.to_string())),
+        before: tag("before").and_then(Occasion::named),
     })
 }
 

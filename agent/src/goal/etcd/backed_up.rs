@@ -7,7 +7,7 @@ use quorate_proto::goal::{BackupPlan, BackupRequest, Package, Packages};
 use quorate_proto::{ActivityKind, BackupRecord, Drift, Finding, PasswordTag, Secret};
 use serde::Serialize;
 
-use crate::backup::{self, PASSWORD, SETTINGS, membership, settings};
+use crate::backup::{self, PASSWORD, SERVICE, SETTINGS, membership, settings};
 use crate::goal::host::packages;
 use crate::goal::{Work, own_file};
 use crate::host::systemd::{
@@ -15,7 +15,6 @@ use crate::host::systemd::{
 };
 use crate::host::{Command, Host, HostError, Profile, Result, Unit};
 
-pub(super) const SERVICE: &str = "quorate-backup";
 pub(super) const TIMER: &str = "quorate-backup.timer";
 pub(super) const SCHEDULE: &str = "/etc/systemd/system/quorate-backup.timer.d/schedule.conf";
 /// Has the tag of the password that a coordinator has sent since the boot.

@@ -5,7 +5,7 @@ use quorate_proto::goal::RestorePlan;
 use quorate_proto::{ActivityKind, Drift, Finding, RestoreSource, RestoreStage};
 
 use super::backed_up;
-use crate::backup::restore;
+use crate::backup::{self, restore};
 use crate::goal::Work;
 use crate::host::{Command, Host, Result};
 use crate::kubeadm::etcd_folder;
@@ -27,7 +27,7 @@ pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, plan: &RestorePlan) 
         backed_up::install_restic(host, work).await?;
     }
     // It would wait for a backup that is running.
-    host.run(&Command::new("systemctl", &["stop", "--", backed_up::SERVICE])).await?;
+    host.run(&Command::new("systemctl", &["stop", "--", backup::SERVICE])).await?;
     work.progress.doing(ActivityKind::Own, format!("reading {}", plan.source()));
     backed_up::run_command(host, work, "prepare-restore", plan).await
 }

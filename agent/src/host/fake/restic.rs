@@ -115,7 +115,7 @@ pub(super) fn service_ran(state: &mut State, plan: &[u8]) {
         etcd: None,
         bytes: 1,
         cluster: None,
-        before: Occasion::ALL.into_iter().find(|it| it.to_string().into_bytes() == request),
+        before: Occasion::named(&String::from_utf8_lossy(&request)),
     };
     let record = BackupRecord {
         repository: backups.repository,

@@ -7,8 +7,6 @@ use crate::backup;
 use crate::host::{HostError, Output};
 use crate::kubeadm::paths::ETCD_CONFIG;
 
-const BACKUP: &str = "quorate-backup";
-
 /// Services by name, without `.service`, and transient units.
 #[derive(Debug, Clone, Default)]
 pub struct Systemd {
@@ -101,7 +99,7 @@ pub(crate) fn config_of(service: &str) -> Option<&'static str> {
         "haproxy" => Some("/etc/haproxy/haproxy.cfg"),
         "keepalived" => Some("/etc/keepalived/keepalived.conf"),
         "nginx" => Some("/etc/nginx/nginx.conf"),
-        BACKUP => Some(backup::SETTINGS),
+        backup::SERVICE => Some(backup::SETTINGS),
         _ => None,
     }
 }
@@ -145,7 +143,9 @@ pub(super) fn run(state: &mut State, args: &[&str]) -> Result<Output, HostError>
             }
         }
         // A start of a running oneshot service waits for its end.
-        ["start", ..] if name == BACKUP && state.systemd.active(&name) => end_backup(state),
+        ["start", ..] if name == backup::SERVICE && state.systemd.active(&name) => {
+            end_backup(state)
+        }
         ["start", ..] if state.systemd.active(&name) => {}
         ["start" | "restart", ..] => {
             state.change(format!("starting {name}"))?;
@@ -159,7 +159,7 @@ pub(super) fn run(state: &mut State, args: &[&str]) -> Result<Output, HostError>
             if name == "etcd" {
                 etcd::started(state);
             }
-            if name == BACKUP {
+            if name == backup::SERVICE {
                 end_backup(state);
             }
         }
@@ -191,7 +191,7 @@ pub(super) fn run(state: &mut State, args: &[&str]) -> Result<Output, HostError>
 
 /// Ends the running backup, which follows the plan that it has read at its start.
 fn end_backup(state: &mut State) {
-    let Some(service) = state.systemd.services.get_mut(BACKUP) else { return };
+    let Some(service) = state.systemd.services.get_mut(backup::SERVICE) else { return };
     service.active = false;
     let plan = service.read.clone().unwrap_or_default();
     restic::service_ran(state, &plan);
