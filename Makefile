@@ -22,7 +22,7 @@ IN_CHROMIUM := cargo test $(CARGO_FLAGS) --test all web::browser -- --ignored --
 # Removes the nodes also if the command fails. KEEP=1 leaves them.
 DOWN_AFTER = $(if $(KEEP),,trap '$(LAB_COMMAND) down' EXIT;)
 
-.PHONY: help help-all stories runner build test check test-all fmt lint doc docs deny units ansible unit schema cases lab lab-test crash-matrix topologies doctor-matrix soak conformance cilium-test drill-matrix monitoring-test rules demo demo-down web-test web-shots bench-loop bench-page bench-bringup bench-balancers bench-failover bench-etcd bench-overhead bench-upgrade upgrade-chain restore-matrix bench-backup bench-apply bench-agent bench-storm bench-storm-lab bench-enrol bench-fleet bench-waves bench-growth bench-doctor bench-rollout fleet measured bench-large bench-ansible sim fuzz mac packages packages-check release release-test agent-deb vm-test
+.PHONY: help help-all stories runner build test check test-all fmt lint doc docs deny units ansible unit schema cases lab lab-test crash-matrix topologies doctor-matrix soak conformance cilium-test drill-matrix monitoring-test rules demo demo-down web-test web-shots bench-loop bench-page bench-bringup bench-balancers bench-failover bench-etcd bench-overhead bench-upgrade upgrade-chain restore-matrix bench-backup bench-commands bench-agent bench-storm bench-storm-lab bench-enrol bench-fleet bench-waves bench-growth bench-doctor bench-rollout fleet measured bench-large bench-ansible sim fuzz mac packages packages-check release release-test agent-deb vm-test
 
 TARGETS = sed -n 's/^\#\# /\n/p; s/^\([a-z-]*\):.*\#\# /  \1\t/p' | tail -n +2 | expand -t 20
 
@@ -215,10 +215,10 @@ bench-enrol: ## 1,000 machines enrol simultaneously with a coordinator that has 
 	ulimit -n 8192; target/fast/enrol-storm target/fast/quorate
 
 bench-fleet: fleet ## status, plan and a new worker with N=5000 agents on machines in memory, over their baselines
-	$(WITH_RELEASE) ulimit -n 20000; $(MEASURED)/fleet $(MEASURED)/quorate compare $$QUORATE_RELEASE/quorate $(or $(N),5000)
+	ulimit -n 20000; $(MEASURED)/fleet $(MEASURED)/quorate compare $(or $(N),5000)
 
 bench-waves: fleet ## a new kube-proxy on 103 such machines
-	$(WITH_RELEASE) ulimit -n 20000; $(MEASURED)/fleet $(MEASURED)/quorate waves $$QUORATE_RELEASE/quorate
+	ulimit -n 20000; $(MEASURED)/fleet $(MEASURED)/quorate waves
 
 bench-growth: fleet ## what commands cost the coordinator with N=50,500,5000 agents on machines in memory
 	ulimit -n 20000; $(MEASURED)/fleet $(MEASURED)/quorate growth $(or $(N),$(SIZES))
@@ -257,7 +257,7 @@ bench-etcd: measured ## bring-up with an external etcd over bring-up with a stac
 	$(DOWN_AFTER) $(LAB_ENV) cargo test $(CARGO_FLAGS) --test lab -- --ignored --nocapture etcd_speed::
 
 bench-upgrade: measured ## an upgrade to the next minor version by quorate over the documented one, under load
-	$(WITH_RELEASE) $(LAB_ENV) tests/lab/bench-upgrade
+	$(LAB_ENV) tests/lab/bench-upgrade
 
 bench-overhead: measured ## the share of a bring-up that quorate itself takes
 	$(DOWN_AFTER) $(LAB_ENV) tests/lab/bench-overhead
@@ -265,8 +265,8 @@ bench-overhead: measured ## the share of a bring-up that quorate itself takes
 bench-backup: measured ## a backup of 1 GiB under load: time, memory, latency of the API
 	$(LAB_ENV) tests/lab/bench-backup
 
-bench-apply: measured ## an apply that finds nothing to do over a status, on the demo's cluster
-	QUORATE_BIN=$(abspath $(BIN)) tests/lab/bench-apply
+bench-commands: measured ## the everyday commands on the demo's cluster, and with ten times its nodes and objects
+	$(DOWN_AFTER) $(LAB_ENV) tests/lab/bench-commands
 
 bench-agent: measured ## size and memory of the agent as it is released, and what its socket costs a call
 	cargo build --locked --release -p quorate-agent

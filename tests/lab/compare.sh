@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Runs the last release beside this build, for benchmarks. They source this file after site.sh.
+# The cluster and the figures of benchmarks, which may run the last release beside this build. They source this file after site.sh.
 
 # A benchmark without a release has only this build.
 RELEASE_BIN=${QUORATE_RELEASE:-$BIN}
@@ -9,14 +9,14 @@ declare -A FIGURES
 
 quorate() { "$PROGRAM" "$@" --state "$SITE" -f "$SPEC"; }
 
-# Boots a cluster that the release has brought up, so that both can manage it.
-released_cluster() (
-    : "${QUORATE_RELEASE:?must name the directory with the programs of a release; make sets it}"
+# Boots the demo's cluster. If the benchmark has a release, that has brought it up, so that both can
+# manage it.
+saved_cluster() (
     export QUORATE_BIN=$RELEASE_BIN QUORATE_AGENT=$RELEASE_BIN/quorate-agent.deb
     "$LAB_COMMAND" down
     "$LAB_COMMAND" prepare
     if ! "$LAB_COMMAND" saved benchmark; then
-        echo 'bringing up a cluster with the release' >&2
+        echo 'bringing up a cluster' >&2
         "$CHECKOUT/tests/lab/demo"
         "$LAB_COMMAND" save benchmark
         "$LAB_COMMAND" down

@@ -17,14 +17,33 @@ kwok_program() {
 
 make_kwok() { artefact "kwok-$KWOK" kwok_program "$KWOK"; }
 
-# start_kwok KUBECONFIG: the nodes renew no leases, whose writes alone would occupy a small machine.
+# start_kwok KUBECONFIG LEASE_SECONDS: with 0, the nodes renew no leases.
 start_kwok() {
     local folder
     folder=$(cached "kwok-$KWOK")
     "$folder/kwok" --kubeconfig "$1" --config "$folder/stages.yaml" --manage-nodes-with-label-selector type=kwok \
-        --node-lease-duration-seconds 0 </dev/null >"$QUORATE_LAB/kwok.log" 2>&1 &
+        --node-lease-duration-seconds "$2" </dev/null >"$QUORATE_LAB/kwok.log" 2>&1 &
     remember_process "$!" "$QUORATE_LAB/kwok.pid"
     disown
+}
+
+# Creates the objects on the lines of standard input, by four clients.
+create_objects() {
+    split --number r/4 --elide-empty-files --filter "$(cached "kubectl-$KUBERNETES") create --validate=false --filename - >/dev/null"
+}
+
+# Waits until kwok has started all pods.
+await_kwok_pods() {
+    local name kubectl
+    kubectl=$(cached "kubectl-$KUBERNETES")
+    for name in kube-system/kube-proxy kube-flannel/kube-flannel-ds; do
+        "$kubectl" --namespace "${name%/*}" rollout status "daemonset/${name#*/}" --timeout 20m >/dev/null
+    done
+    for _ in {1..120}; do
+        [[ -n $("$kubectl" get pods --all-namespaces --field-selector status.phase=Pending --output name) ]] || return 0
+        sleep 10
+    done
+    fail "pods are still pending after 20 minutes; see $QUORATE_LAB/kwok.log"
 }
 
 # kwok_nodes COUNT: prints a Node on each line. The taint keeps CoreDNS on real nodes, and the

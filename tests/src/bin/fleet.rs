@@ -3,10 +3,9 @@
 //! `fleet PROGRAM growth 50,500,5000`: the cost of commands for clusters of these sizes. It needs
 //! three file descriptors for each node.
 //!
-//! `fleet PROGRAM compare RELEASE 5000`: the cost of `status`, `plan` and a new worker over their
-//! baselines, beside that of the program RELEASE.
+//! `fleet PROGRAM compare 5000`: the cost of `status`, `plan` and a new worker over their baselines.
 //!
-//! `fleet PROGRAM waves RELEASE`: both replace kube-proxy on 103 nodes.
+//! `fleet PROGRAM waves`: kube-proxy is replaced on 103 nodes.
 //!
 //! `fleet PROGRAM rollout`: 100 workers reboot, ten at a time, and their pods take 10 s to end.
 #![expect(clippy::print_stdout, reason = "prints its result")]
@@ -16,7 +15,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use futures_util::future::{join, join_all};
+use futures_util::future::join_all;
 use quorate_tests::fleet::daemons::Daemons;
 use quorate_tests::fleet::tenants::Tenants;
 use quorate_tests::fleet::{Cost, FIRST, Fleet, NEXT_MINOR, handshakes};
@@ -36,22 +35,20 @@ async fn main() -> ExitCode {
             }
             ExitCode::SUCCESS
         }
-        [program, "compare", release, sizes] => {
+        [program, "compare", sizes] => {
             for nodes in sizes.split(',') {
-                compare(Path::new(program), Path::new(release), nodes.parse().unwrap()).await;
+                compare(Path::new(program), nodes.parse().unwrap()).await;
             }
             ExitCode::SUCCESS
         }
-        [program, "waves", release] => waves(Path::new(program), Path::new(release)).await,
+        [program, "waves"] => waves(Path::new(program)).await,
         [handshakes::COMMAND] => {
             handshakes::make_all().await;
             ExitCode::SUCCESS
         }
         [program, "rollout"] => rollout(Path::new(program)).await,
         _ => {
-            println!(
-                "usage: fleet PROGRAM growth NODES,... | compare RELEASE NODES | waves RELEASE | rollout"
-            );
+            println!("usage: fleet PROGRAM growth NODES,... | compare NODES,... | waves | rollout");
             ExitCode::from(2)
         }
     }
@@ -88,12 +85,12 @@ async fn growth(program: &Path, nodes: u16) {
     row("upgrade", &fleet.quorate(0, "upgrade --yes").await);
 }
 
-async fn compare(program: &Path, release: &Path, nodes: u16) {
-    let mut fleet = Fleet::of(program, nodes - 2 * ROUNDS).await;
+async fn compare(program: &Path, nodes: u16) {
+    let mut fleet = Fleet::of(program, nodes - ROUNDS).await;
     fleet.quorate(0, "apply").await;
     // Each cost with its ratio.
-    let mut rows: BTreeMap<String, Vec<(Cost, f64)>> = BTreeMap::new();
-    let mut note = |row: String, cost: &Cost, baseline: &Cost| {
+    let mut rows: BTreeMap<&str, Vec<(Cost, f64)>> = BTreeMap::new();
+    let mut note = |row: &'static str, cost: &Cost, baseline: &Cost| {
         assert!(!cost.output.contains("unreachable"), "{row}: {}", cost.output);
         println!("{row}: {:.2} s, {:.0} MiB", cost.processor.as_secs_f64(), cost.peak_mib);
         let ratio = cost.processor.div_duration_f64(baseline.processor);
@@ -101,23 +98,16 @@ async fn compare(program: &Path, release: &Path, nodes: u16) {
     };
     for _ in 0..ROUNDS {
         let handshakes = handshakes::cost(&fleet).await;
-        note("handshakes".to_owned(), &handshakes, &handshakes);
-        for (name, path) in [("this build", program), ("release", release)] {
-            let path = &path.canonicalize().unwrap();
-            note(format!("status, {name}"), &fleet.run(path, 0, "status").await, &handshakes);
-            let plan = fleet.run(path, 0, "plan").await;
-            note(format!("plan, {name}"), &plan, &handshakes);
-            let before = fleet.writes_of_workers();
-            fleet.grow(1).await;
-            note(format!("a new worker, {name}"), &fleet.run(path, 0, "apply --yes").await, &plan);
-            let writes = before.into_iter().zip(fleet.writes_of_workers());
-            let written = writes.filter(|(before, after)| before != after).count();
-            println!("{name} has written on {written} other workers");
-            assert!(
-                name == "release" || written == 0,
-                "a new worker has to leave the others alone"
-            );
-        }
+        note("handshakes", &handshakes, &handshakes);
+        note("status", &fleet.quorate(0, "status").await, &handshakes);
+        let plan = fleet.quorate(0, "plan").await;
+        note("plan", &plan, &handshakes);
+        let before = fleet.writes_of_workers();
+        fleet.grow(1).await;
+        note("a new worker", &fleet.quorate(0, "apply --yes").await, &plan);
+        let writes = before.into_iter().zip(fleet.writes_of_workers());
+        let written = writes.filter(|(before, after)| before != after).count();
+        assert_eq!(written, 0, "a new worker has to leave the others alone");
     }
     println!("| command | processor, s | ratio | peak, MiB | took, s |\n|---|---|---|---|---|");
     for (row, costs) in rows {
@@ -130,18 +120,15 @@ async fn compare(program: &Path, release: &Path, nodes: u16) {
 }
 
 /// All rounds run at the same time, each with a fleet of its own, because they only wait.
-async fn waves(program: &Path, release: &Path) -> ExitCode {
-    let rounds = (0..ROUNDS).map(|_| join(new_kube_proxy(program), new_kube_proxy(release)));
+async fn waves(program: &Path) -> ExitCode {
+    let rounds = join_all((0..ROUNDS).map(|_| new_kube_proxy(program))).await;
     let mut is_paced = true;
-    let mut ratios = Vec::new();
-    for ((took_s, daemons), (released_s, released)) in join_all(rounds).await {
+    for (took_s, daemons) in &rounds {
         let sizes = Vec::from_iter(daemons.waves.iter().map(Vec::len));
-        println!("this build: {took_s:.0} s, waves of {sizes:?} nodes");
-        println!("release: {released_s:.0} s, {} waves", released.waves.len());
+        println!("{took_s:.0} s, waves of {sizes:?} nodes");
         is_paced &= sizes == [&[1; 3][..], &[10; 10]].concat() && daemons.most_zones() == 1;
-        ratios.push(took_s / released_s);
     }
-    println!("median ratio {}", spread(ratios.into_iter(), 2));
+    println!("seconds: median {}", spread(rounds.iter().map(|(took_s, _)| *took_s), 0));
     ExitCode::from(u8::from(!is_paced))
 }
 
