@@ -114,6 +114,18 @@ fn approval_of_all_waits_for_joining_kubelets() {
 }
 
 #[test]
+fn joining_kubelets_are_recorded_before_the_first_approval() {
+    let mut world = SimCluster::new(sample(3, 2), false);
+    with_requests(&mut world);
+    let desired = plan::bare(world.spec.clone());
+    let of_kind = |kind: Kind| desired.steps.iter().filter(move |step| step.goal.kind() == kind);
+    let record = of_kind(Kind::KubeletsRecorded).next().unwrap();
+    let Goal::Cluster(ClusterGoal::KubeletsRecorded(kubelets)) = &record.goal else { panic!() };
+    let awaiting = of_kind(Kind::KubeletServing).filter(|step| step.after.contains(&record.id));
+    assert_eq!([kubelets.len(), awaiting.count()], [5, 5]);
+}
+
+#[test]
 fn pending_requests_are_approved_with_every_renewal() {
     let (mut world, mut observed) = running_cluster(3, 2);
     // Returns the numbers of kubelets in the steps of a renewal and of `apply`.

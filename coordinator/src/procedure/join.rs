@@ -80,8 +80,10 @@ impl Steps for Join {
 
         let ready = Goal::Cluster(ClusterGoal::NodesReady(self.workers.clone()));
         let ready = builder.add(&primary.name, ready, &joined);
-        let requesting = kubelets::requesting(spec).into_iter();
-        for kubelet in requesting.filter(|it| self.workers.contains(&it.node)) {
+        let mut requesting = kubelets::requesting(spec);
+        requesting.retain(|it| self.workers.contains(&it.node));
+        joined.extend(kubelets::record(&mut builder, observed, &primary.name, &requesting, &[]));
+        for kubelet in requesting {
             let serving = Goal::Cluster(ClusterGoal::KubeletServing(kubelet));
             builder.add(&primary.name, serving, &joined);
         }

@@ -56,6 +56,8 @@ pub enum ClusterGoal {
     RemovedApisUnused(Version),
     /// None of these kubelets waits for the approval of its request for a serving certificate.
     KubeletRequests(Vec<Kubelet>),
+    /// The control planes know the addresses of these kubelets, and may approve their requests.
+    KubeletsRecorded(Vec<Kubelet>),
     /// The kubelet serves with a certificate that the cluster's authority has signed.
     KubeletServing(Kubelet),
     AddonInstalled(Box<Addon>),

@@ -660,10 +660,13 @@ table! {
             => text("approving requests for serving certificates",
                 "requests for serving certificates are approved")
                 .by_hand("kubectl get csr").within_s(1_800);
+        KubeletsRecorded "kubelets-recorded"
+            => text("recording the addresses of kubelets", "the addresses of kubelets are recorded")
+                .by_hand("kubectl -n kube-system get configmap quorate-kubelets -o yaml");
         KubeletServing "kubelet-serving" named |kubelet| kubelet.node.as_str(),
             => text("approving the serving certificate of {}",
                 "the kubelet of {} serves with a signed certificate")
-                .by_hand("kubectl get --raw /api/v1/nodes/{}/proxy/healthz");
+                .by_hand("kubectl get --raw /api/v1/nodes/{}/proxy/healthz").within_s(600);
         SecretsEncrypted "secrets-encrypted" shown |key| key.to_string(),
             => text("encrypting Secrets with key {}", "Secrets are encrypted with key {}")
                 .by_hand("kubectl -n kube-system get configmap quorate-encryption -o yaml")

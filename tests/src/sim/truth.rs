@@ -130,6 +130,9 @@ impl SimCluster {
             Goal::Cluster(ClusterGoal::KubeletServing(kubelet)) => {
                 self.has_applied(&kubelet.node, kind)
             }
+            Goal::Cluster(ClusterGoal::KubeletsRecorded(_)) => {
+                self.once.contains(&kind) || self.once.contains(&Kind::KubeletRequests)
+            }
             Goal::Cluster(ClusterGoal::WaveSize(1)) => true,
             Goal::Cluster(_) => self.once.contains(&kind),
         }

@@ -9,9 +9,9 @@ use k8s_openapi::api::certificates::v1::CertificateSigningRequest as Request;
 use kube::ResourceExt as _;
 use kube::api::ListParams;
 use quorate_proto::goal::Kubelet;
-use quorate_proto::{ActivityKind, Drift, Finding};
+use quorate_proto::{ActivityKind, Drift, Finding, NodeName};
 
-use super::recorded_kubelets::{self, RECORD};
+use super::recorded_kubelets;
 use crate::goal::Work;
 use crate::host::{Host, HostError, Result};
 use crate::kubeadm::pki;
@@ -41,16 +41,14 @@ pub(super) async fn check(host: &dyn Host, kubelets: &[Kubelet]) -> Result<Findi
         let what = format!("request {name} of the kubelet on {}", kubelet.node);
         Drift::new(what, flaw.unwrap_or("pending"), "approved")
     };
-    let mut drifts = Vec::from_iter(pending(host, kubelets, 1).await?.into_iter().map(drift));
-    if !recorded_kubelets::has(host, kubelets).await? {
-        drifts.push(Drift::new(format!("ConfigMap {RECORD}"), "incomplete", "all nodes"));
-    }
+    let mut drifts = Vec::from_iter(pending(host, kubelets, None, 1).await?.into_iter().map(drift));
+    drifts.extend(recorded_kubelets::gap(host, kubelets).await?);
     Ok(Finding::from_drifts(drifts))
 }
 
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, kubelets: &[Kubelet]) -> Result<()> {
     recorded_kubelets::add(host, kubelets).await?;
-    approve(host, work, kubelets).await
+    approve(host, work, kubelets, None).await
 }
 
 /// Approves the requests of the recorded kubelets that have exactly their names and addresses.
@@ -60,7 +58,7 @@ pub(crate) async fn approve_renewals(host: &dyn Host) -> Result<()> {
         return Ok(());
     }
     let kubelets = recorded_kubelets::read(host).await?;
-    for Pending { kubelet, name, flaw } in pending(host, &kubelets, usize::MAX).await? {
+    for Pending { kubelet, name, flaw } in pending(host, &kubelets, None, usize::MAX).await? {
         if flaw.is_none() {
             signing_requests::approve(host, &name).await?;
             tracing::info!("approved the serving certificate {name} of {}", kubelet.node);
@@ -72,9 +70,16 @@ pub(crate) async fn approve_renewals(host: &dyn Host) -> Result<()> {
 /// Approves the requests for which these kubelets wait.
 ///
 /// # Errors
-/// Names those that a person has to decide about, once all others are approved.
-pub(super) async fn approve(host: &dyn Host, work: &Work<'_>, kubelets: &[Kubelet]) -> Result<()> {
-    let pending = pending(host, kubelets, usize::MAX).await?;
+/// Names those that a person has to decide about, once all others are approved. With `needed`, only
+/// the request of that node is an error, and it is approved first.
+pub(super) async fn approve(
+    host: &dyn Host,
+    work: &Work<'_>,
+    kubelets: &[Kubelet],
+    needed: Option<&NodeName>,
+) -> Result<()> {
+    let mut pending = pending(host, kubelets, needed, usize::MAX).await?;
+    pending.sort_by_key(|it| needed != Some(&it.kubelet.node));
     let (wrong, right): (Vec<_>, Vec<_>) = pending.iter().partition(|it| it.flaw.is_some());
     if let Some(first) = right.first() {
         let others = right.len() - 1;
@@ -101,13 +106,15 @@ fn refusal(wrong: &[&Pending<'_>]) -> HostError {
     ))
 }
 
-/// Returns the requests for which kubelets wait, from so many pages of the list.
+/// Returns the requests for which kubelets wait, from so many pages of the list. With `needed`, it
+/// leaves out the flawed ones of other nodes.
 async fn pending<'a>(
     host: &dyn Host,
     kubelets: &'a [Kubelet],
+    needed: Option<&NodeName>,
     pages: usize,
 ) -> Result<Vec<Pending<'a>>> {
-    let users: BTreeMap<String, &Kubelet> = kubelets.iter().map(|it| (user(it), it)).collect();
+    let users = by_user(kubelets);
     let latest = latest(host, &users, pages).await?;
     // It has a condition once it is approved, denied or failed.
     let open = latest.iter().filter(|(_, it)| it.status.iter().all(|it| it.conditions.is_none()));
@@ -115,11 +122,24 @@ async fn pending<'a>(
     for (user, request) in open {
         let Some(kubelet) = users.get(user).copied() else { continue };
         let flaw = flaw(request, kubelet);
+        if flaw.is_some() && needed.is_some_and(|node| *node != kubelet.node) {
+            continue;
+        }
         if flaw != Some(OTHER_ADDRESSES) || !is_abandoned(host, request, kubelet).await? {
             pending.push(Pending { kubelet, name: request.name_any(), flaw });
         }
     }
     Ok(pending)
+}
+
+/// Returns how many of these kubelets have a request without a certificate.
+pub(super) async fn unsigned(host: &dyn Host, kubelets: &[Kubelet]) -> Result<usize> {
+    let latest = latest(host, &by_user(kubelets), usize::MAX).await?;
+    Ok(latest.values().filter(|it| it.status.iter().all(|it| it.certificate.is_none())).count())
+}
+
+fn by_user(kubelets: &[Kubelet]) -> BTreeMap<String, &Kubelet> {
+    kubelets.iter().map(|it| (user(it), it)).collect()
 }
 
 /// Returns whether a request has addresses that its Node no longer reports. The kubelet has stopped

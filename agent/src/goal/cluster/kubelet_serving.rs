@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorate_proto::goal::Kubelet;
 use quorate_proto::{Drift, Finding};
 
-use super::kubelet_requests::{approve, user};
+use super::kubelet_requests::{approve, unsigned, user};
 use super::recorded_kubelets;
 use crate::goal::{Work, wait};
 use crate::host::{Host, Result};
@@ -17,6 +17,8 @@ use crate::kubeadm::{CA, pki};
 /// A kubelet sends its request two seconds after its start, and 32 s later if that fails. The
 /// controller manager signs it within a second.
 const TIMEOUT: Duration = Duration::from_secs(60);
+/// It signs only 20 requests a second, and those of all other kubelets may come first.
+const SIGNING: Duration = Duration::from_millis(50);
 
 pub(super) async fn check(host: &dyn Host, kubelet: &Kubelet) -> Result<Finding> {
     let server = SocketAddr::new(kubelet.address, kubelet.port);
@@ -38,12 +40,21 @@ pub(super) async fn check(host: &dyn Host, kubelet: &Kubelet) -> Result<Finding>
 pub(super) async fn apply(host: &dyn Host, work: &Work<'_>, kubelet: &Kubelet) -> Result<()> {
     let what = format!("the kubelet of {} serves with a signed certificate", kubelet.node);
     recorded_kubelets::add(host, slice::from_ref(kubelet)).await?;
+    if check(host, kubelet).await?.is_satisfied() {
+        return Ok(());
+    }
+    // The steps of the others follow in turn. Each would list all requests, and wait for its own.
+    let recorded = recorded_kubelets::read(host).await?;
+    // The wait retries, and reports, a list that fails.
+    let queued = unsigned(host, &recorded).await.unwrap_or(recorded.len());
+    let timeout = TIMEOUT + SIGNING * u32::try_from(queued).unwrap_or(u32::MAX);
     let certify = async || {
-        let found = check(host, kubelet).await?;
-        if !found.is_satisfied() {
-            approve(host, work, slice::from_ref(kubelet)).await?;
+        if check(host, kubelet).await?.is_satisfied() {
+            return Ok(Finding::Satisfied);
         }
-        Ok(found)
+        approve(host, work, &recorded, Some(&kubelet.node)).await?;
+        // Many approvals may have taken longer than the timeout.
+        check(host, kubelet).await
     };
-    wait::until(certify, host, work, &what, TIMEOUT).await
+    wait::until(certify, host, work, &what, timeout).await
 }

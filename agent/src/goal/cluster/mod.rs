@@ -72,6 +72,7 @@ modules!(ClusterGoal {
     ClusterGoal::NodeLabels(nodes) => node_labels(nodes),
     ClusterGoal::RemovedApisUnused(version) => removed_apis(*version),
     ClusterGoal::KubeletRequests(kubelets) => kubelet_requests(kubelets),
+    ClusterGoal::KubeletsRecorded(kubelets) => recorded_kubelets(kubelets),
     ClusterGoal::KubeletServing(kubelet) => kubelet_serving(kubelet),
     ClusterGoal::GatesOpen(goal) => gates(goal),
     ClusterGoal::WaveSize(workers) => wave_size(*workers),

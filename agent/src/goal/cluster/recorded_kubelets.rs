@@ -1,19 +1,20 @@
-//! The names and addresses of the specified kubelets, by which each control plane approves the
-//! renewals of their serving certificates. A Node's own status is no evidence: its kubelet writes it.
+//! Goal: the names and addresses of kubelets are recorded, by which each control plane approves
+//! their serving certificates. A Node's own status is no evidence: its kubelet writes it.
 
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::Patch;
-use quorate_proto::NodeName;
 use quorate_proto::goal::Kubelet;
+use quorate_proto::{Drift, Finding, NodeName};
 use serde_json::{Value, json};
 
+use crate::goal::Work;
 use crate::host::{Host, Result};
 use crate::kubernetes::{SYSTEM, by_quorate, config_maps, namespaced, unless_gone};
 
 /// A ConfigMap with the addresses by the name of their node. Another form gets another name.
-pub(super) const RECORD: &str = "quorate-kubelets";
+const RECORD: &str = "quorate-kubelets";
 
 async fn entries(host: &dyn Host) -> Result<Option<BTreeMap<String, String>>> {
     Ok(config_maps::get(host, RECORD).await?.map(|map| map.data.unwrap_or_default()))
@@ -38,9 +39,23 @@ pub(super) async fn read(host: &dyn Host) -> Result<Vec<Kubelet>> {
 }
 
 /// Returns whether the record has these kubelets. Others stay until their nodes are removed.
-pub(super) async fn has(host: &dyn Host, kubelets: &[Kubelet]) -> Result<bool> {
+async fn has(host: &dyn Host, kubelets: &[Kubelet]) -> Result<bool> {
     let found = entries(host).await?.unwrap_or_default();
     Ok(kubelets.iter().map(entry).all(|(node, addresses)| found.get(&node) == Some(&addresses)))
+}
+
+pub(super) async fn check(host: &dyn Host, kubelets: &[Kubelet]) -> Result<Finding> {
+    Ok(Finding::from_drifts(gap(host, kubelets).await?))
+}
+
+pub(super) async fn apply(host: &dyn Host, _: &Work<'_>, kubelets: &[Kubelet]) -> Result<()> {
+    add(host, kubelets).await
+}
+
+/// Returns the difference if the record lacks one of these kubelets.
+pub(super) async fn gap(host: &dyn Host, kubelets: &[Kubelet]) -> Result<Option<Drift>> {
+    let drift = || Drift::new(format!("ConfigMap {RECORD}"), "incomplete", "all nodes");
+    Ok((!has(host, kubelets).await?).then(drift))
 }
 
 pub(super) async fn add(host: &dyn Host, kubelets: &[Kubelet]) -> Result<()> {

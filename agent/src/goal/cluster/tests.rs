@@ -78,6 +78,7 @@ pub(in crate::goal) fn ordered() -> Vec<Goal> {
     goals.extend(scheduling::draining());
     goals.extend(encryption::goals(1));
     goals.extend(serving::goals());
+    goals.push(serving::recorded());
     goals.extend(security::goals());
     goals.extend(ca_rotation::goals());
     goals.push(fault::goal("1"));

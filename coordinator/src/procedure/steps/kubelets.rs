@@ -1,11 +1,11 @@
 //! The Node objects of kubelets, and their serving certificates.
 
 use quorate_proto::goal::{ClusterGoal, Entry, Kind, KubeadmGoal, Kubelet};
-use quorate_proto::{Diagnostic, Facts, Goal, StepId};
+use quorate_proto::{CertificateFacts, Diagnostic, Facts, Goal, NodeName, StepId};
 use serde_json::Value;
 
 use super::ClusterSteps;
-use crate::plan::Warning;
+use crate::plan::{Observed, StepsBuilder, Warning};
 use crate::spec::{ClusterSpec, NodeSpec, Role, first_few};
 
 /// The port at which API servers connect to kubelets by default.
@@ -56,6 +56,7 @@ impl ClusterSteps<'_> {
         let config = StepId::new(primary, Kind::ClusterConfig);
         let requests = Goal::Cluster(ClusterGoal::KubeletRequests(kubelets.clone()));
         let mut settled = vec![config.clone()];
+        let recorded = record(&mut self.builder, self.observed, primary, &kubelets, &settled);
         let nodes = self.spec.kubernetes_nodes().zip(kubelets);
         for (node, kubelet) in
             nodes.filter(|(it, _)| self.observed.why_unreachable(&it.name).is_none())
@@ -68,6 +69,7 @@ impl ClusterSteps<'_> {
                 StepId::new(&node.name, Kind::KubeletStarted),
                 StepId::new(&node.name, Kind::KubeletCertificate),
             ];
+            after.extend(recorded.clone());
             // The request has the addresses of the Node object.
             after.extend(
                 self.can_register(node).then(|| StepId::new(&node.name, Kind::NodeRegistered)),
@@ -82,6 +84,25 @@ impl ClusterSteps<'_> {
         }
         self.builder.add(primary, requests, &settled);
     }
+}
+
+/// Records the kubelets without a serving certificate, if there are several. The first approval then
+/// covers the requests of the others, which matters because a control plane runs its steps in turn.
+pub(crate) fn record(
+    builder: &mut StepsBuilder,
+    observed: &Observed,
+    by: &NodeName,
+    kubelets: &[Kubelet],
+    after: &[StepId],
+) -> Option<StepId> {
+    let is_certified = |facts: &Facts| {
+        facts.kubernetes.certificates.iter().any(|it| it.path == CertificateFacts::KUBELET_SERVER)
+    };
+    let waiting = kubelets.iter().filter(|it| observed.why_unreachable(&it.node).is_none());
+    let waiting = waiting.filter(|it| !observed.facts(&it.node).is_some_and(is_certified));
+    let waiting = Vec::from_iter(waiting.cloned());
+    (waiting.len() > 1)
+        .then(|| builder.add(by, Goal::Cluster(ClusterGoal::KubeletsRecorded(waiting)), after))
 }
 
 /// Returns whether the kubelet of a node has its kubeconfig and its client certificate.

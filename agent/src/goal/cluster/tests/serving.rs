@@ -26,6 +26,11 @@ pub(super) fn goals() -> [Goal; 2] {
     ]
 }
 
+pub(super) fn recorded() -> Goal {
+    let others = vec![kubelet("worker-2", "10.77.0.22"), kubelet("worker-3", "10.77.0.23")];
+    Goal::Cluster(ClusterGoal::KubeletsRecorded(others))
+}
+
 /// Returns a control plane with these requests.
 async fn with_requests(requests: &[Value]) -> FakeHost {
     let host = initialised().await;
@@ -101,6 +106,24 @@ async fn only_request_of_own_node_is_approved() {
     }
     reasons.dedup();
     assert_snapshot!(reasons.join("\n"));
+}
+
+#[tokio::test]
+async fn one_step_approves_the_requests_of_all_recorded_kubelets() {
+    let host = with_requests(&[
+        request("csr-1", "worker-1", &["worker-1", "10.77.0.21"], NOW),
+        request("csr-2", "worker-2", &["worker-2", "10.77.0.22"], NOW),
+        request("csr-3", "worker-3", &["worker-3", "10.77.0.11"], NOW),
+        request("csr-4", "worker-4", &["worker-4", "10.77.0.24"], NOW),
+    ])
+    .await;
+    let recorded = recorded();
+    assert!(!check(&recorded, &host).await.is_satisfied());
+    apply_alone(&recorded, &host).await.unwrap();
+    assert_satisfied(&recorded, &host).await;
+    let [serving, _] = goals();
+    apply_alone(&serving, &host).await.unwrap();
+    assert_eq!(approved(&host), ["csr-1", "csr-2"]);
 }
 
 #[tokio::test]
