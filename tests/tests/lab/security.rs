@@ -228,7 +228,11 @@ fn inline_values_are_hidden(cluster: &Cluster) {
     cluster.quorate(&["doctor", "--bundle", bundle.to_str().unwrap()]);
     let files = Command::new("tar").arg("-xzOf").arg(&bundle).output().unwrap();
     cluster.edit(&[(&addon, "  nodes:\n")]);
-    assert!(text(&files).contains("banner") && !text(&files).contains("-mark"));
+    let files = text(&files);
+    assert!(files.contains("banner"));
+    for value in ["one-mark", "two-mark"] {
+        assert_eq!(files.lines().find(|line| line.contains(value)), None);
+    }
 }
 
 fn removed_machines_keep_nothing(cluster: &Cluster) {
