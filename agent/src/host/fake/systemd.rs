@@ -144,7 +144,7 @@ pub(super) fn run(state: &mut State, args: &[&str]) -> Result<Output, HostError>
         }
         // A start of a running oneshot service waits for its end.
         ["start", ..] if name == backup::SERVICE && state.systemd.active(&name) => {
-            end_backup(state)
+            end_backup(state);
         }
         ["start", ..] if state.systemd.active(&name) => {}
         ["start" | "restart", ..] => {
