@@ -1,5 +1,6 @@
 # shellcheck shell=bash
-# The cluster and the figures of benchmarks, which may run the last release beside this build. They source this file after site.sh.
+# The cluster and the figures of benchmarks, which may run the last release beside this build. They
+# source this file after site.sh.
 
 # A benchmark without a release has only this build.
 RELEASE_BIN=${QUORATE_RELEASE:-$BIN}

@@ -134,7 +134,7 @@ impl Fleet {
         self.run(&self.program, code, &words).await
     }
 
-    /// Does the same with another program, such as the `quorate` of a release.
+    /// Does the same with another program, such as the one that only makes handshakes.
     pub async fn run(&self, program: &Path, code: i32, words: &str) -> Cost {
         meter::run(program, self.folder.path(), words, code).await
     }
